@@ -19,10 +19,9 @@ from ovnbridge.engine.world import Index
 from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.loadbalancer import RouterLBRule
 from ovnbridge.model.crd.ovn_nat import OvnEip
-from ovnbridge.model.crd.resources import ROUTER_LB_RULES
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
-from ovnbridge.model.resource import OVN_EIP, SERVICE, VPC
+from ovnbridge.model.resource import OVN_EIP, ROUTER_LB_RULE, SERVICE, VPC
 
 _PREFIX: Final = "rlr-"
 _KIND: Final = "RouterLBRule"
@@ -92,7 +91,7 @@ def _by_eip(rule: RouterLBRule) -> tuple[str, ...]:
 FEATURE = Feature(
     name="router-lb-rule",
     kinds=(
-        Kind(ROUTER_LB_RULES, RouterLBRule, optional=True),
+        Kind(ROUTER_LB_RULE, RouterLBRule, optional=True),
         Kind(SERVICE, Service),
         Kind(OVN_EIP, OvnEip),
         Kind(VPC, Vpc),

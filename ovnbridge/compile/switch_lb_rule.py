@@ -18,10 +18,9 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.address import Vip
 from ovnbridge.model.crd.loadbalancer import SwitchLBRule
-from ovnbridge.model.crd.resources import SWITCH_LB_RULES
 from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.names import annotation
-from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, VIP
+from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SWITCH_LB_RULE, VIP
 
 PREFIX: Final = "slr-"
 """Of the names of such Services."""
@@ -71,7 +70,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 FEATURE = Feature(
     name="switch-lb-rule",
     kinds=(
-        Kind(SWITCH_LB_RULES, SwitchLBRule, optional=True),
+        Kind(SWITCH_LB_RULE, SwitchLBRule, optional=True),
         Kind(SERVICE, Service),
         Kind(ENDPOINT_SLICE, EndpointSlice),
         Kind(VIP, Vip),

@@ -23,11 +23,10 @@ from ovnbridge.model.address import host_family, split
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.dns import VpcDns, VpcDnsStatus
 from ovnbridge.model.crd.loadbalancer import SwitchLBRule
-from ovnbridge.model.crd.resources import SWITCH_LB_RULES, VPC_DNSES
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import ConfigMap, Deployment, EndpointSlice, Node
 from ovnbridge.model.names import annotation
-from ovnbridge.model.resource import CONFIG_MAP, ENDPOINT_SLICE, NODE, VPC
+from ovnbridge.model.resource import CONFIG_MAP, ENDPOINT_SLICE, NODE, SWITCH_LB_RULE, VPC, VPC_DNS
 from ovnbridge.model.service import NAME_SERVER, RESOLVING
 
 CONFIG: Final = "vpc-dns-config"
@@ -175,8 +174,8 @@ def _by_vpc(dns: VpcDns) -> tuple[str, ...]:
 FEATURE = Feature(
     name="vpc-dns",
     kinds=(
-        Kind(VPC_DNSES, VpcDns, optional=True),
-        Kind(SWITCH_LB_RULES, SwitchLBRule, optional=True),
+        Kind(VPC_DNS, VpcDns, optional=True),
+        Kind(SWITCH_LB_RULE, SwitchLBRule, optional=True),
         Kind(CONFIG_MAP, ConfigMap, fields=f"metadata.name={CONFIG}"),
         DEPLOYMENTS,
         Kind(ENDPOINT_SLICE, EndpointSlice),

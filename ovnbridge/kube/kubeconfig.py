@@ -13,9 +13,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import msgspec
-import yaml
 
-_Loader: Final[Any] = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _Value = TypeVar("_Value")
 
 
@@ -108,10 +106,13 @@ def read(paths: str, context: str = "") -> tuple[Cluster, User]:
     existing = [path for part in paths.split(os.pathsep) if part and (path := Path(part).expanduser()).is_file()]
     if not existing:
         raise CredentialsError(f"no such kubeconfig: {paths}")
+    import yaml  # 1 MiB, which a process in a pod does not need
+
+    loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     files = []
     for path in existing:
         try:
-            files.append((path.resolve().parent, yaml.load(path.read_bytes(), Loader=_Loader)))
+            files.append((path.resolve().parent, yaml.load(path.read_bytes(), Loader=loader)))
         except (OSError, yaml.YAMLError) as error:
             raise CredentialsError(f"{path} cannot be read: {' '.join(str(error).split())}") from error
     return select(files, context)

@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, assume, given, settings
 from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_binaries
 
 from ovnbridge.model.crd.base import Condition, Object
-from ovnbridge.model.crd.codec import Decoder, convert, to_object
+from ovnbridge.model.crd.codec import Decoder, convert
 from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.crd.schema import definition
@@ -26,6 +26,7 @@ from ovnbridge.model.meta import ObjectMeta
 from tests.support import worlds
 from tests.support.addresses import events
 from tests.support.cluster import Cluster, Json, underlay
+from tests.support.wire import to_object
 
 pytestmark = [
     pytest.mark.real_kubernetes,

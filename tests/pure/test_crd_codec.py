@@ -16,13 +16,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ovnbridge.model.crd.address import IP, IPSpec
-from ovnbridge.model.crd.codec import Decoder, convert, encode, to_object
+from ovnbridge.model.crd.codec import Decoder, convert
 from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.crd.schema import object_schema
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.crd.vpc import Vpc, VpcSpec
 from ovnbridge.model.meta import ObjectMeta
+from tests.support.wire import to_object
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared"))
@@ -56,7 +57,7 @@ class TestCodec:
         info = KINDS[item["kind"]]
         jsonschema.validate(item, object_schema(info.type))
         value = Decoder(info.type).decode(json.dumps(item))
-        again = json.loads(encode(value))
+        again = to_object(value)
         jsonschema.validate(again, object_schema(info.type))
         for part in ("apiVersion", "kind", "spec", "status"):
             assert without_empties(again.get(part)) == without_empties(item.get(part))
@@ -129,7 +130,7 @@ class TestCodec:
         assert subnet.status.v6_available_ips == count
         assert type(subnet.status.v6_available_ips) is int
         assert SubnetStatus(v6_available_ips=count) == subnet.status
-        assert json.loads(encode(subnet))["status"]["v6availableIPs"] == count
+        assert to_object(subnet)["status"]["v6availableIPs"] == count
 
     def test_a_spec_leaves_defaults_out_and_a_status_does_not(self) -> None:
         written = to_object(Vpc(metadata=ObjectMeta(name="x"), spec=VpcSpec(enable_bfd=True)))

@@ -1,4 +1,4 @@
-"""Wire form of custom resources: decoding as tolerant as Kubernetes, encoding of whole objects.
+"""Decodes objects as tolerantly as Kubernetes does.
 
 `Decoder` is what a reflector uses instead of msgspec's: one pass when the input is as the schema says, a second,
 slower one when it holds nulls. Whatever the input, the only error is msgspec.ValidationError.
@@ -12,10 +12,6 @@ from __future__ import annotations
 from typing import Any, Final, Generic, TypeVar
 
 import msgspec
-
-from ovnbridge.model.crd.base import Object
-from ovnbridge.model.crd.kind_info import KindInfo
-from ovnbridge.model.crd.kinds import KINDS
 
 T = TypeVar("T")
 
@@ -53,26 +49,6 @@ def convert(data: Any, kind: type[T]) -> T:
         return msgspec.convert(_clean(data), kind)
     except RecursionError:
         raise msgspec.ValidationError("nested too deeply - at `$`") from None
-
-
-def info_of(kind: type[Object]) -> KindInfo:
-    """The entry of the kind table for a type."""
-    info = KINDS[kind.__name__]
-    assert info.type is kind
-    return info
-
-
-def to_object(value: Object) -> dict[str, Any]:
-    """The Kubernetes object: apiVersion, kind, metadata without empties, and the parts, all without nulls."""
-    resource = info_of(type(value)).resource
-    parts: dict[str, Any] = _clean(msgspec.json.decode(msgspec.json.encode(value)))
-    metadata = {name: field for name, field in parts.pop("metadata").items() if field not in ("", 0)}
-    return {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, **parts}
-
-
-def encode(value: Object) -> bytes:
-    """`to_object` as JSON."""
-    return msgspec.json.encode(to_object(value))
 
 
 def _clean(value: Any) -> Any:
