@@ -26,7 +26,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import Pod
+from ovnbridge.model.kube import Container, Pod, PodSpec
 from ovnbridge.model.names import port_name
 from ovnbridge.model.ovn import Ref
 
@@ -135,20 +135,28 @@ def _audiences(reader: Reader, vpc: str) -> tuple[str, ...]:
 # -- named ports
 
 
-def named_ports(pod: Pod) -> dict[str, int]:
+def named_ports(spec: PodSpec) -> dict[str, int]:
     """`PROTOCOL/name` → number of a pod's ports; the first one of a name counts."""
     found: dict[str, int] = {}
-    lasting = [c for c in pod.spec.init_containers or () if c.restart_policy == "Always"]
-    for container in (*(pod.spec.containers or ()), *lasting):
+    lasting = [c for c in spec.init_containers or () if c.restart_policy == "Always"]
+    for container in (*(spec.containers or ()), *lasting):
         for port in container.ports or ():
             if port.name:
                 found.setdefault(f"{port.protocol or 'TCP'}/{port.name}", port.container_port)
     return found
 
 
-def _port_numbers(pod: Pod) -> list[tuple[str, int]]:
-    ports = {} if pod.spec.host_network else named_ports(pod)
-    return [(f"{space};{name}", number) for name, number in ports.items() for space in ("", pod.metadata.namespace)]
+def _port_numbers(pod: Pod) -> tuple[tuple[str, int], ...]:
+    spec = pod.spec
+    return () if spec.host_network else _template_ports(pod.metadata.namespace, spec.containers, spec.init_containers)
+
+
+@lru_cache(maxsize=1024)  # pods of one template follow each other in a list
+def _template_ports(
+    namespace: str, containers: tuple[Container, ...] | None, init_containers: tuple[Container, ...] | None
+) -> tuple[tuple[str, int], ...]:
+    ports = named_ports(PodSpec(containers=containers, init_containers=init_containers))
+    return tuple((f"{space};{name}", number) for name, number in ports.items() for space in ("", namespace))
 
 
 def port_numbers(reader: Reader, selected: Selection) -> tuple[int, ...]:
@@ -177,7 +185,7 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
     if not (targets or peers):
         return []
     items: list[Item] = []
-    own, ports = holder(reader, pod)[0], named_ports(pod)
+    own, ports = holder(reader, pod)[0], named_ports(pod.spec)
     for net in pod_nets(reader, pod)[0]:
         owner = port_name(own, space, net.provider)
         lease = own_lease(reader, owner, space, own) if net.is_ovn else None

@@ -289,7 +289,7 @@ def _by_vip(pod: Pod) -> tuple[str, ...]:
 
 def _by_pair(pod: Pod) -> tuple[str, ...]:
     names = pod.metadata.annotation(annotation("aaps"))
-    return tuple(f"{pod.metadata.namespace}/{name}" for name in listed(names))
+    return tuple(f"{pod.metadata.namespace}/{name}" for name in listed(names)) if names else ()
 
 
 def _by_subnet(vip: Vip) -> tuple[str, ...]:

@@ -194,7 +194,7 @@ class ControllerState:
             changes = self.compare(table, key, members)
             return self._noted(table, key, members, list(self.memberships.without_coming(changes)))
         changes = self.diff(table, key)
-        if table != "Logical_Switch_Port":
+        if table != "Logical_Switch_Port" or not changes:
             return changes
         if self.engine.desired.early(table, key):
             changes = [change for change in changes if not isinstance(change, Insert)]

@@ -189,6 +189,8 @@ class Differ:
     def _members(self, table: str, key: Key, row: Row | None, actual: ActualRow) -> list[Change]:
         wanted = self._desired.members(table, key)
         owned = row.members if row is not None else ()
+        if not (owned or wanted):
+            return []
         changes: list[Change] = []
         for column in dict.fromkeys((*owned, *wanted)):
             if not self._actual.has_column(table, column):

@@ -106,6 +106,8 @@ class Engine:
         stale = False
         if self.world.has_changes():
             self._spread_changes()
+        if not (self._urgent or self._suspects or self._crowds or self._normal):
+            return False
         for node in self.units_for(table, key):
             self._freshen(node)
             if node in self._urgent or node in self._normal or any(node in crowd for crowd in self._crowds):
@@ -192,7 +194,7 @@ class Engine:
             for key in list(self.world.keys(unit.table)):
                 yield UnitKey(unit.name, key)
         for node in list(self.desired.units()):
-            if self.world.get(self._units[node.unit].table, node.key) is None:
+            if not self._exists(node):
                 yield node
 
     def mend_queries(self, answers: Mapping[Query, Any]) -> None:
@@ -213,13 +215,12 @@ class Engine:
         """Mark what has to be looked at because of what has changed in the World."""
         fresh: dict[Source, None] = {}
         for cell in self.world.take_changes():
-            gone = self.world.get(cell.space, cell.key) is None
             for unit in self._by_table.get(cell.space, ()):
                 if unit.name in self._asleep:
                     continue
                 node = UnitKey(unit.name, cell.key)
                 # A unit that looks at its object only through questions runs again when an answer changes.
-                if gone or self._readers.has(cell, node) or node not in self._reads:
+                if node not in self._reads or self._readers.has(cell, node) or not self._exists(node):
                     self._mark(node, urgent=True)
             if cell in self._readers:
                 fresh[cell] = None
@@ -346,11 +347,14 @@ class Engine:
     def _evaluate_unit(self, node: UnitKey) -> None:
         self.evaluations += 1
         items, reads = self._reader.noted(self.run, node) if node.unit not in self._asleep else ((), ())
-        exists = self.world.get(self._units[node.unit].table, node.key) is not None
-        self._link(node, reads if items or exists else ())
+        self._link(node, reads if items or self._exists(node) else ())
         self.desired.set(node, items)
         while len(self._idle) > _IDLE:
             self._forget_query(next(iter(self._idle)))
+
+    def _exists(self, node: UnitKey) -> bool:
+        """Whether the World has the value that a unit is run for."""
+        return self.world.get(self._units[node.unit].table, node.key) is not None
 
     def _evaluate_query(self, query: Query) -> None:
         self._answers[query], reads = self._run(query)
@@ -364,7 +368,7 @@ class Engine:
         old = self._reads.get(node, ())
         if old == reads:
             return
-        known, kept = set(old), set(reads) if old else ()
+        known, kept = (set(old), set(reads)) if old else ((), ())
         for source in old:
             if source not in kept:
                 self._unlink(source, node)

@@ -13,7 +13,7 @@ import msgspec
 
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.world import Cell, World, cell
+from ovnbridge.engine.world import Cell, World
 
 V = TypeVar("V")
 
@@ -78,7 +78,7 @@ class Reader:
         """One World value, or None. Tables of Kubernetes kinds are named by their type: `get(Pod, "default/web")`."""
         if not isinstance(table, str):
             table = table.__name__
-        self._seen[cell((table, key))] = None
+        self._seen[Cell(table, key)] = None
         return self._world.get(table, key)
 
     def keys(self, table: str) -> list[str]:

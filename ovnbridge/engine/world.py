@@ -8,13 +8,13 @@ that touches nothing we keep costs one comparison and reaches nobody.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from functools import partial
-from typing import Any, Final, NamedTuple, TypeAlias
+from itertools import repeat
+from typing import Any
 
 import msgspec
 
 
-class Cell(NamedTuple):
+class Cell(msgspec.Struct, frozen=True, gc=False):
     """One thing that can be read and can change: a value, the key set of a table, or one index entry.
 
     `space` is a table's name, `"keys:TABLE"` or `"index:NAME"`.
@@ -24,13 +24,6 @@ class Cell(NamedTuple):
     key: str
 
 
-cell: Final[Callable[[tuple[str, str]], Cell]] = partial(tuple.__new__, Cell)
-"""`Cell` of a pair, in a third of the time: every look at the World makes one."""
-
-
-_Entries: TypeAlias = tuple[tuple[str, Hashable], ...]
-
-
 class Index(msgspec.Struct, frozen=True):
     """A declared index: `keys(value)` gives the index keys under which a table's value is found."""
 
@@ -38,9 +31,9 @@ class Index(msgspec.Struct, frozen=True):
     table: str
     keys: Callable[[Any], Iterable[str]]
 
-    def entries(self, key: str, value: Any) -> _Entries:
+    def entries(self, key: str, value: Any) -> Iterable[tuple[str, Hashable]]:
         """(index key, what is found there)."""
-        return tuple([(entry, key) for entry in entries]) if (entries := self.keys(value)) else ()
+        return zip(entries, repeat(key)) if (entries := self.keys(value)) else ()
 
 
 class Catalogue(msgspec.Struct, frozen=True):
@@ -54,9 +47,9 @@ class Catalogue(msgspec.Struct, frozen=True):
     table: str
     mentions: Callable[[Any], Iterable[tuple[str, Hashable]]]
 
-    def entries(self, key: str, value: Any) -> _Entries:
+    def entries(self, key: str, value: Any) -> Iterable[tuple[str, Hashable]]:
         """(index key, what is found there)."""
-        return tuple(self.mentions(value))
+        return self.mentions(value)
 
 
 class World:
@@ -67,7 +60,7 @@ class World:
         """Grows with every change."""
         self._tables: dict[str, dict[str, Any]] = {}
         self._indexes: dict[str, dict[str, dict[Any, int]]] = {}
-        """Name → index key → what is found there, and how many values put it there."""
+        """Name → index key → what is found there, and how often values put it there."""
         self._by_table: dict[str, list[tuple[Index | Catalogue, str]]] = {}
         """Table → its indexes, each with the space of its cells."""
         self._key_sets: dict[str, Cell] = {}
@@ -92,12 +85,13 @@ class World:
             rows[key] = value
         if old is None or value is None:
             self._changes[self._key_sets[table]] = None
-        self._changes[cell((table, key))] = None
+        self._changes[Cell(table, key)] = None
         for index, space in self._by_table.get(table, ()):
-            went = index.entries(key, old) if old is not None else ()
-            came = index.entries(key, value) if value is not None else ()
-            if went != came:
-                self._reindex(self._indexes[index.name], space, went, came)
+            # In this order, what both values have in an index is never missing there, and so is no change.
+            if value is not None and (came := index.entries(key, value)):
+                self._enter(self._indexes[index.name], space, came)
+            if old is not None and (went := index.entries(key, old)):
+                self._withdraw(self._indexes[index.name], space, went)
         return True
 
     def replace(self, table: str, values: Mapping[str, Any]) -> list[str]:
@@ -144,30 +138,26 @@ class World:
                 twin.put(table, key, value)
         return twin
 
-    def _reindex(self, found: dict[str, dict[Any, int]], space: str, went: _Entries, came: _Entries) -> None:
-        before = dict.fromkeys(went) if len(went) > 1 else went
-        after = dict.fromkeys(came) if len(came) > 1 else came
-        for pair in before:
-            if pair not in after:
-                entry, thing = pair
-                things = found[entry]
-                things[thing] -= 1
-                if not things[thing]:
-                    del things[thing]
-                    if not things:
-                        del found[entry]
-                    self._changes[cell((space, entry))] = None
-        for pair in after:
-            if pair not in before:
-                entry, thing = pair
-                present = found.get(entry)
-                if present is None:
-                    present = found[entry] = {}
-                if thing in present:
-                    present[thing] += 1
-                else:
-                    present[thing] = 1
-                    self._changes[cell((space, entry))] = None
+    def _enter(self, found: dict[str, dict[Any, int]], space: str, entries: Iterable[tuple[str, Hashable]]) -> None:
+        for entry, thing in entries:
+            things = found.get(entry)
+            if things is None:
+                things = found[entry] = {}
+            if thing in things:
+                things[thing] += 1
+            else:
+                things[thing] = 1
+                self._changes[Cell(space, entry)] = None
+
+    def _withdraw(self, found: dict[str, dict[Any, int]], space: str, entries: Iterable[tuple[str, Hashable]]) -> None:
+        for entry, thing in entries:
+            things = found[entry]
+            things[thing] -= 1
+            if not things[thing]:
+                del things[thing]
+                if not things:
+                    del found[entry]
+                self._changes[Cell(space, entry)] = None
 
 
 _NOTHING: Mapping[Any, int] = {}

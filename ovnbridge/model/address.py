@@ -41,17 +41,15 @@ _BETWEEN_ADDRESSES: Final = re.compile(r"(,|/|\.\.)")
 _OCTETS: Final = {str(number): number for number in range(256)}
 
 
-@lru_cache(maxsize=1024)  # several questions about one address follow each other
 def _ipv4(text: str) -> int | None:
     """An IPv4 address as an integer, None for everything else; `ipaddress` takes ten times as long."""
     parts = text.split(".")
     if len(parts) != 4:
         return None
     try:
-        first, second, third, fourth = [_OCTETS[part] for part in parts]
+        return _OCTETS[parts[0]] << 24 | _OCTETS[parts[1]] << 16 | _OCTETS[parts[2]] << 8 | _OCTETS[parts[3]]
     except KeyError:
         return None
-    return first << 24 | second << 16 | third << 8 | fourth
 
 
 def family(text: str) -> Family | None:
@@ -100,7 +98,7 @@ def split(text: str) -> tuple[str, str]:
 
 def join(v4: str, v6: str) -> str:
     """v4 then v6, comma without blank, empty ones left out."""
-    return ",".join(filter(None, (v4, v6)))
+    return f"{v4},{v6}" if v4 and v6 else v4 or v6
 
 
 @lru_cache(maxsize=8192)

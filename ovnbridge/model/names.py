@@ -108,11 +108,13 @@ def named_set(owner: str, rest: str) -> str:
     return set_name(f"_{owner}.{rest}" if owner[:1].isdigit() else f"{owner}.{rest}")
 
 
+@lru_cache(maxsize=8192)
 def node_group(node: str) -> str:
     """Port group of all pods on a node."""
     return set_name(node_port_name(node))
 
 
+@lru_cache(maxsize=8192)
 def subnet_node_group(subnet: str, node: str) -> str:
     """Port group of a distributed subnet's pods on a node."""
     return named_set(subnet, node)

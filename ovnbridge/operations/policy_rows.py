@@ -146,7 +146,7 @@ class Reach:
     def port_number(self, target: End, protocol: str, name: str) -> int | None:
         """The number of a pod's named port."""
         pod = self._world.get("Pod", target.name)
-        return named_ports(pod).get(f"{protocol.upper()}/{name}") if isinstance(pod, Pod) else None
+        return named_ports(pod.spec).get(f"{protocol.upper()}/{name}") if isinstance(pod, Pod) else None
 
     # -- verdicts
 

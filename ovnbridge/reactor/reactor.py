@@ -107,7 +107,7 @@ class Reactor:
         self._rows, self._objects, self._owned_rows = rows, objects, actual_rows
         self._deciding = True
         desired = self.engine.desired
-        self.allocator.touch_claims([*desired.claims(), *self.world.keys("IP")])
+        self.allocator.touch_claims(dict.fromkeys((*desired.claims(), *self.world.keys("IP"))))
         self.touch_all()
         for kind, key in desired.object_keys():
             objects.touch(kind, key)

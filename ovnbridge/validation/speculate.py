@@ -6,6 +6,7 @@ concerns and not what the cluster holds.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
@@ -29,10 +30,10 @@ class Speculation(Reader):
         """(index, entry) → what is found there by the change (True), or not any more (False)."""
         for index in indexes:
             if index.table == table:
-                before = set(index.entries(key, old)) if old is not None else set()
+                before = Counter(index.entries(key, old) if old is not None else ())
                 after = set(index.entries(key, value)) if value is not None else set()
-                for entry, thing in before ^ after:
-                    others = self._world.lookup(index.name, entry).get(thing, 0) > 1
+                for entry, thing in before.keys() ^ after:
+                    others = self._world.lookup(index.name, entry).get(thing, 0) > before[entry, thing]
                     self._entries.setdefault((index.name, entry), {})[thing] = (entry, thing) in after or others
         cells = [self._candidate, *(Cell(f"index:{name}", entry) for name, entry in self._entries)]
         if (old is None) != (value is None):
@@ -44,7 +45,7 @@ class Speculation(Reader):
         """One value, or None."""
         if not isinstance(table, str):
             table = table.__name__
-        return self._value if (table, key) == self._candidate else self._world.get(table, key)
+        return self._value if Cell(table, key) == self._candidate else self._world.get(table, key)
 
     def keys(self, table: str) -> list[str]:
         """All keys of a table, sorted."""
