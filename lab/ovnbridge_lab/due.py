@@ -41,6 +41,13 @@ class Due:
                 deniable.add((source, target))
         return Matrix(answers, frozenset(deniable))
 
+    def reaches_outside(self, pod: str) -> bool:
+        """Whether the outside must answer a pod: nodes translate its address, and nothing may deny it."""
+        spec = self._subnets.get(self._note(pod, "logical_switch"), {})
+        if not spec.get("natOutgoing") or spec.get("natOutgoingPolicyRules"):
+            return False
+        return not self._apart(pod, "") and not self._may_be_denied(pod, "")
+
     def _apart(self, source: str, target: str) -> bool:
         """Different VPCs. Their addresses may be the same, so even an answer would say nothing."""
         return self._router(source) != self._router(target)

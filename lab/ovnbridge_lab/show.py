@@ -134,7 +134,24 @@ async def _show_reach(lab: Lab) -> bool:
             print(counted.table())
         print()
         good = good and counted.ok
-    return await show_services(lab, pods, due) and good
+    return all([good, await show_services(lab, pods, due), await _show_way_out(lab, pods, due)])
+
+
+async def _show_way_out(lab: Lab, pods: list[str], due: Due) -> bool:
+    """One pod asks the host outside, which answers with the address that it sees. Returns whether it did."""
+    pod = next(filter(due.reaches_outside, pods), None)
+    if pod is None or not lab.options.cni:
+        return True
+    namespace, _, name = pod.partition("/")
+    own = await lab.kubectl("-n", namespace, "get", "pod", name, "-o", "jsonpath={.status.podIP}")
+    hosts = [f"[{a}]" if ":" in a else a for a in lab.options.outside_addresses if (":" in a) == (":" in own)]
+    if not hosts:
+        return True
+    seen = (await lab.exec(name, "curl", "-sgm3", hosts[0], namespace=namespace, check=False)).stdout.strip()
+    print(
+        f"\n{pod} ({own}) asks http://{hosts[0]} outside\n  {f'it is seen there as {seen}' if seen else 'no answer'}\n"
+    )
+    return bool(seen)
 
 
 async def _connections(lab: Lab, pods: list[str]) -> Matrix:
