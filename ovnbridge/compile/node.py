@@ -15,11 +15,13 @@ from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Event, Item
+from ovnbridge.engine.world import Catalogue
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import annotation, node_group, node_port_name
-from ovnbridge.model.resource import NODE
+from ovnbridge.model.names import NON_TUNNEL_IPS, annotation, node_group, node_port_name
+from ovnbridge.model.resource import NODE, SUBNET
 
 
 class NodeView(msgspec.Struct, frozen=True):
@@ -131,9 +133,23 @@ def _policies(name: str, internal: str, join: str, opts: Options) -> Iterator[It
             yield router_policy(opts.cluster_router, 30000, match, "reroute", {hops[family]}, ids)
 
 
+def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:
+    told = node.metadata.annotation(NON_TUNNEL_IPS).split(",")
+    return [("", own) for own in _internal(node).split(",") if own and own in told]
+
+
+def _published(reader: Reader, _: str) -> Iterator[Item]:
+    """Agents do not watch other Nodes. What their tunnels do not tell of them, they read on the join Subnet."""
+    name = options(reader).node_switch
+    join, text = reader.get(Subnet, name), ",".join(reader.by(NON_TUNNEL_IPS, ""))
+    if join is not None and (text or join.metadata.annotation(NON_TUNNEL_IPS)):
+        yield Annotations("Subnet", name, {NON_TUNNEL_IPS: text or None})
+
+
 FEATURE = Feature(
     name="node",
-    kinds=(Kind(NODE, Node),),
-    units=(Unit("node", "Node", _node),),
+    kinds=(Kind(NODE, Node), Kind(SUBNET, Subnet)),
+    units=(Unit("node", "Node", _node), Unit("non-tunnel-ips", "Options", _published)),
+    indexes=(Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),),
     owns={"Port_Group": ownership.node_or_u2o_group, "Logical_Router_Policy": ownership.policy_of_subnet_or_node},
 )

@@ -1,5 +1,5 @@
-"""The kernel of a node as tables: routes, ip rules, what our one nftables table holds, other firewalls' chains,
-where senders of datagrams may be led to, and the ports that answer load balancers outside.
+"""The kernel of a node as tables: links, routes, ip rules, what our one nftables table holds, other firewalls' chains,
+rate limits, where senders of datagrams may be led to, and the ports that answer load balancers outside.
 
 The same declarations as for OVN's tables (`model/ovn.py`), so that units, differ and `explain` treat both alike. The
 rows are made by the functions in `node/compile/rows.py`, read and written by `node/nftables.py` and `node/routing.py`.
@@ -15,6 +15,9 @@ from ovnbridge.model.ovn import TableFacts
 NFT_SET: Final = "NftSet"
 NFT_MAP: Final = "NftMap"
 NFT_CHAIN: Final = "NftChain"
+LINK: Final = "Link"
+QDISC: Final = "Qdisc"
+STATIC_MAC: Final = "StaticMac"
 ROUTE: Final = "Route"
 RULE: Final = "Rule"
 HOST_CHAIN: Final = "HostChain"
@@ -27,6 +30,13 @@ _TABLES: Final = (
     TableFacts(name=NFT_MAP, key=("name",), columns=("definition", "elements"), rank=20),
     TableFacts(name=NFT_CHAIN, key=("name",), columns=("hook", "rules"), rank=30),
     TableFacts(
+        name=LINK,
+        key=("name",),
+        columns=("mac", "mtu", "queue_length", "up", "addresses", "link_local", "tx_checksum"),
+        inserted=False,
+        rank=35,
+    ),
+    TableFacts(
         name=ROUTE,
         key=("table", "prefix"),
         columns=("table", "gateway", "source", "scope", "protocol", "metric"),
@@ -37,6 +47,8 @@ _TABLES: Final = (
     TableFacts(name=UDP_SERVICE, key=("address", "port"), columns=("backends",), rank=70),
     TableFacts(name=LOCAL_ADDRESS, key=("address",), columns=(), rank=80),
     TableFacts(name=HEALTH_PORT, key=("port",), columns=("service", "endpoints"), rank=90),
+    TableFacts(name=QDISC, key=("name",), columns=("netns", "limited"), inserted=False, rank=100),
+    TableFacts(name=STATIC_MAC, key=("bridge", "vlan", "mac"), columns=("port",), rank=110),
 )
 
 KERNEL: Final[Mapping[str, TableFacts]] = {table.name: table for table in _TABLES}

@@ -22,6 +22,9 @@ LONGEST_NAME: Final = 253
 NODE_ALLOCATED: Final = "ovn.kubernetes.io/allocated"
 ENCRYPTS: Final = "ovn.kubernetes.io/encrypts_tunnels"
 """Annotation of a Node whose agent has keys for encrypted tunnels, and a kernel and a daemon to use them."""
+NON_TUNNEL_IPS: Final = "ovnbridge.io/non-tunnel-ips"
+"""InternalIPs at which no tunnel ends, comma separated. An agent annotates its Node with its own; the controller
+annotates the join Subnet with those of all nodes."""
 
 
 def is_ovn(provider: str) -> bool:

@@ -104,6 +104,8 @@ class Agent:
                 service_cidrs=options.service_cidrs,
                 primary=options.host.primary,
                 encap_checksum=options.host.encap_checksum,
+                network_type=options.host.network_type,
+                vxlan_tx_off=options.host.vxlan_tx_off,
                 mirror=options.mirror,
                 mirror_all=options.mirror_all,
                 probe_relay=options.probe_relay,
@@ -132,10 +134,9 @@ class Agent:
         self.traffic = PodTraffic(
             cluster=cluster,
             switch=switch,
-            ports=self.machine.ports,
+            machine=self.machine,
             kernel=self.kernel,
             reporter=reporter,
-            mirror=options.mirror,
         )
         self.probes = ProbeRelay(
             cluster=cluster, machine=self.machine, switch=switch, kernel=self.kernel, port=options.probe_relay

@@ -98,6 +98,7 @@ class ClusterView:
         if isinstance(obj, Subnet):
             status = SubnetStatus(
                 conditions=tuple(c for c in obj.status.conditions if c.type == "Validated"),
+                u2o_interconnection_mac=obj.status.u2o_interconnection_mac,
                 activate_gateway=obj.status.activate_gateway,
                 nat_outgoing_policy_rules=obj.status.nat_outgoing_policy_rules,
             )

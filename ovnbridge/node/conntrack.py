@@ -20,7 +20,8 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change, Update
 from ovnbridge.model.kernel import UDP_SERVICE
 from ovnbridge.model.service import Backend
-from ovnbridge.node.kernel_tables import Rows
+from ovnbridge.node.kernel_tables import Rows, wanted_rows
+from ovnbridge.node.ovs import appctl
 
 _FLOW: Final = re.compile(
     r"^udp.*?dst=([^\s,]+)[\s,]sport=\d+[\s,]dport=(\d+).*?src=([^\s,]+)[\s,]dst=[^\s,]+[\s,]sport=(\d+)", re.MULTILINE
@@ -44,7 +45,7 @@ class Conntrack:
 
     async def read(self, desired: DesiredStore) -> Rows:
         """The wanted rows, with the backends that senders have besides. Raises OSError."""
-        rows = {at: row.columns for at in desired.row_keys() if at[0] == UDP_SERVICE and (row := desired.row(*at))}
+        rows = wanted_rows(desired, UDP_SERVICE)
         if not rows:
             return {}
         try:
@@ -52,10 +53,10 @@ class Conntrack:
                 await self._rules()
         except TimeoutError:
             pass  # rules that the kernel refuses are somebody else's problem
-        found = {at: set(columns["backends"]) for at, columns in rows.items()}  # type: ignore[arg-type]
+        found = {(UDP_SERVICE, key): set(columns["backends"]) for key, columns in rows.items()}
         texts = [await _run("conntrack", "-L", "-p", "udp", "-f", family, "-g") for family in ("ipv4", "ipv6")]
         if self._userspace():
-            texts.append(await _run("ovs-appctl", "dpctl/dump-conntrack"))
+            texts.append(await appctl("dpctl/dump-conntrack"))
         for service, backend in flows("\n".join(texts)):
             if (at := (UDP_SERVICE, service)) in found:
                 found[at].add(str(backend))
@@ -81,7 +82,7 @@ class Conntrack:
             word = "ct_ipv6" if six else "ct_nw"
             sent = f"{word}_dst={address},ct_nw_proto=17,ct_tp_dst={port}"
             answered = f"{word}_src={backend.address},ct_nw_proto=17,ct_tp_src={backend.port}"
-            await _run("ovs-appctl", "dpctl/flush-conntrack", sent, answered)
+            await appctl("dpctl/flush-conntrack", sent, answered)
 
 
 async def again(changed: asyncio.Event, look: Callable[[], None]) -> None:

@@ -1,11 +1,10 @@
-"""Looks at this machine: chooses where tunnels end, gives `ovn0` its addresses, and tells Kubernetes about it.
+"""Looks at this machine: chooses where tunnels end, and tells Kubernetes about it.
 
-Rows of Open vSwitch, routes and all other rules are the business of `machine`, which hears from here what the kernel
-notifies.
+Rows of Open vSwitch, links, routes and all other rules are the business of `machine`, which hears from here what the
+kernel notifies.
 
 Woken by the three sources: Kubernetes (`cluster`), the replica of the local Open vSwitch (`ovs`), the kernel
-(`host_kernel`). Each time everything is compared and only differences are written, so a restart on an unchanged node
-writes nothing, and what somebody removes comes back. Spec: node B2-B4, B6.
+(`host_kernel`). It changes nothing on the machine. Spec: node B2-B4, B6.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.model.kube import Node
+from ovnbridge.model.names import NON_TUNNEL_IPS
 from ovnbridge.node import host_kernel, plan, probe
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.host_kernel import HostState
@@ -105,7 +105,7 @@ class Host:
             self._dirty.clear()
             try:
                 await self.reconcile()
-            except (OSError, LookupError) as error:
+            except OSError as error:
                 self._problem("host", str(error))
                 await self._pause(delay)
                 delay = min(delay * 2, _RETRY_SECONDS[1])
@@ -135,7 +135,7 @@ class Host:
             self._dirty.set()
 
     def _concerned(self, data: bytes) -> bool:
-        return host_kernel.concerns_host(data, self._watched)
+        return host_kernel.concerns_host(data, self._watched, self._machine.links)
 
     async def node_port_served(self, *, timeout: float) -> None:
         """Wait until OVN serves `ovn0`, at most `timeout` seconds."""
@@ -144,31 +144,28 @@ class Host:
     # ---- one round
 
     async def reconcile(self) -> None:
-        """Compare and correct once. Raises OSError, LookupError."""
+        """Look once. Raises OSError."""
         node = self._cluster.node
         if node is None:
             self._problem("node", f"node {self._cluster.node_name} is not known to Kubernetes")
             return
         self._problem("node", "")
         state = await self._kernel.run(host_kernel.read)
-        await self._tunnels(node, state)
-        await self._announce_chassis(node)
+        self._tunnels(node, state)
+        self._watch(state)
+        await self._announce(node)
         port = plan.node_port(node)
         self._problem("join", "" if port else f"node {node.metadata.name} has no join address yet")
         if port is None or self._encapsulation is None:
             return
         if NODE_INTERFACE not in state.links:
             return  # vswitchd is about to make it, and the kernel will tell
-        changed = await self._kernel.run(host_kernel.configure, port, self._encapsulation.mtu)
-        if changed:
-            log.info("node interface configured", interface=NODE_INTERFACE, changed=", ".join(changed))
-            state = await self._kernel.run(host_kernel.read)
         self._machine.survey(state.ips)
-        self._watch(state)
-        self.port = port
-        self.configured.set()
+        if state.links[NODE_INTERFACE].up and state.ips.issuperset(port.ips):
+            self.port = port
+            self.configured.set()
 
-    async def _tunnels(self, node: Node, state: HostState) -> None:
+    def _tunnels(self, node: Node, state: HostState) -> None:
         """Choose where tunnels end; when that is impossible now, what was chosen before stands."""
         options = self._options
         try:
@@ -195,23 +192,22 @@ class Host:
             self._encapsulation = chosen
             self._machine.tunnels_end(chosen)
             self._cluster.node_changed()
-        self._watch(state)
-        tunnel = host_kernel.TUNNEL_LINKS.get(options.network_type, "")
-        if tunnel in state.links:
-            tx_off = options.network_type == "geneve" or options.vxlan_tx_off
-            if changed := await self._kernel.run(host_kernel.tend_tunnel, tunnel, tx_off=tx_off):
-                log.info("tunnel link configured", interface=tunnel, changed=", ".join(changed))
 
     def _watch(self, state: HostState) -> None:
-        names = {NODE_INTERFACE, *host_kernel.TUNNEL_LINKS.values()}
-        if self._encapsulation is not None:
-            names.add(self._encapsulation.interface)
+        names = {NODE_INTERFACE, self._encapsulation.interface if self._encapsulation else ""}
         self._watched = {link.index for name, link in state.links.items() if name in names}
 
-    async def _announce_chassis(self, node: Node) -> None:
-        chassis = self._switch.external_ids().get("system-id", "")
-        if chassis and node.metadata.annotation(CHASSIS) != chassis:
-            await self._reporter.annotate_node({CHASSIS: chassis})
+    async def _announce(self, node: Node) -> None:
+        """Tell the controller the chassis, and the addresses that other nodes do not learn from their tunnels."""
+        notes = {}
+        if chassis := self._switch.external_ids().get("system-id"):
+            notes[CHASSIS] = chassis
+        if self._encapsulation is not None:
+            others = set(plan.internal_ips(node).values()) - {self._encapsulation.ip}
+            notes[NON_TUNNEL_IPS] = ",".join(sorted(others))
+        changed = {name: text or None for name, text in notes.items() if node.metadata.annotation(name) != text}
+        if changed:
+            await self._reporter.annotate_node(changed)
 
     def _problem(self, subject: str, text: str) -> None:
         """Log a problem when it appears and when it is gone."""

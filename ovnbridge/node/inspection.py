@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ovnbridge.engine.diff import Change, Delete, Insert
+from ovnbridge.engine.diff import Change, Delete, Insert, Mutate
 from ovnbridge.engine.feature import Features
 from ovnbridge.model.kernel import HEALTH_PORT
 from ovnbridge.node import host_kernel
 from ovnbridge.node.cluster import ClusterView
-from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
+from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY, probes
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.kernel import Kernel
 from ovnbridge.node.machine import Machine
@@ -54,10 +54,14 @@ async def _compare(
         machine.tunnels_end(_chosen(switch))
         machine.survey((await kernel.run(host_kernel.read)).ips)
         machine.engine.settle()
-        # Health ports are served by the agent's process: this one has none.
-        return [change for change in await machine.compare() if change.table != HEALTH_PORT]
+        return [change for change in await machine.compare() if not _only_the_agent_knows(change)]
     finally:
         kernel.close()
+
+
+def _only_the_agent_knows(change: Change) -> bool:
+    """Its process serves health ports, and finds out which ports of probes are open."""
+    return change.table == HEALTH_PORT or (isinstance(change, Mutate) and change.key in probes.SETS)
 
 
 def _chosen(switch: LocalSwitch) -> Encapsulation:

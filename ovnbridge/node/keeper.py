@@ -121,7 +121,7 @@ class Keeper:
             changes = [change for key in keys for change in self._differ.diff(*key, dirty[key])]
         if not changes:
             return {}
-        await self._not_in_a_quarrel(changes)
+        await self._back_off_if_undone(changes)
         refused = await self.facility.write(changes, self._desired)
         written = [change for change in changes if (change.table, change.key) not in refused]
         for change in written:
@@ -131,7 +131,7 @@ class Keeper:
             log.info("kernel changed", rows=len(names), first=", ".join(list(names)[:5]))
         return refused
 
-    async def _not_in_a_quarrel(self, changes: list[Change]) -> None:
+    async def _back_off_if_undone(self, changes: list[Change]) -> None:
         """Wait, longer each time, when the same must be written again and again: somebody else undoes it."""
         now = asyncio.get_running_loop().time()
         self._repeated = self._repeated + 1 if changes == self._written and now < self._calm_at else 0

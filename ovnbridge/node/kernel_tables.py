@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Any, TypeAlias
 
-from ovnbridge.engine.desired import RowKey
+from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import ActualRow, Change, Delete, Insert, Mutate, Update
 from ovnbridge.model.kernel import KERNEL, NFT_MAP, NFT_SET
 from ovnbridge.model.ovn import Key, Ref
@@ -17,6 +17,11 @@ Rows: TypeAlias = dict[RowKey, dict[str, Any]]
 """Columns by table and natural key. Sets and maps are replaced, never changed in place."""
 
 _EMPTY: Mapping[str, dict[str, Any]] = {NFT_SET: {"elements": frozenset()}, NFT_MAP: {"elements": {}}}
+
+
+def wanted_rows(desired: DesiredStore, table: str) -> dict[Key, Mapping[str, Any]]:
+    """Columns of a table's desired rows, by key."""
+    return {key: row.columns for name, key in desired.row_keys() if name == table and (row := desired.row(name, key))}
 
 
 class KernelTables:

@@ -19,11 +19,12 @@ import msgspec
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import ActualRow, Change
 from ovnbridge.engine.engine import Engine, Query
-from ovnbridge.model.kernel import NFTABLES
+from ovnbridge.model.kernel import LINK, NFTABLES
 from ovnbridge.node.announcer import Announcer
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile.options import HOST_ADDRESSES, OPTIONS, NodeOptions
 from ovnbridge.node.conntrack import Conntrack, again
+from ovnbridge.node.fdb import StaticMacs
 from ovnbridge.node.health_ports import HealthPorts
 from ovnbridge.node.host_firewall import HostFirewall, legacy_in_use
 from ovnbridge.node.keeper import Keeper
@@ -33,6 +34,7 @@ from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import Encapsulation
 from ovnbridge.node.ports import PodPorts
 from ovnbridge.node.routing import Routing
+from ovnbridge.node.shaping.table import Qdiscs
 from ovnbridge.node.switch_keeper import SwitchKeeper
 from ovnbridge.observe.log import logger
 
@@ -41,7 +43,7 @@ log = logger(__name__)
 V = TypeVar("V")
 _SLICE: Final = 0.02
 _STEPS: Final = 16
-_OLD_FIREWALL_SECONDS: Final = 5.0
+_POLL_SECONDS: Final = 5.0
 _NETFILTER: Final = 12
 _NFTABLES_GROUP: Final = 1 << 6
 _HEADER: Final = struct.Struct("=IHHII")
@@ -71,7 +73,13 @@ class Machine:
         self.ports = PodPorts(switch, self.switch, self.world, self.wake)
         self._switch = switch
         self.health = Keeper(HealthPorts(), desired, self._owns, always_read=True)
+        self.macs = Keeper(StaticMacs(switch), desired, self._owns, always_read=True)
+        self.qdiscs = Qdiscs(kernel)
+        self.limits = Keeper(self.qdiscs, desired, self._owns, always_read=True)
+        self.links: set[str] = set()
+        """Names of the links that units have spoken of; `host` listens for them."""
         self._cluster = cluster
+        self._options = options
         self._running = False
         self._wake = asyncio.Event()
         self._surveyed = asyncio.Event()
@@ -81,7 +89,7 @@ class Machine:
     @property
     def kernel_keepers(self) -> tuple[Keeper, ...]:
         """Those of the kernel's facilities."""
-        return self.rules, self.routes, self.firewall, self.senders, self.addresses, self.health
+        return self.rules, self.routes, self.firewall, self.senders, self.addresses, self.health, self.limits, self.macs
 
     @property
     def keepers(self) -> tuple[SwitchKeeper | Keeper, ...]:
@@ -92,7 +100,7 @@ class Machine:
         return table in NFTABLES or self._cluster.features.own(table, row)
 
     def survey(self, addresses: Iterable[str]) -> None:
-        """What `host` found: this machine's own addresses; routes may have changed too."""
+        """What `host` found: this machine's own addresses; links and routes may have changed too."""
         if self.world.put(HOST_ADDRESSES, "", tuple(sorted(addresses))):
             self._wake.set()
         self._surveyed.set()
@@ -133,14 +141,17 @@ class Machine:
                 async with asyncio.TaskGroup() as tasks:
                     for keeper in self.kernel_keepers:
                         tasks.create_task(keeper.run(), name=f"keeper {min(keeper.tables)}")
-                    tasks.create_task(self._look_at_old_firewalls(), name="old firewalls")
+                    tasks.create_task(self._poll(), name="poll")
                     tasks.create_task(again(self._senders_changed, self.senders.look), name="senders")
             finally:
                 loop.remove_reader(monitor.fileno())
 
-    async def _look_at_old_firewalls(self) -> None:
+    async def _poll(self) -> None:
+        """Look at the facilities that send no notifications, where they are in use."""
         while True:
-            await asyncio.sleep(_OLD_FIREWALL_SECONDS)
+            await asyncio.sleep(_POLL_SECONDS)
+            if self.macs.rows.rows:
+                self.macs.look()
             if legacy_in_use():
                 self.firewall.look()
 
@@ -178,6 +189,10 @@ class Machine:
         refused = {" ".join(map(str, key)): why for keeper in self.keepers for key, why in keeper.problems.items()}
         return {"rows": msgspec.to_builtins(rows), "refused": refused}
 
+    async def options(self) -> dict[str, Any]:
+        """The flags that units read: `doctor` runs them with the same."""
+        return msgspec.structs.asdict(self._options)
+
     async def _settle(self) -> None:
         self._wake.clear()
         end = time.monotonic() + _SLICE
@@ -186,6 +201,7 @@ class Machine:
                 await asyncio.sleep(0)
                 end = time.monotonic() + _SLICE
         touched = self.engine.desired.take_touched()
+        self.links.update(str(key) for table, key in touched.rows if table == LINK)
         for keeper in self.keepers:
             rows = {key: members for key, members in touched.rows.items() if key[0] in keeper.tables}
             if rows:

@@ -31,6 +31,7 @@ from pyroute2.netlink.rtnl import (
     RTM_NEWADDR,
     RTM_NEWLINK,
     RTM_NEWNEIGH,
+    RTM_NEWQDISC,
     RTM_NEWROUTE,
     RTM_NEWRULE,
 )
@@ -39,6 +40,7 @@ from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 from pyroute2.netlink.rtnl.ndmsg import ndmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
+from pyroute2.netlink.rtnl.tcmsg import tcmsg
 
 IFF_UP: Final = 1
 IFA_F_NODAD: Final = 0x02
@@ -66,6 +68,7 @@ _HEADER: Final = struct.Struct("=IHHII")
 _RECEIVE: Final = 1 << 18
 _DECODERS: Final[dict[int, Callable[[bytes], Any]]] = {
     RTM_NEWLINK: ifinfmsg,
+    RTM_NEWQDISC: tcmsg,
     RTM_NEWADDR: ifaddrmsg,
     RTM_NEWROUTE: rtmsg,
     RTM_NEWNEIGH: ndmsg,
@@ -246,6 +249,16 @@ def get_link(name: str) -> Any:
 def get_links() -> Any:
     """Dump request for links."""
     return _message(ifinfmsg, RTM_GETLINK, 0, {}, [("IFLA_EXT_MASK", 0)])
+
+
+def index_in(payload: bytes, offset: int = 4) -> int:
+    """The link's index in an undecoded message about a link, an address or a queueing discipline."""
+    return int(struct.unpack_from("=i", payload, offset)[0]) if len(payload) >= offset + 4 else 0
+
+
+def address_of(message: Any) -> str:
+    """`ip/prefixlen` of a decoded address message."""
+    return f"{message.get_attr('IFA_LOCAL') or message.get_attr('IFA_ADDRESS')}/{message['prefixlen']}"
 
 
 def get_addresses() -> Any:

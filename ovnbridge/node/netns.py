@@ -93,12 +93,17 @@ def open_socket(path: str, address: str, kind: int) -> socket.socket:
     return made
 
 
+def tx_checksum(sock: socket.socket, interface: str) -> bool:
+    """Whether an interface in the namespace of `sock` leaves checksums to its device."""
+    return bool(_ethtool(sock, interface, _ETHTOOL_GTXCSUM, 0))
+
+
 def disable_tx_checksum(sock: socket.socket, interface: str) -> bool:
     """`ethtool -K interface tx off` in the namespace of `sock`; False when it is off already.
 
     Needed on every veth that originates traffic into a userspace datapath: else TCP fails and ping works (gotcha G1).
     """
-    if not _ethtool(sock, interface, _ETHTOOL_GTXCSUM, 0):
+    if not tx_checksum(sock, interface):
         return False
     _ethtool(sock, interface, _ETHTOOL_STXCSUM, 0)
     return True

@@ -6,7 +6,9 @@ Fed by the replica of the local database (`ovsdb/`, injected). `switch_keeper` w
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from ovnbridge.model.ovn import VENDOR
@@ -152,3 +154,17 @@ def changed_names(changes: Changes, table: str, *, also_modified: bool = True) -
             row = change.new if change.new is not None else change.old
             found.add(row["name"])
     return found
+
+
+async def appctl(*arguments: str) -> str:
+    """What vswitchd answers to a command of `ovs-appctl`. Raises OSError."""
+    # Our own vswitchd has a socket with a fixed name (`ovn/node.py`); ovs-appctl finds any other by its pid file.
+    fixed = Path(os.environ.get("OVS_RUNDIR", "/run/openvswitch"), "ovs-vswitchd.ctl")
+    target, pipe = str(fixed) if fixed.exists() else "ovs-vswitchd", asyncio.subprocess.PIPE
+    process = await asyncio.create_subprocess_exec(
+        "ovs-appctl", "-T30", "-t", target, *arguments, stdout=pipe, stderr=pipe
+    )
+    said, error = await process.communicate()
+    if process.returncode:
+        raise OSError(f"ovs-appctl {arguments[0]}: {error.decode().strip() or 'no answer'}")
+    return said.decode()

@@ -134,8 +134,8 @@ class Reporter:
         ]
         return max(texts)[1] if texts else ""
 
-    async def annotate_node(self, values: Mapping[str, str]) -> bool:
-        """Set annotations of this node; False when that failed."""
+    async def annotate_node(self, values: Mapping[str, str | None]) -> bool:
+        """Set annotations of this node (None removes one); False when that failed."""
         return await self._patch_node({"metadata": {"annotations": dict(values)}})
 
     async def mark_node(self, *, labels: Mapping[str, str | None], annotations: Mapping[str, str | None]) -> bool:

@@ -1,6 +1,6 @@
-"""Routes and ip rules: reads those that may be ours, and writes changes through netlink.
+"""Links, routes and ip rules: reads those that may be ours, and writes changes through netlink.
 
-Fed by `keeper` with the differ's changes of `Route` and `Rule` rows. In the main table only routes over `ovn0` are
+Fed by `keeper` with the differ's changes, links first. In the main table only routes over `ovn0` are
 rows; in other tables, all routes. They are read anew before each comparison: there are few, and an administrator's own
 route to the same place counts as present.
 """
@@ -17,11 +17,11 @@ from typing import Any, Final
 from pyroute2.netlink.rtnl import RTM_NEWROUTE, RTM_NEWRULE
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
-from ovnbridge.engine.diff import Change, Delete, Insert
-from ovnbridge.model.kernel import ROUTE, RULE
-from ovnbridge.node import netlink
+from ovnbridge.engine.diff import Change, Delete, Insert, Update
+from ovnbridge.model.kernel import LINK, ROUTE, RULE
+from ovnbridge.node import links, netlink
 from ovnbridge.node.kernel import Kernel
-from ovnbridge.node.kernel_tables import Rows
+from ovnbridge.node.kernel_tables import Rows, wanted_rows
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.netlink import MAIN_TABLE, Netlink
 
@@ -35,28 +35,26 @@ _MISSING: Final = frozenset({errno.ESRCH, errno.ENOENT, errno.ENODEV})
 class Routing:
     """See the module's docstring; a `Facility`."""
 
-    tables: Final = frozenset({ROUTE, RULE})
+    tables: Final = frozenset({LINK, ROUTE, RULE})
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
 
     async def read(self, desired: DesiredStore) -> Rows:
         """All rows. Raises OSError."""
-        wanted = {
-            key: row.columns for table, key in desired.row_keys() if table == ROUTE and (row := desired.row(table, key))
-        }
-        return await self._kernel.run(_read, wanted)
+        return await self._kernel.run(_read, wanted_rows(desired, ROUTE), wanted_rows(desired, LINK))
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
         """Make the changes one after the other. Returns what was refused, and why."""
         return await self._kernel.run(_write, changes, desired)
 
 
-def _read(wanted: Mapping[Any, Mapping[str, Any]]) -> Rows:
+def _read(wanted: Mapping[Any, Mapping[str, Any]], wanted_links: Iterable[Any]) -> Rows:
     names = dict(socket.if_nameindex())
     rows: Rows = {}
     elsewhere: Rows = {}
     with Netlink() as sock:
+        rows |= {(LINK, name): found for name in wanted_links if (found := links.read(sock, name))}
         for family in _FAMILIES:
             for message in sock.dump(netlink.get_routes(family), reply=RTM_NEWROUTE, keep=_may_concern):
                 prefix = _prefix(message, "RTA_DST", "dst_len")
@@ -106,6 +104,13 @@ def _write(changes: Sequence[Change], desired: DesiredStore) -> dict[RowKey, str
         for change in changes:
             at = change.table, change.key
             row = desired.row(*at)
+            if change.table == LINK:
+                try:
+                    if row is not None and isinstance(change, Update):
+                        links.write(sock, change, row.columns)
+                except OSError as error:
+                    refused[at] = str(error)
+                continue
             codes = sock.attempt(list(_requests(change, dict(row.columns) if row else {}, index)))
             code = codes[-1] if codes else errno.ENODEV
             if code and not (isinstance(change, Delete) and code in _MISSING):

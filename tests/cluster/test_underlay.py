@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from conftest import until
+from echo import echoing, megabyte
 from ovnbridge_lab import Lab
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -28,6 +29,11 @@ connection = socket.create_connection(("{HOSTS["node1"]}", 7007), timeout=20, so
 for line in sys.stdin:
     connection.sendall(line.encode())
     print(connection.recv(99).decode(), end="", flush=True)
+"""
+FRAME = """
+import socket, sys
+wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+wire.sendto(bytes.fromhex("ff" * 6 + sys.argv[2] + "88b5") + bytes(46), (sys.argv[1], 0))
 """
 
 
@@ -225,6 +231,25 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     for target, ip in addresses.items():
         said = (await lab.node_exec("fabric", *ping, ip, check=False)).stdout
         assert "5 received, 0%" in said, f"the wire to {target}: {said}"
+    # A bridge sees frames of the router come from the wire whenever another node routes to a pod here.
+    mac = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionMAC}")
+    for node in HOSTS:
+        await lab.node_exec("fabric", sys.executable, "-c", FRAME, f"x-{node}", mac.replace(":", ""))
+    assert "5 received" in (await lab.node_exec("fabric", *ping, addresses["ovn-default-node1"], check=False)).stdout
+    ends = {**addresses, "fabric": WIRE, "node2": lab.options.node_addresses(2)[0]}
+    for server, ip in ends.items():  # their MTUs differ
+        async with echoing(lab, server):
+            for client in ends.keys() - {server}:
+                await megabyte(lab, client, ip)
+
+    async def static(count: int) -> bool:
+        shown = await lab.node_exec("node1", "ovs-appctl", "fdb/show", "br-net1")
+        return shown.stdout.count("static") == count
+
+    await lab.node_exec("node1", "ovs-appctl", "fdb/del", "br-net1", "0", mac)  # as a restart of vswitchd does
+    await until(lambda: static(1), what="the router's entry back")
+    await lab.kubectl("patch", "subnet", "flat", "--type=merge", "-p", '{"spec": {"u2oInterconnection": false}}')
+    await until(lambda: static(0), what="the entry gone with the router")
     await lab.kubectl("delete", "pod", *addresses)
     for kind, name in (("subnet", "flat"), ("vlan", "v0"), ("provider-network", "net1")):
         await lab.kubectl("delete", kind, name)

@@ -8,14 +8,15 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import shutil
 import signal
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import pytest
 import pytest_asyncio
 from conftest import Cluster, until
+from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Lab, Network
 from test_gateway_switch import tell
 
@@ -25,32 +26,45 @@ V4, V6 = "http://203.0.113.10/", "http://[2001:db8:113::10]/"
 PYTHON = "/usr/bin/python3"
 """The one of nodes and pods; that of the tests may be where they do not see it."""
 NODES = {n: (f"172.30.0.10{n}", f"fd00:172:30::10{n}") for n in (1, 2, 3)}
-ROUTER, OWN = "172.30.0.1", "172.30.0.77"
+FAMILIES = pytest.mark.parametrize("family", [0, 1], ids=["IPv4", "IPv6"])
+"""Places in the pairs here."""
+URLS, OUTSIDE = (V4, V6), ("203.0.113.10", "2001:db8:113::10")
+ROUTER, GATEWAY, OWN = ((f"172.30.0.{n}", f"fd00:172:30::{n}") for n in (1, 10, 77))
 CENTRAL = {"gatewayType": "centralized", "natOutgoing": True}
 SUBNETS: dict[str, dict[str, Any]] = {
     "spread": {"cidrBlock": "10.61.0.0/24,fd00:10:61::/112", "natOutgoing": True},
     "central": {"cidrBlock": "10.62.0.0/24,fd00:10:62::/112", "gatewayNode": "node2,node3", **CENTRAL},
-    "several": {"cidrBlock": "10.63.0.0/24", "gatewayNode": "node1,node3", "enableEcmp": True, **CENTRAL},
-    "named": {"cidrBlock": "10.64.0.0/24", "gatewayNode": f"node3:{OWN}", **CENTRAL},
+    "several": {
+        "cidrBlock": "10.63.0.0/24,fd00:10:63::/112",
+        "gatewayNode": "node2,node3",
+        "enableEcmp": True,
+        **CENTRAL,
+    },
+    "named": {"cidrBlock": "10.64.0.0/24", "gatewayNode": f"node3:{OWN[0]}", **CENTRAL},
     "choosy": {
-        "cidrBlock": "10.65.0.0/24",
+        "cidrBlock": "10.65.0.0/24,fd00:10:65::/112",
         "natOutgoing": True,
         "natOutgoingPolicyRules": [
-            {"match": {"srcIPs": "10.65.0.8/29", "dstIPs": "203.0.113.0/24"}, "action": "forward"},
-            {"match": {"dstIPs": "203.0.113.0/24"}, "action": "nat"},
+            {"match": {"srcIPs": "10.65.0.0/29", "dstIPs": "203.0.113.0/24"}, "action": "nat"},
+            {"match": {"srcIPs": "fd00:10:65::/125", "dstIPs": "2001:db8:113::/64"}, "action": "nat"},
+            {"match": {"dstIPs": "203.0.113.0/24"}, "action": "forward"},
+            {"match": {"dstIPs": "2001:db8:113::/64"}, "action": "forward"},
         ],
     },
-    "plain": {"cidrBlock": "10.66.0.0/24", "natOutgoing": False},
+    "plain": {"cidrBlock": "10.66.0.0/24,fd00:10:66::/112", "natOutgoing": False},
     "handed": {
-        "cidrBlock": "10.67.0.0/24",
+        "cidrBlock": "10.67.0.0/24,fd00:10:67::/112",
         "natOutgoing": False,
-        "externalEgressGateway": "172.30.0.10",
+        "externalEgressGateway": ",".join(GATEWAY),
         "policyRoutingPriority": 1001,
         "policyRoutingTableID": 1001,
     },
 }
-SPREAD = 'cidr="10.61.0.0/24",direction="egress"'
-PODS = {**{name: (name, "") for name in SUBNETS}, "choosy-forward": ("choosy", "10.65.0.9")}
+PODS = {
+    **{name: (name, "") for name in SUBNETS},
+    "choosy": ("choosy", "10.65.0.2,fd00:10:65::2"),
+    "choosy-forward": ("choosy", "10.65.0.9,fd00:10:65::9"),
+}
 
 
 def subnet(name: str, **changes: Any) -> dict[str, Any]:
@@ -73,11 +87,13 @@ async def apply(cluster: Cluster, *objects: dict[str, Any]) -> None:
 async def out() -> AsyncIterator[Cluster]:
     """A dual-stack lab with a pod on node1 for each setting."""
     network = Network(
-        pods="10.16.0.0/16,fd00:10:16::/112", join="100.64.0.0/16,fd00:100:64::/112", services="10.96.0.0/12"
+        pods="10.16.0.0/16,fd00:10:16::/112",
+        join="100.64.0.0/16,fd00:100:64::/112",
+        services="10.96.0.0/12,fd00:10:96::/112",
     )
     async with Lab(nodes=3, network=network) as lab:
         cluster = Cluster(lab, counts_requests=False)
-        await lab.node_exec("node3", "ip", "address", "add", f"{OWN}/24", "dev", "br-phy")
+        await lab.node_exec("node3", "ip", "address", "add", f"{OWN[0]}/24", "dev", "br-phy")
         await apply(cluster, *(subnet(name) for name in SUBNETS))
         await apply(cluster, *(pod(name, *place) for name, place in PODS.items()))
         await lab.wait_pods("default")
@@ -88,6 +104,18 @@ async def seen(cluster: Cluster, name: str, url: str = V4) -> str:
     """The address that the host outside sees; empty when no answer arrives."""
     asked = await cluster.lab.exec(name, "curl", "-sgm2", url, check=False)
     return str(asked.stdout).strip()
+
+
+async def all_seen(cluster: Cluster, name: str, url: str) -> set[str]:
+    """The same of 24 connections; empty when one of them fails."""
+    asked = await cluster.lab.exec(
+        name, "curl", "-sgm2", "--fail-early", "-HConnection: close", "-w\n", *[url] * 24, check=False
+    )
+    return set() if asked.returncode else set(asked.stdout.split())
+
+
+async def address_of(cluster: Cluster, name: str, family: int) -> str:
+    return str((await cluster.get("pod", name))["status"]["podIPs"][family]["ip"])
 
 
 def sees(cluster: Cluster, name: str, *addresses: str, url: str = V4) -> Callable[[], Awaitable[bool]]:
@@ -104,139 +132,166 @@ def sees(cluster: Cluster, name: str, *addresses: str, url: str = V4) -> Callabl
         ("spread", V6, [NODES[1][1]]),
         ("central", V4, [NODES[2][0]]),
         ("central", V6, [NODES[2][1]]),
-        ("several", V4, [NODES[1][0], NODES[3][0]]),
-        ("named", V4, [OWN]),
+        ("named", V4, [OWN[0]]),
         ("choosy", V4, [NODES[1][0]]),
+        ("choosy", V6, [NODES[1][1]]),
     ],
 )
 async def test_translated(out: Cluster, name: str, url: str, addresses: list[str]) -> None:
     await until(sees(out, name, *addresses, url=url), what=f"{name} seen as {addresses}")
 
 
-async def test_with_its_own_address(out: Cluster) -> None:
+@FAMILIES
+async def test_connections_are_spread_over_gateway_nodes(out: Cluster, family: int) -> None:
+    async def both() -> bool:
+        return await all_seen(out, "several", URLS[family]) == {NODES[2][family], NODES[3][family]}
+
+    await until(both, what="seen as node2 and as node3")
+
+
+@FAMILIES
+async def test_with_its_own_address(out: Cluster, family: int) -> None:
     """Without natOutgoing, and by a rule: the answer needs a way back that the outside does not have by itself."""
     for name in ("plain", "choosy-forward"):
-        address = (await out.get("pod", name))["status"]["podIP"]
-        assert await seen(out, name) == ""
-        await out.lab.outside_exec("ip", "route", "add", address, "via", "203.0.113.1")
-        await out.lab.node_exec("fabric", "ip", "route", "add", address, "via", NODES[1][0])
-        assert await seen(out, name) == address
+        address = await address_of(out, name, family)
+        assert await seen(out, name, URLS[family]) == ""
+        await out.lab.outside_exec("ip", "route", "add", address, "via", ("203.0.113.1", "2001:db8:113::1")[family])
+        await out.lab.node_exec("fabric", "ip", "route", "add", address, "via", NODES[1][family])
+        assert await seen(out, name, URLS[family]) == address
 
 
 async def test_handed_to_an_external_gateway(out: Cluster) -> None:
     """The gateway is a machine that is no node and translates by itself."""
-    address = (await out.get("pod", "handed"))["status"]["podIP"]
-    await out.lab.central_exec("sysctl", "-qw", "net.ipv4.ip_forward=1")
-    await out.lab.central_exec("ip", "route", "add", address, "via", NODES[1][0])
-    await out.lab.central_exec("ip", "route", "add", "default", "via", ROUTER)
-    rule = "chain c { type nat hook postrouting priority 100; ip saddr 10.67.0.0/24 masquerade; }"
-    await out.lab.central_exec("nft", f"table ip gateway {{ {rule}; }}")
-    await until(sees(out, "handed", "172.30.0.10"), what="seen as the gateway")
+    await out.lab.central_exec("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
+    rules = "ip saddr 10.67.0.0/24 masquerade; ip6 saddr fd00:10:67::/112 masquerade;"
+    await out.lab.central_exec(
+        "nft", f"table inet gateway {{ chain c {{ type nat hook postrouting priority 100; {rules} }}; }}"
+    )
+    for family, url in enumerate(URLS):
+        await out.lab.central_exec(
+            "ip", "route", "add", await address_of(out, "handed", family), "via", NODES[1][family]
+        )
+        await out.lab.central_exec("ip", "route", "add", "default", "via", ROUTER[family])
+        await until(sees(out, "handed", GATEWAY[family], url=url), what="seen as the gateway")
     await apply(out, subnet("handed", externalEgressGateway="", natOutgoing=True))
-    await until(sees(out, "handed", NODES[1][0]), what="seen as its node")
+    for family, url in enumerate(URLS):
+        await until(sees(out, "handed", NODES[1][family], url=url), what="seen as its node")
 
     async def gone() -> bool:
-        rules = (await out.lab.node_exec("node1", "ip", "rule")).stdout
-        routes = (await out.lab.node_exec("node1", "ip", "route", "show", "table", "1001", check=False)).stdout
-        return "10.67.0.0/24" not in rules and not routes
+        left = "for f in -4 -6; do ip $f rule show table 1001; ip $f route show table 1001; done"
+        return not (await out.lab.node_exec("node1", "sh", "-c", left, check=False)).stdout
 
     await until(gone, what="neither rule nor route is left")
 
 
 SEGMENT = """
 import socket
-server = socket.create_server(("", 5001))
+server = socket.create_server(("", 5001), family=socket.AF_INET6, dualstack_ipv6=True)
 print(server.accept()[0].getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG))
 """
 
 
-async def test_segments_fit_into_the_route(out: Cluster) -> None:
-    """The way out has a smaller MTU than pods: the host outside is told of it by the first packet."""
-    route = ("ip", "route", "change", "default", "via", ROUTER)
-    await out.lab.node_exec("node1", *route, "mtu", "1200")
+@FAMILIES
+async def test_a_way_out_with_a_smaller_mtu(out: Cluster, family: int) -> None:
+    """The host outside is told of it by the first packet, and a pod when it sends too much at once."""
+    route = ("ip", "route", "change", "default", "via", ROUTER[family])
+    await out.lab.node_exec("node1", *route, "mtu", "lock", "1300")
     prefix = await out.lab.remote.in_machine("outside")
     server = await asyncio.create_subprocess_exec(*prefix, PYTHON, "-uc", SEGMENT, stdout=asyncio.subprocess.PIPE)
-    connect = "import socket; socket.create_connection(('203.0.113.10', 5001), timeout=2)"
+    connect = f"import socket; socket.create_connection(({OUTSIDE[family]!r}, 5001), timeout=2)"
 
     async def connected() -> bool:
-        return (await out.lab.exec("spread", PYTHON, "-c", connect, check=False)).returncode == 0
+        return (await out.lab.exec("choosy", PYTHON, "-c", connect, check=False)).returncode == 0
 
     await until(connected, what="a connection")
     options = 12  # the time stamps of each segment
-    assert int((await server.communicate())[0]) == 1200 - 40 - options
+    assert int((await server.communicate())[0]) == 1300 - (40, 60)[family] - options
+    large = await out.lab.exec("choosy", "ping", "-c1", "-W2", "-Mdo", "-s1320", OUTSIDE[family], check=False)
     await out.lab.node_exec("node1", *route)
+    assert "mtu=1300" in large.stdout.replace(" ", "")
 
 
-async def test_traffic_is_counted_by_subnet(out: Cluster) -> None:
+@FAMILIES
+async def test_traffic_is_counted_by_subnet(out: Cluster, family: int) -> None:
+    labels = f'cidr="{SUBNETS["spread"]["cidrBlock"].split(",")[family]}",direction="egress"'
+
     async def packets() -> int:
         page = (await out.lab.node_exec("node1", "curl", "-s", "127.0.0.1:10665/metrics")).stdout
-        lines = [line for line in page.splitlines() if "gateway_packets{" in line and SPREAD in line]
+        lines = [line for line in page.splitlines() if "gateway_packets{" in line and labels in line]
         return int(lines[0].split()[-1])
 
     before = await packets()
-    await out.lab.exec("spread", "ping", "-c3", "-i0.1", "203.0.113.10")
+    await out.lab.exec("spread", "ping", "-c3", "-i0.1", OUTSIDE[family])
     assert await packets() == before + 3
 
 
-SERVER = """
-import socket
-server = socket.create_server(("", 8080))
-while True:
-    client, address = server.accept()
-    client.recv(1000)
-    client.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n" + address[0].encode())
-    client.close()
-"""
+@FAMILIES
+async def test_a_megabyte_passes_and_only_the_outside_sees_another_address(out: Cluster, family: int) -> None:
+    """Between pods of two subnets, nodes and the outside (findings, field-traps.md, group 3)."""
+    at = {name: await address_of(out, name, family) for name in ("spread", "central")}
+    at |= {"node1": NODES[1][family], "node3": NODES[3][family], "outside": OUTSIDE[family]}
+    translated = {("spread", "outside"): NODES[1][family], ("central", "outside"): NODES[2][family]}
+    for server in at:
+        async with echoing(out.lab, server):
+            for client in at.keys() - {server, "outside"}:
+                expected = translated.get((client, server), at[client])
+                assert await megabyte(out.lab, client, at[server]) == expected, f"{client} to {server}"
 
 
-async def test_a_redirected_connection_is_answered_the_way_it_came(out: Cluster) -> None:
+@FAMILIES
+async def test_a_redirected_connection_is_answered_the_way_it_came(out: Cluster, family: int) -> None:
     """A NodePort that keeps the client's address, asked by another node and from outside.
 
     OVN sends what pods answer to a node's address straight to that node, past the one that translated; so only there
-    the client's address is not kept.
+    the client's address is not kept. No tunnel ends at the nodes' IPv6 addresses.
     """
-    address = (await out.get("pod", "spread"))["status"]["podIP"]
-    chain = "type nat hook prerouting priority -100; fib daddr type local tcp dport 30080"
-    await out.lab.node_exec("node1", "nft", f"table ip proxy {{ chain c {{ {chain} dnat to {address}:8080; }}; }}")
-    prefix = await out.lab.pod_prefix("spread")
-    server = await asyncio.create_subprocess_exec(*prefix, PYTHON, "-c", SERVER)
-    ask = ("curl", "-sm2", f"http://{NODES[1][0]}:30080/")
+    chain = f"type nat hook prerouting priority -100; fib daddr type local tcp dport {ECHO_PORT}"
+    table, address = f"table {('ip', 'ip6')[family]} proxy", await address_of(out, "spread", family)
+    await out.lab.node_exec("node1", "nft", f"{table} {{ chain c {{ {chain} dnat to {address}; }}; }}")
+    join = (await out.get("node", "node1"))["metadata"]["annotations"]["ovn.kubernetes.io/ip_address"].split(",")
+    async with echoing(out.lab, "spread"):
+        assert await megabyte(out.lab, "outside", NODES[1][family]) == OUTSIDE[family]
+        assert await megabyte(out.lab, "node2", NODES[1][family]) == join[family]
+    await out.lab.node_exec("node1", "nft", f"delete {table}")
 
-    async def answered(run: Callable[..., Awaitable[Any]], *arguments: str) -> str:
-        return str((await run(*arguments, check=False)).stdout)
 
-    await until(lambda: answered(out.lab.outside_exec, *ask), what="an answer to the outside")
-    assert await answered(out.lab.outside_exec, *ask) == "203.0.113.10"
-    join = (await out.get("node", "node1"))["metadata"]["annotations"]["ovn.kubernetes.io/ip_address"].split(",")[0]
-    assert await answered(out.lab.node_exec, "node2", *ask) == join
-    tell(server, signal.SIGKILL)
-    await server.wait()
+@FAMILIES
+async def test_a_local_node_port_keeps_the_address_of_another_node(out: Cluster, family: int) -> None:
+    """The same with a Service, which OVN translates."""
+    ports = [{"port": ECHO_PORT, "nodePort": 30080}]
+    spec = {"type": "NodePort", "externalTrafficPolicy": "Local", "ipFamilyPolicy": "RequireDualStack"}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "echo"}}
+    await out.lab.kubectl("label", "--overwrite", "pod", "spread", "app=echo")
+    await apply(out, {**service, "spec": {**spec, "ports": ports, "selector": {"app": "echo"}}})
+    await out.quiet()
+    async with echoing(out.lab, "spread"):
+        assert await megabyte(out.lab, "node2", NODES[1][family], 30080) == NODES[2][family]
 
 
 REJECT = "policy accept; ct state established,related accept; reject with icmpx admin-prohibited;"
+POLICY = "iptables{0} -P FORWARD {1} && ip6tables{0} -P FORWARD {1}"
 FIREWALLS = {
-    "docker": ["iptables", "-P", "FORWARD", "DROP"],
-    "docker with the old back end": ["iptables-legacy", "-P", "FORWARD", "DROP"],
-    "firewalld": [
-        "nft",
-        "table inet firewalld { chain filter_FORWARD { type filter hook forward priority filter + 10; "
+    "docker": (POLICY.format("", "DROP"), POLICY.format("", "ACCEPT")),
+    "docker with the old back end": (POLICY.format("-legacy", "DROP"), POLICY.format("-legacy", "ACCEPT")),
+    "firewalld": (
+        "nft 'table inet firewalld { chain filter_FORWARD { type filter hook forward priority filter + 10; "
         + REJECT
         + " }; chain filter_INPUT { type filter hook input priority filter + 10; iifname lo accept; "
-        + REJECT
-        + " }; }",
-    ],
+        + f"meta l4proto ipv6-icmp accept; {REJECT} }}; }}'",
+        "nft delete table inet firewalld",
+    ),
 }
+"""Commands that set the rules that these programs set, and that remove them."""
 
 
 @pytest.mark.parametrize("firewall", FIREWALLS)
 async def test_a_firewall_that_drops_by_default(out: Cluster, firewall: str) -> None:
     """An accept in a table of ours does not help there: it must stand in theirs."""
-    command = FIREWALLS[firewall]
-    if shutil.which(command[0]) is None:
-        pytest.skip(f"needs {command[0]}")
-    await out.lab.node_exec("node1", *command)
-    await until(sees(out, "spread", NODES[1][0]), what="the way out")
-    await out.lab.node_exec("node1", *(part.replace("DROP", "ACCEPT") for part in command[: 4 * (len(command) == 4)]))
+    begin, end = FIREWALLS[firewall]
+    await out.lab.node_exec("node1", "sh", "-c", begin)
+    for family, url in enumerate(URLS):
+        await until(sees(out, "spread", NODES[1][family], url=url), what="the way out")
+    await out.lab.node_exec("node1", "sh", "-c", end)
 
 
 OURS = "inet ovnbridge"
@@ -247,6 +302,11 @@ REPAIRS = {
     "ip rule": ("ip rule del priority 1002", "ip rule | grep ^1002"),
     "route table": ("ip route flush table 1002", "ip route show table 1002 | grep default"),
     "rules of a chain": (f"nft flush chain {OURS} outgoing", f"nft list chain {OURS} outgoing | grep exceptions6"),
+    "chain": (f"nft delete chain {OURS} outgoing", f"nft list chain {OURS} outgoing | grep exceptions6"),
+    "set": (
+        f"nft 'flush chain {OURS} passing; delete set {OURS} leaving4'",
+        f"nft list set {OURS} leaving4 | grep 10.61.0.0",
+    ),
     "element of a set": (
         f"nft delete element {OURS} translated4 {{ 10.61.0.0/24 }}",
         f"nft list set {OURS} translated4 | grep 10.61.0.0",
@@ -284,7 +344,7 @@ REPAIRS = {
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def busy(out: Cluster) -> AsyncIterator[Cluster]:
     """The same with a policy route, and a pod that talks to the outside all the time."""
-    kept = {"policyRoutingPriority": 1002, "policyRoutingTableID": 1002, "externalEgressGateway": "172.30.0.10"}
+    kept = {"policyRoutingPriority": 1002, "policyRoutingTableID": 1002, "externalEgressGateway": ",".join(GATEWAY)}
     await apply(out, subnet("plain", **kept))
     asked = ("ovn.kubernetes.io/ingress_rate=100", "ovn.kubernetes.io/mirror=true")
     await out.lab.kubectl("annotate", "pod", "spread", *asked)
@@ -312,8 +372,10 @@ async def test_what_is_removed_by_hand_comes_back(busy: Cluster, thing: str) -> 
         return bool(done.returncode == 0)
 
     await until(back, what=f"{thing} at first")
+    began = time.monotonic()
     await busy.lab.node_exec("node1", "env", database, "bash", "-c", remove)
     await until(back, timeout=5, what=f"{thing} is back")
+    print(f"{thing}: back after {time.monotonic() - began:.2f} s")  # for docs/performance.md
     await until(sees(busy, "spread", NODES[1][0]), what="the way out")
 
 
@@ -325,12 +387,16 @@ async def test_fail_over(out: Cluster) -> None:
     async def ended() -> bool:
         return out.lab.component("ovn-controller-node2").pid is None
 
+    async def only_node3() -> bool:
+        return [await all_seen(out, "several", url) for url in URLS] == [{address} for address in NODES[3]]
+
     await until(ended, what="ovn-controller ended")
     bridge = f"unix:{out.lab.remote.paths.node('node2')}/run/br-int.mgmt"
     await out.lab.node_exec("node2", "ovs-ofctl", "-OOpenFlow15", "del-flows", bridge)
     try:
         await until(sees(out, "central", NODES[3][0]), timeout=40, what="seen as node3")
         await until(sees(out, "central", NODES[3][1], url=V6), what="seen as node3")
+        await until(only_node3, what="all connections of the subnet with ECMP through node3")
     finally:
         await component.start()
 

@@ -99,7 +99,7 @@ class Switch:
         until((directory / "db.sock").exists)
         ids = ["system-id=n1", "ovn-bridge-datapath-type=netdev", "ovn-remote=tcp:127.0.0.1:6642"]
         self.vsctl("--no-wait", "init", "--", "set", "Open_vSwitch", ".", *(f"external_ids:{i}" for i in ids))
-        self._start("ovs-vswitchd", self.remote, f"--unixctl={directory}/vswitchd.ctl", "--disable-system")
+        self._start("ovs-vswitchd", self.remote, f"--unixctl={directory}/ovs-vswitchd.ctl", "--disable-system")
         self.vsctl("add-br", "br-phy", "--", "set", "bridge", "br-phy", "datapath_type=netdev")
         run("ip", "-n", self.namespace, "addr", "add", f"{NODE_IP}/24", "dev", "br-phy")
         run("ip", "-n", self.namespace, "link", "set", "br-phy", "up")

@@ -26,6 +26,7 @@ from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node import install
 from ovnbridge.node.collect import Collector, orphans
 from ovnbridge.node.names import nic_names
+from ovnbridge.node.ovs import appctl
 
 
 def routes() -> dict[str, dict[str, Any]]:
@@ -103,6 +104,27 @@ async def test_repairs(switch: Switch) -> None:
                 return False
 
         await eventually(back, what="ovn0 is back")
+
+
+async def test_the_tunnels_link_is_set_up_when_it_appears(switch: Switch) -> None:
+    """The kernel's datapath makes it; here a veth has its name."""
+    name = "genev_sys_6081"
+    async with Rig(switch):
+        run("ip", "link", "add", name, "type", "veth")
+        try:
+            await eventually(lambda: "tx-checksumming: off" in run("ethtool", "-k", name))
+            assert name in run("ip", "link", "show", "up")
+        finally:
+            run("ip", "link", "del", name)
+
+
+async def test_vswitchd_is_found_by_the_socket_that_an_installation_has(
+    switch: Switch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("OVS_RUNDIR", str(switch.directory))
+    assert "Open vSwitch" in await appctl("version")
+    with pytest.raises(OSError, match="no such bridge"):
+        await appctl("fdb/show", "br-none")
 
 
 async def test_subnets_come_and_go(switch: Switch) -> None:

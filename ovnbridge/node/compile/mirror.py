@@ -23,7 +23,7 @@ from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Atom, Columns, Ref
 from ovnbridge.model.resource import POD
 from ovnbridge.node.compile.options import OPTIONS, options
-from ovnbridge.node.compile.rows import port
+from ovnbridge.node.compile.rows import link, port
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
 from ovnbridge.node.names import INTEGRATION_BRIDGE, owners, provider_of
 
@@ -71,6 +71,7 @@ def _mirrors(reader: Reader, _: str) -> Iterator[Item]:
     here = copied.get(_HERE, set())
     if output and (everything or here):
         yield from port(output, {}, type="internal")
+        yield link(output)
         yield _mirror(MIRROR, output, set() if everything else here, select_all=everything)
     for asked, ports in copied.items():
         if found := tunnel(asked):

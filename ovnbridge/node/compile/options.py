@@ -17,7 +17,7 @@ HOST_ADDRESSES: Final = "HostAddresses"
 DATAPATH: Final = "Datapath"
 """World table with one text: the datapath type that new bridges get."""
 TUNNEL_ENDS: Final = "TunnelEnd"
-"""World table with the addresses of the other nodes, as keys: where Open vSwitch's tunnels lead."""
+"""World table with addresses of the other nodes, as keys: where Open vSwitch's tunnels lead."""
 
 
 class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -29,6 +29,8 @@ class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
     primary: bool = True
     """False when another CNI connects the pods' default interface: then nothing is translated here."""
     encap_checksum: bool = True
+    network_type: str = "geneve"
+    vxlan_tx_off: bool = False
     mirror: str = ""
     """Interface that copies of pods' packets go to, empty for none."""
     mirror_all: bool = False

@@ -14,9 +14,13 @@ from typing import Final
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet
-from ovnbridge.model.resource import SUBNET
-from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
+from ovnbridge.model.resource import NODE, SUBNET
+from ovnbridge.node import plan
+from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, prefixes, ranges, ranges_of
 
@@ -32,7 +36,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     if not options(reader).primary:
         return
     yield from interval_sets("translated", [found.cidr for found in reader.query(ranges) if found.translated])
-    yield from interval_sets("nodes", reader.keys(TUNNEL_ENDS))
+    yield from interval_sets("nodes", [*reader.keys(TUNNEL_ENDS), *reader.query(_non_tunnel_ips)])
     for ending, word in FAMILIES:
         yield nft_map(f"exceptions{ending}", f"typeof {word} saddr : verdict; flags interval;")
         yield nft_map(f"sources{ending}", f"typeof {word} saddr : {word} saddr; flags interval;")
@@ -40,6 +44,16 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     sources = [f"snat {word} to {word} saddr map @sources{ending} fully-random" for ending, word in FAMILIES]
     yield chain(_TRANSLATE, [*sources, _HIDE])
     yield chain("resets", _resets(), hook="filter postrouting -150")
+
+
+def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
+    """Other nodes' addresses of the second family, or of another interface than the tunnels' (memoised question)."""
+    node = this_node(reader)
+    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
+    if node is None or join is None:
+        return ()
+    own = plan.internal_ips(node).values()
+    return tuple(ip for ip in join.metadata.annotation(NON_TUNNEL_IPS).split(",") if host_family(ip) and ip not in own)
 
 
 def _rules() -> Iterator[str]:
@@ -117,6 +131,6 @@ def _own_address(subnet: Subnet, node: str) -> Iterator[str]:
 
 FEATURE = Feature(
     name="outgoing",
-    kinds=(Kind(SUBNET, Subnet),),
+    kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
     units=(Unit("outgoing", OPTIONS, _outgoing), Unit("subnet-outgoing", "Subnet", _subnet)),
 )

@@ -24,6 +24,8 @@ from ovnbridge.node.compile.subnets import FAMILIES, family
 
 LISTENING: Final = "ListeningPort"
 """World table of the `Target.key` of open ports."""
+SETS: Final = {f"{name}{ending}": word for name in ("probes", "probes-closed") for ending, word in FAMILIES}
+"""Sets of the targets that are served and that are refused, with nft's word for their family."""
 _ADDRESSES: Final = ".kubernetes.io/ip_address"
 _LOOPBACK: Final = {"4": "127.0.0.1", "6": "[::1]"}
 
@@ -89,9 +91,8 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     relay = options(reader).probe_relay
     if not relay:
         return
-    for ending, word in FAMILIES:
-        yield nft_set(f"probes{ending}", f"typeof {word} daddr . tcp dport;")
-        yield nft_set(f"probes-closed{ending}", f"typeof {word} daddr . tcp dport;")
+    for name, word in SETS.items():
+        yield nft_set(name, f"typeof {word} daddr . tcp dport;")
     lead = [f"{word} daddr . tcp dport @probes{n} dnat {word} to {_LOOPBACK[n]}:{relay}" for n, word in FAMILIES]
     refuse = [f"{word} daddr . tcp dport @probes-closed{n} reject with tcp reset" for n, word in FAMILIES]
     yield chain("probes", lead, hook="nat output -105")

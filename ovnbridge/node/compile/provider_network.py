@@ -15,11 +15,15 @@ from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.labels import matches
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.address import valid_mac
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
+from ovnbridge.model.kernel import STATIC_MAC
 from ovnbridge.model.ovn import VENDOR, Columns, Key
-from ovnbridge.model.resource import PROVIDER_NETWORK, VLAN
+from ovnbridge.model.resource import PROVIDER_NETWORK, SUBNET, VLAN
 from ovnbridge.node.compile.options import DATAPATH
-from ovnbridge.node.compile.rows import bridge, port
+from ovnbridge.node.compile.rows import bridge, port, static_mac
+from ovnbridge.node.names import localnet_patch_port
 
 Rows: TypeAlias = Mapping[str, Mapping[str, Mapping[str, Any]]]
 NETWORK: Final = "provider-network"
@@ -28,6 +32,8 @@ INTERFACE: Final = "provider-interface"
 CARRIED: Final = "provider-carried"
 MAPPINGS: Final = "ovn-bridge-mappings"
 """In external_ids of Open_vSwitch, and World table with what it says."""
+_PATCH_PORTS: Final = "PatchPort"
+"""World table with the numbers of the patch ports that vswitchd has made, by name."""
 
 
 class Uplink(msgspec.Struct, frozen=True):
@@ -59,8 +65,8 @@ def uplinks(
     """By name of the network, what a node with these labels is to have. Networks in deletion are left out."""
     tags: dict[str, set[int]] = {}
     for vlan in vlans:
-        provider = vlan.spec.provider or vlan.spec.provider_interface_name
-        tags.setdefault(provider, {0}).add(vlan.spec.id or vlan.spec.vlan_id)
+        provider, tag = _network_and_tag(vlan)
+        tags.setdefault(provider, {0}).add(tag)
     found = {}
     for network in networks:
         name, spec = network.metadata.name, network.spec
@@ -73,6 +79,10 @@ def uplinks(
         used, exchanged = tuple(sorted(tags.get(name, {0}))), spec.exchange_link_name and bool(interface)
         found[name] = Uplink(name, interface, used, exchanged, spec.auto_create_vlan_subinterfaces)
     return found
+
+
+def _network_and_tag(vlan: Vlan) -> tuple[str, int]:
+    return vlan.spec.provider or vlan.spec.provider_interface_name, vlan.spec.id or vlan.spec.vlan_id
 
 
 class ProviderBridge(msgspec.Struct, frozen=True):
@@ -145,10 +155,27 @@ def _bridge(reader: Reader, network: str) -> Iterator[Item]:
         yield from port(wanted.port, {}, more, bridge=wanted.name)
 
 
+def _patch_port(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
+    return (row["name"], row["ofport"]) if row["type"] == "patch" and (row["ofport"] or 0) > 0 else ("", None)
+
+
+def _router_mac(reader: Reader, name: str) -> Iterator[Item]:
+    """The router of `u2oInterconnection` speaks from every node with one MAC address. A bridge that has learned it from
+    the wire would drop what the wire sends to the router here (spec B13)."""
+    subnet, patch = reader.get(Subnet, name), localnet_patch_port(name)
+    if subnet is None or not subnet.spec.u2o_interconnection or not reader.get(_PATCH_PORTS, patch):
+        return
+    vlan, mac = reader.get(Vlan, subnet.spec.vlan), subnet.status.u2o_interconnection_mac
+    if vlan is not None and valid_mac(mac):
+        network, tag = _network_and_tag(vlan)
+        if found := reader.get(ProviderBridge, network):
+            yield static_mac(found.name, tag, mac, patch)
+
+
 FEATURE = Feature(
     name="provider-network",
-    kinds=(Kind(PROVIDER_NETWORK, ProviderNetwork), Kind(VLAN, Vlan)),
-    units=(Unit("provider-bridge", "ProviderBridge", _bridge),),
-    facts=(Fact("Open_vSwitch", MAPPINGS, _mapped),),
-    owns={"Bridge": lambda row: NETWORK in row.columns["external_ids"]},
+    kinds=(Kind(PROVIDER_NETWORK, ProviderNetwork), Kind(VLAN, Vlan), Kind(SUBNET, Subnet)),
+    units=(Unit("provider-bridge", "ProviderBridge", _bridge), Unit("router-mac", "Subnet", _router_mac)),
+    facts=(Fact("Open_vSwitch", MAPPINGS, _mapped), Fact("Interface", _PATCH_PORTS, _patch_port)),
+    owns={"Bridge": lambda row: NETWORK in row.columns["external_ids"], STATIC_MAC: lambda row: True},
 )

@@ -15,12 +15,15 @@ from ovnbridge.engine.items import Member, Row
 from ovnbridge.model.kernel import (
     HEALTH_PORT,
     HOST_CHAIN,
+    LINK,
     LOCAL_ADDRESS,
     NFT_CHAIN,
     NFT_MAP,
     NFT_SET,
+    QDISC,
     ROUTE,
     RULE,
+    STATIC_MAC,
     UDP_SERVICE,
 )
 from ovnbridge.model.ovn import Columns, Ref, Value
@@ -159,6 +162,21 @@ def rule(source: str, *, table: int, priority: int, mark: int = 0) -> Row:
     """An ip rule: what comes from this address or prefix, and has that bit in its mark, looks into that route table."""
     network = ipaddress.ip_network(source, strict=False)
     return Row(RULE, (priority, str(network), table), {"protocol": PROTOCOL, "mark": mark})
+
+
+def link(name: str, **columns: Value) -> Row:
+    """A link, once Open vSwitch has made it, is up and has these columns (`model/kernel.py`)."""
+    return Row(LINK, name, {"up": True, **columns})
+
+
+def qdisc(name: str, netns: str, limited: Iterable[str]) -> Row:
+    """A pod's interface, named by its host end, has token buckets for these of `ingress` and `egress`."""
+    return Row(QDISC, name, {"netns": netns, "limited": frozenset(limited)})
+
+
+def static_mac(bridge: str, vlan: int, mac: str, port: str) -> Row:
+    """A bridge sends frames for this address to this port, wherever it sees frames from it."""
+    return Row(STATIC_MAC, (bridge, vlan, mac.lower()), {"port": port})
 
 
 def host_chain(family: str, table: str, name: str, accepted: Iterable[str]) -> Row:

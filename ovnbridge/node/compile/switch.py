@@ -1,4 +1,4 @@
-"""Rows of the local Open vSwitch: the integration bridge, tunnel settings, `ovn0` and pods' ports (spec A5, B3, B4).
+"""The local Open vSwitch and its links: the integration bridge, tunnels, `ovn0` and pods' ports (spec A5, B3-B5).
 
 `node/host.py` says in the World where tunnels end, `node/ports.py` which ports CNI requests have made.
 """
@@ -23,7 +23,7 @@ from ovnbridge.model.resource import NODE, POD, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.provider_network import MAPPINGS, mappings
-from ovnbridge.node.compile.rows import bridge, port, switch_settings
+from ovnbridge.node.compile.rows import bridge, link, port, qdisc, switch_settings
 from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, pod_of, provider_of
 from ovnbridge.node.plan import Encapsulation
 
@@ -35,6 +35,9 @@ ENCAPSULATION: Final = "encap-ip"
 """In external_ids of an interface: where tunnels to it end."""
 _HANDS_OFF: Final = "linux-noop"
 _BETWEEN_NODES: Final = frozenset({"geneve", "vxlan", "stt"})
+_TUNNEL_LINKS: Final = {"geneve": "genev_sys_6081", "vxlan": "vxlan_sys_4789"}
+"""What the kernel's datapath makes for all tunnels of a type."""
+_QUEUE_LENGTH: Final = 1000
 
 
 class PodPort(msgspec.Struct, frozen=True):
@@ -59,6 +62,13 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
         yield switch_settings(settings | plan.gateway_ids(node) | ({MAPPINGS: networks} if networks else {}))
 
 
+def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:
+    """It makes checksums in software where devices get them wrong (spec B2, B5)."""
+    given = options(reader)
+    if name := _TUNNEL_LINKS.get(given.network_type):
+        yield link(name, tx_checksum=False) if given.network_type == "geneve" or given.vxlan_tx_off else link(name)
+
+
 def _node_port(reader: Reader, _: str) -> Iterator[Item]:
     node, encapsulation = this_node(reader), reader.get(Encapsulation, "")
     wanted = plan.node_port(node) if node is not None else None
@@ -67,6 +77,12 @@ def _node_port(reader: Reader, _: str) -> Iterator[Item]:
         if address := _tunnel_address(reader, ids):
             ids[ENCAPSULATION] = address
         yield from port(NODE_INTERFACE, ids, type="internal", mtu_request=encapsulation.mtu)
+        more = {"mtu": encapsulation.mtu} if encapsulation.mtu else {}
+        if any(":" in address for address in wanted.addresses):
+            more["link_local"] = True
+        yield link(
+            NODE_INTERFACE, mac=wanted.mac, queue_length=_QUEUE_LENGTH, addresses=frozenset(wanted.addresses), **more
+        )
 
 
 def _pod_port(reader: Reader, name: str) -> Iterator[Item]:
@@ -84,6 +100,8 @@ def _pod_port(reader: Reader, name: str) -> Iterator[Item]:
         yield Row(qos.table, qos.key, {"type": _HANDS_OFF})
     ids = {**wanted.ids, LIMITS: wanted.limits} if wanted.limits else wanted.ids
     yield from port(name, ids, {"qos": qos}, ingress_policing_rate=0)
+    if limited := [way for way in ("ingress", "egress") if f"{way}_rate" in wanted.limits]:
+        yield qdisc(name, ids.get("pod_netns", ""), limited)
 
 
 def _reached(reader: Reader, wanted: PodPort | None) -> PodPort | None:
@@ -134,6 +152,7 @@ FEATURE = Feature(
     units=(
         Unit("integration-bridge", OPTIONS, _bridge),
         Unit("tunnels", OPTIONS, _tunnels),
+        Unit("tunnel-link", OPTIONS, _tunnel_link),
         Unit("node-port", OPTIONS, _node_port),
         Unit("pod-port", "PodPort", _pod_port),
     ),

@@ -2,26 +2,25 @@
 
 Woken by changes of `cluster`; `cni/service` asks for each new interface before its pod starts. A pod without such
 annotations costs a look at its annotations' names. What is in force the node's engine notes on the pod's interface in
-Open vSwitch (`node/ports.py`), so that a restart of the agent changes nothing.
+Open vSwitch (`node/ports.py`), so that a restart of the agent changes nothing. The engine finds limits that the
+kernel has lost (`shaping/table.py`).
 """
 
 from __future__ import annotations
 
 import asyncio
-import socket
 from contextlib import suppress
 from typing import Final
 
 from ovnbridge.model.kube import Pod
-from ovnbridge.node import host_kernel, netlink
+from ovnbridge.node import host_kernel
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.compile.switch import PodPort
 from ovnbridge.node.kernel import Kernel
+from ovnbridge.node.machine import Machine
 from ovnbridge.node.names import provider_of
 from ovnbridge.node.netns import NamespaceGone
-from ovnbridge.node.ovs import Changes, LocalSwitch, changed_names
-from ovnbridge.node.pod_link import read_link
-from ovnbridge.node.ports import PodPorts
+from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.shaping import queues, wishes
 from ovnbridge.node.shaping.shared import SharedRates
@@ -40,29 +39,29 @@ class PodTraffic:
         *,
         cluster: ClusterView,
         switch: LocalSwitch,
-        ports: PodPorts,
+        machine: Machine,
         kernel: Kernel,
         reporter: Reporter,
-        mirror: str = "",
     ) -> None:
-        """`mirror`: the interface that copies of packets go to."""
         self._cluster = cluster
         self._switch = switch
-        self._ports = ports
+        self._ports = machine.ports
+        self._keeper = machine.limits
         self._kernel = kernel
         self._reporter = reporter
-        self._mirror = mirror
         self._asked: dict[str, dict[str, str]] = {}
         """Annotations about limits by pod, of pods that have some."""
         self._told: dict[str, str] = {}
         self._dirty: set[str] = set()
+        self._lost: set[str] = set()
+        """Interfaces whose limits are to be set again."""
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
         self._shared = SharedRates(
-            cluster=cluster, ports=ports, kernel=kernel, reporter=reporter, changed=self._share_changed
+            cluster=cluster, ports=machine.ports, kernel=kernel, reporter=reporter, changed=self._share_changed
         )
         cluster.subscribe(self._on_object)
-        switch.subscribe(self._on_rows)
+        machine.qdiscs.restore = self._restore
 
     def _on_object(self, plural: str, key: str) -> None:
         if plural == PODS:
@@ -88,20 +87,11 @@ class PodTraffic:
         self._dirty.add(key)
         self._wake.set()
 
-    def _on_rows(self, changes: Changes) -> None:
-        """The mirror's link is up whenever vswitchd has made it."""
-        row = self._switch.interface(self._mirror) if self._mirror in changed_names(changes, "Interface") else None
-        if row and row["ifindex"]:
-            self._kernel.later(_up, self._mirror)
-
-    def _queue_removed(self, data: bytes) -> bool:
-        """Whether limits are not in force any more: somebody has removed them, or we have, which costs a look."""
-        removed = queues.removed(data)
-        for index in removed:
-            with suppress(OSError):  # the link is gone too
-                self._ports.limit(socket.if_indextoname(index), "")
-                self._dirty.update(self._asked, self._shared.pods)
-        return bool(removed)
+    def _restore(self, name: str) -> None:
+        """The kernel has other limits for this interface than are noted."""
+        self._lost.add(name)
+        self._dirty.update(self._asked, self._shared.pods)
+        self._wake.set()
 
     async def run(self) -> None:
         """Keep it so until cancelled."""
@@ -112,7 +102,7 @@ class PodTraffic:
     async def _run(self) -> None:
         await asyncio.gather(self._switch.synced(), self._cluster.pods_synced.wait())
         self._dirty.update(self._cluster.pods)  # some have limits of Kube-OVN, or such as nobody asks for any more
-        with host_kernel.watching(self._queue_removed, self._wake.set, queues.NOTIFICATIONS):
+        with host_kernel.watching(queues.removed, self._keeper.look, queues.NOTIFICATIONS):
             while True:
                 self._wake.clear()
                 for key in tuple(self._dirty):
@@ -152,7 +142,7 @@ class PodTraffic:
         text, own = wishes.to_text(settings | wishes.shared(caps)), wishes.to_text(settings)
         before.pop(wishes.SHARED, None)
         changed = own != wishes.to_text(before)
-        if caps or text != (port.limits or ""):
+        if caps or name in self._lost or text != (port.limits or ""):
             try:
                 await self._kernel.run(queues.shape, name, port.ids.get("pod_netns", ""), wishes.shape(settings, caps))
             except queues.CannotDisturb:
@@ -160,6 +150,7 @@ class PodTraffic:
                     "latency, jitter and loss have no effect: the kernel of this node has no netem; "
                     "load the module sch_netem there, remove the annotations and set them again"
                 )
+            self._lost.discard(name)
         if changed:
             log.info("limits of a pod set", pod=f"{meta.namespace}/{meta.name}", interface=name, limits=own or "none")
         if text != port.limits:
@@ -176,10 +167,3 @@ class PodTraffic:
         if self._told.get(key) != message:
             self._told[key] = message
             self._reporter.pod_event(meta.namespace, meta.name, meta.uid, kind=kind, reason=reason, message=message)
-
-
-def _up(name: str) -> None:
-    with netlink.Netlink() as sock:
-        link = read_link(sock, name)
-        if link is not None and not link.up:
-            sock.apply([netlink.change_link(link.index, up=True)])

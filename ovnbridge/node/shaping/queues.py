@@ -16,11 +16,12 @@ from typing import Any, Final
 
 import msgspec
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_REPLACE
-from pyroute2.netlink.rtnl import RTM_DELQDISC, RTM_NEWQDISC, TC_H_ROOT
+from pyroute2.netlink.rtnl import RTM_DELQDISC, RTM_GETQDISC, RTM_NEWQDISC, TC_H_ROOT
 from pyroute2.netlink.rtnl.tcmsg import tcmsg
 
 from ovnbridge.node import netns
 from ovnbridge.node.netlink import Netlink, NetlinkError, split
+from ovnbridge.node.plan import HostLink
 from ovnbridge.node.pod_link import read_link
 
 _BUCKET, _DISTURBANCE, _INNER_BUCKET = 0xB0010000, 0xB0020000, 0xB0030000
@@ -80,9 +81,7 @@ class CannotDisturb(Exception):
 def shape(host: str, path: str, wanted: Shape) -> None:
     """Make it so on both ends of a pair. Raises NamespaceGone, NetlinkError, CannotDisturb."""
     with Netlink() as outside:
-        link = read_link(outside, host)
-        if link is None:
-            raise netns.NamespaceGone(f"interface {host} is gone")
+        link = _host_end(outside, host)
         _set(outside, link.index, [_bucket(link.index, wanted.ingress, link.mtu)] if wanted.ingress else [])
         with netns.entered(path), Netlink() as inside:
             index = link.peer_index
@@ -102,10 +101,36 @@ def shape(host: str, path: str, wanted: Shape) -> None:
                 raise CannotDisturb from None
 
 
-def removed(data: bytes) -> list[int]:
-    """Indexes of links that have lost a limit of what their pod receives, of all that these notifications tell."""
-    gone = (_LINK_AND_HANDLE.unpack_from(payload, 4) for kind, _, _, payload in split(data) if kind == RTM_DELQDISC)
-    return [index for index, handle in gone if handle & ~_SPLITS == _BUCKET]
+def limited(host: str, path: str) -> frozenset[str]:
+    """Which of `ingress` and `egress` have a token bucket of ours. Raises NamespaceGone, NetlinkError."""
+    with Netlink() as outside:
+        link = _host_end(outside, host)
+        with netns.entered(path), Netlink() as inside:
+            ends = {"ingress": (outside, link.index), "egress": (inside, link.peer_index)}
+            return frozenset(way for way, end in ends.items() if _has_bucket(*end))
+
+
+def removed(data: bytes) -> bool:
+    """Whether these notifications tell that a token bucket of ours is gone."""
+    return any(kind == RTM_DELQDISC and _bucket_link(payload) for kind, _, _, payload in split(data))
+
+
+def _host_end(socket: Netlink, host: str) -> HostLink:
+    link = read_link(socket, host)
+    if link is None:
+        raise netns.NamespaceGone(f"interface {host} is gone")
+    return link
+
+
+def _has_bucket(socket: Netlink, index: int) -> bool:
+    every = _message(RTM_GETQDISC, 0, 0, 0, 0, [])
+    return bool(socket.dump(every, reply=RTM_NEWQDISC, keep=lambda payload: _bucket_link(payload) == index))
+
+
+def _bucket_link(payload: bytes) -> int:
+    """The link's index if a message is about a token bucket of ours, else 0."""
+    index, handle = _LINK_AND_HANDLE.unpack_from(payload, 4)
+    return int(index) if handle & ~_SPLITS in (_BUCKET, _INNER_BUCKET) else 0
 
 
 def counters() -> tuple[float, dict[str, tuple[int, int]]]:

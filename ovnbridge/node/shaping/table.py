@@ -1,0 +1,41 @@
+"""Rate limits of pods as rows: whether the kernel has the token buckets that `shaping/pods` has set."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+from ovnbridge.engine.desired import DesiredStore, RowKey
+from ovnbridge.engine.diff import Change
+from ovnbridge.model.kernel import QDISC
+from ovnbridge.node.kernel import Kernel
+from ovnbridge.node.kernel_tables import Rows, wanted_rows
+from ovnbridge.node.netns import NamespaceGone
+from ovnbridge.node.shaping import queues
+
+
+class Qdiscs:
+    """See the module's docstring; a `Facility`."""
+
+    tables: Final = frozenset({QDISC})
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+        self.restore: Callable[[str], None] = lambda name: None
+        """Has the limits of an interface set again. `shaping/pods` is their one writer: it knows the present rates."""
+
+    async def read(self, desired: DesiredStore) -> Rows:
+        """Rows of the interfaces that should have limits. Raises OSError."""
+        rows: Rows = {}
+        for name, wanted in wanted_rows(desired, QDISC).items():
+            with suppress(NamespaceGone):
+                limited = await self._kernel.run(queues.limited, str(name), wanted["netns"])
+                rows[QDISC, name] = {"netns": wanted["netns"], "limited": limited}
+        return rows
+
+    async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
+        """Have the limits set again; the writer tries until they are."""
+        for change in changes:
+            self.restore(str(change.key))
+        return {}
