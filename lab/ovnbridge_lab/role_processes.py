@@ -58,6 +58,7 @@ def node_agent(options: LabOptions, paths: LabPaths, name: str, number: int, hol
         *options.cni_args,
     )
     environment = _environment(f"kube-ovn-cni-{name}", name, options.node_addresses(number))
+    environment["ENABLE_BIND_LOCAL_IP"] = "true"
     return _role("cni", f"cni-{name}", arguments, environment, paths, holder)
 
 

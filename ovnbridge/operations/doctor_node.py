@@ -214,8 +214,7 @@ def node_interface(facts: Facts, node: NodeFacts) -> _Found:
 
 def kernel(_: Facts, node: NodeFacts) -> _Found:
     """Rows of Open vSwitch, routes, ip rules and nftables are as the agent wants them."""
-    for change in node.kernel:
-        message = f"the agent would write {change}"
+    for message in node.kernel:
         yield Finding("kernel-differs", "error", (f"Node {node.name}",), message, _REPAIRED)
 
 

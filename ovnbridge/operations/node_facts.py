@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any, Final
 
-import aiohttp
 import msgspec
 
 from ovnbridge.model.kube import Node
@@ -17,12 +17,14 @@ from ovnbridge.node.inspection import described, differences
 from ovnbridge.node.names import NODE_INTERFACE, pod_of
 from ovnbridge.node.netlink import Netlink
 from ovnbridge.node.nftables import NftError
-from ovnbridge.node.plan import HostLink, internal_ips
+from ovnbridge.node.plan import HostLink
 from ovnbridge.node.pod_link import read_link
 from ovnbridge.node.switch_keeper import COLUMNS
 from ovnbridge.operations.doctor_node import NodeFacts, Port
 from ovnbridge.operations.findings import Facts
+from ovnbridge.operations.inputs import InputError
 from ovnbridge.operations.live import SECONDS, Unreadable, loaded
+from ovnbridge.operations.node_rules import ask_agent
 from ovnbridge.ovsdb.client import Database
 
 _AGENT_SECONDS: Final = 2.0
@@ -50,7 +52,7 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
     host = await asyncio.to_thread(host_kernel.read)
     facts = NodeFacts(name=node.metadata.name, host=host, links=host.links)
     if agent_port:
-        facts = msgspec.structs.replace(facts, agent=await _agent(node, agent_port))
+        facts = msgspec.structs.replace(facts, agent=await _agent(agent_port))
     database = Database(name="Open_vSwitch", remotes=[remote], columns=COLUMNS, leader_only=False)
     try:
         async with loaded(database, [remote]):
@@ -67,27 +69,37 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
         bridges=frozenset(row["name"] for row in database.rows["Bridge"].values()),
         ports=ports,
         attached=frozenset(requests),
-        kernel=await _kernel(cluster, node, database, checksum=ids.get("ovn-encap-csum") != "false"),
+        kernel=await _kernel(cluster, await _options(cluster, node, ids, agent_port), database),
         mtu_request=requests.get(NODE_INTERFACE, 0),
         links=await asyncio.to_thread(_with_links, host, ports),
         controller=await _controller_status(),
     )
 
 
-async def _kernel(cluster: Facts, node: Node, database: Database, *, checksum: bool) -> tuple[str, ...]:
-    """What the node's agent would change in Open vSwitch and in the kernel."""
+async def _options(cluster: Facts, node: Node, ids: Mapping[str, str], agent_port: int) -> NodeOptions:
+    """The agent's flags as it tells them; without an agent, as far as the controller's and Open vSwitch tell them."""
+    if agent_port:
+        with suppress(InputError):
+            return msgspec.json.decode(
+                await ask_agent(agent_port, "POST", "/options", _AGENT_SECONDS), type=NodeOptions
+            )
     given = cluster.options
-    options = NodeOptions(
+    return NodeOptions(
         node_name=node.metadata.name,
         cluster_router=given.cluster_router,
         service_cidrs=given.service_cidrs,
         primary=not given.non_primary_cni_mode,
-        encap_checksum=checksum,
+        encap_checksum=ids.get("ovn-encap-csum") != "false",
     )
+
+
+async def _kernel(cluster: Facts, options: NodeOptions, database: Database) -> tuple[str, ...]:
+    """What the node's agent would change in Open vSwitch and in the kernel, a sentence each."""
     try:
-        return tuple(described(change) for change in await differences(cluster.objects, options, database))
+        changes = await differences(cluster.objects, options, database)
     except (OSError, NftError) as error:
-        return (f"what it wants, but nobody can look: {error}",)
+        return (f"the kernel's rules cannot be read: {error}",)
+    return tuple(f"the agent would write {described(change)}" for change in changes)
 
 
 def _with_links(host: HostState, ports: tuple[Port, ...]) -> dict[str, HostLink]:
@@ -103,20 +115,13 @@ def _with_links(host: HostState, ports: tuple[Port, ...]) -> dict[str, HostLink]
     return links
 
 
-async def _agent(node: Node, port: int) -> str:
+async def _agent(port: int) -> str:
     """Why the agent is not ready, "" when it is."""
-    hosts = [*internal_ips(node).values(), "127.0.0.1"]
-    timeout = aiohttp.ClientTimeout(total=_AGENT_SECONDS)
-    async with aiohttp.ClientSession(timeout=timeout) as session:
-        for host in hosts:
-            at = f"[{host}]" if ":" in host else host
-            try:
-                async with session.get(f"http://{at}:{port}/readyz") as reply:
-                    said = (await reply.text()).strip()
-                    return "" if reply.status == 200 else said or f"status {reply.status}"
-            except (aiohttp.ClientError, TimeoutError):
-                continue
-    return f"no answer on port {port} of {' or '.join(hosts)}"
+    try:
+        await ask_agent(port, "GET", "/readyz", _AGENT_SECONDS)
+    except InputError as error:
+        return str(error)
+    return ""
 
 
 async def _controller_status() -> str:

@@ -6,8 +6,10 @@ It asks the running agent, which answers callers on its own machine only.
 from __future__ import annotations
 
 import argparse
+import json
 import sys
 from collections.abc import Callable, Coroutine, Iterator, Mapping
+from contextlib import suppress
 from typing import Any, TypeAlias
 
 import aiohttp
@@ -20,7 +22,6 @@ Runner: TypeAlias = Callable[
 ]
 _AGENT_PORT = 10665
 _DIFFERENT = 2
-_PATIENCE = aiohttp.ClientTimeout(total=30)
 
 
 def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser], runner: Runner) -> None:
@@ -37,15 +38,25 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
     parser.set_defaults(run=runner(_node))
 
 
+async def ask_agent(port: int, method: str, path: str, seconds: float = 30) -> str:
+    """The answer of this machine's agent, which may speak TLS (`--secure-serving`).
+
+    Raises InputError when there is none, or with the text of one that is not 200.
+    """
+    async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=seconds)) as session:
+        for scheme in ("http", "https"):
+            with suppress(aiohttp.ClientError, TimeoutError):
+                # Nobody can verify a certificate that the process has made for itself; nothing secret is sent.
+                async with session.request(method, f"{scheme}://127.0.0.1:{port}{path}", ssl=False) as reply:
+                    said = (await reply.text()).strip()
+                    if reply.status != 200:
+                        raise InputError(said or f"status {reply.status}")
+                    return said
+    raise InputError(f"no agent answers on port {port} of 127.0.0.1")
+
+
 async def _node(values: argparse.Namespace) -> int:
-    url = f"http://127.0.0.1:{values.agent_port}/kernel"
-    try:
-        async with aiohttp.ClientSession() as session, session.post(url, timeout=_PATIENCE) as reply:
-            if reply.status != 200:
-                raise InputError((await reply.text()).strip())
-            report = await reply.json()
-    except (aiohttp.ClientError, TimeoutError) as error:
-        raise InputError(f"no agent answers at {url}: {error}") from error
+    report = json.loads(await ask_agent(values.agent_port, "POST", "/kernel"))
     report["rows"] = [row for row in report["rows"] if values.word in _name(row)]
     if values.output == "json":
         sys.stdout.buffer.write(as_json(report))

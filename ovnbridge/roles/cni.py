@@ -91,6 +91,7 @@ class CniRole:
         shared.health.ready("cni", agent.not_ready)
         shared.health.before_scrape(lambda: traffic.publish(agent.machine, shared.health.metrics))
         shared.health.action("kernel", agent.machine.report, refusal="ask on the node itself: ovnbridge node")
+        shared.health.action("options", agent.machine.options, refusal="ask on the node itself")
         if settings.enable_metrics and settings.pprof_port:
             await serve(settings, shared, settings.pprof_port, pod_ips)
 
