@@ -92,3 +92,25 @@ async def test_a_node_that_is_deleted_and_comes_back(cluster: Cluster) -> None:
         return (await chassis(cluster)).get("node2") == MARKED["node2"]
 
     await until(marked, timeout=30, what="the mark back with the node")
+
+
+async def test_a_node_that_joins_again_twenty_times(cluster: Cluster) -> None:
+    """Without a pause, and with a host name that is not its name (findings, field-traps.md, group 3)."""
+    lab = cluster.lab
+    await lab.vsctl("node2", "set", "Open_vSwitch", ".", "external_ids:hostname=node2.example.org")
+    labels = (await cluster.get("node", "node2"))["metadata"]["labels"]
+    other = (await cluster.get("node", "node1"))["metadata"]["annotations"]["ovn.kubernetes.io/ip_address"]
+
+    async def joined() -> bool:
+        notes = (await cluster.get("node", "node2"))["metadata"].get("annotations", {})
+        own = notes.get("ovn.kubernetes.io/ip_address")
+        works = f"ip route | grep 10.16.0.0/16 && ping -c1 -W1 -I {own} {other}"
+        done = await lab.node_exec("node2", "sh", "-c", works, check=False)
+        return done.returncode == 0 and (await chassis(cluster)).get("node2") == MARKED["node2"]
+
+    status = {"addresses": [{"type": "InternalIP", "address": lab.options.node_addresses(2)[0]}]}
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node2", "labels": labels}, "status": status}
+    for _ in range(20):
+        await lab.kubectl("delete", "node", "node2", "--wait=false")
+        await lab.apply(json.dumps(node))
+        await until(joined, timeout=30, what="port, chassis and routes of node2")

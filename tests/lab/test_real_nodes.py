@@ -96,6 +96,29 @@ async def test_pods_run_talk_and_are_reached_by_the_labs_commands(lab: Lab) -> N
 WEB = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["iptables", "nftables"])
+async def test_the_way_out_and_in_beside_kube_proxy(mode: str) -> None:
+    """With Docker's policy. The agent writes nothing during two of kube-proxy's periods (field-traps.md, group 3)."""
+    spec = {**WEB, "type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}
+    async with real_lab(kube_proxy=mode) as lab:
+        for node in lab.node_names:
+            await lab.node_exec(node, "iptables", "-P", "FORWARD", "DROP")
+        await lab.apply(json.dumps({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}))
+        await lab.apply(
+            pod("web", container={"image": "nginx:1.29", "ports": [{"containerPort": 80}]}, nodeName="node2")
+        )
+        await lab.wait_pods("default")
+        first, second = (lab.options.node_addresses(number)[0] for number in (1, 2))
+        ask = ("curl", "-sm2", "--retry", "10", "--retry-delay", "1", "--retry-all-errors")
+        assert (await lab.exec("web", *ask, lab.options.outside_addresses[0], timeout=40)).stdout.strip() == second
+        for address in (first, second):
+            assert (await lab.outside_exec(*ask, f"{address}:30080", timeout=40)).stdout.startswith("web")
+        heard = await lab.node_exec("node2", "timeout", "65", "nft", "monitor", check=False, timeout=90)
+        assert heard.returncode == 124, heard.stderr
+        assert [line for line in heard.stdout.splitlines() if "ovnbridge" in line or "ovn0" in line] == []
+
+
 async def test_an_address_is_free_when_its_pod_has_ended_not_when_it_should_have(lab: Lab) -> None:
     """A kubelet gives a container longer than its grace period says."""
     stubborn = ["sh", "-c", "trap '' TERM; while :; do sleep 1; done"]
