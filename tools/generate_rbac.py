@@ -2,12 +2,14 @@
 
 What they may read are the kinds that the features read, so that a new feature needs no word here. What they may write
 is their own kinds, and on others what `WRITTEN` says. Run by `make manifests`; a test compares.
+The kinds that the API server sends to the webhook come from the features too.
 """
 
 from __future__ import annotations
 
 import sys
 from collections import defaultdict
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -16,10 +18,11 @@ from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.resource import NODE, POD, SUBNET, Resource
+from ovnbridge.model.resource import IP, NODE, OTHER_VERSIONS, POD, SUBNET, Resource
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY as NODE_FEATURES
 from ovnbridge.node.tunnel_keys import SIGNER as TUNNELS_SIGNER
 from ovnbridge.ovn.certificate import SIGNER
+from ovnbridge.validation.judge import RULES
 
 FILES: Final = Path(__file__).parent.parent / "charts" / "ovnbridge" / "files"
 CRDS: Final = FILES / "crds"
@@ -121,7 +124,39 @@ def speaker() -> str:
     return rules({(kind.resource.group, kind.resource.plural): READ for kind in ANNOUNCED.kinds}, REVIEWS)
 
 
-WANTED: Final = {
+def guarded() -> set[Resource]:
+    """Our kinds whose changes and deletion the webhook has rules for. IPs are left out: each pod has one."""
+    return {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN and kind.resource.kind in RULES} - {
+        IP
+    }
+
+
+def compiled() -> set[Resource]:
+    """The other custom resources that a unit compiles. Built-in kinds (Nodes, Services) are never held up."""
+    tables = {unit.table for unit in FEATURES.units} | RULES.keys()
+    custom = {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN or kind.optional}
+    return {resource for resource in custom if resource.kind in tables} - guarded()
+
+
+def admission(resources: set[Resource], operations: str) -> str:
+    """Rules of a ValidatingWebhookConfiguration, one for each group and version."""
+    alike: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for resource in resources:
+        alike[resource.group, resource.version].append(resource.plural)
+        if other := OTHER_VERSIONS.get(resource.path()):
+            alike[resource.group, other.split("/")[-2]].append(resource.plural)
+    return HEADER + "".join(
+        f"- operations: [{operations}]\n"
+        f"  apiGroups: [{group}]\n"
+        f"  apiVersions: [{version}]\n"
+        f"  resources: [{', '.join(sorted(plurals))}]\n"
+        for (group, version), plurals in sorted(alike.items())
+    )
+
+
+WANTED: Final[dict[str, Callable[[], str]]] = {
+    "admission-compiled-rules.yaml": lambda: admission(compiled(), "CREATE, UPDATE"),
+    "admission-guarded-rules.yaml": lambda: admission(guarded(), "CREATE, UPDATE, DELETE"),
     "cni-rules.yaml": agent,
     "controller-rules.yaml": controller,
     "speaker-rules.yaml": speaker,

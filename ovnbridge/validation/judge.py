@@ -28,7 +28,7 @@ _INDEXES: Final = (*FEATURES.indexes, *holders.INDEXES, *ledger.INDEXES, *underl
 _LAST: Final = "9999-12-31T23:59:59Z"
 
 _Rule = Callable[[Reader, Request], Iterator[Problem]]
-_RULES: Final[Mapping[str, _Rule]] = {
+RULES: Final[Mapping[str, _Rule]] = {
     "Subnet": changes.subnet,
     "Vpc": changes.vpc,
     "IP": ledger.ip,
@@ -38,6 +38,7 @@ _RULES: Final[Mapping[str, _Rule]] = {
     "ProviderNetwork": underlay.provider_network,
     "Pod": workload.pod,
 }
+"""Checks that only a review can make: they see the old object, or a deletion. A feature's faults need no entry."""
 
 
 def _keep_subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -57,6 +58,8 @@ class Judge:
     def __init__(self, options: Options) -> None:
         self.world = World(_INDEXES)
         self.world.put("Options", "", options)
+        # The webhook does not see OVN. If OVN is too old for a rule, the controller says so on the object.
+        self.world.put("Schema", "ACL.tier", True)
         keepers = (Unit("keep-subnet", "Subnet", _keep_subnet), Unit("keep-nodes", "Options", _keep_nodes))
         self._engine = Engine(self.world, keepers)
 
@@ -81,7 +84,7 @@ class Judge:
         value = None if request.operation == DELETE else _newest(request.value)
         reader = Speculation(self._engine, _INDEXES, request.kind, request.key, value)
         found = dict.fromkeys(_compiled(reader, request) if value is not None else ())
-        rule = _RULES.get(request.kind)
+        rule = RULES.get(request.kind)
         if rule is not None and not found:
             found = dict.fromkeys(rule(reader, request))
         return tuple(found)

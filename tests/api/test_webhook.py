@@ -296,6 +296,9 @@ async def test_a_real_api_server_asks_and_obeys(tmp_path: Path) -> None:
 
             await eventually(known, "the overlap is refused")
             assert "spec.gateway" in await apply(subnet("c", cidrBlock="10.2.0.0/24", gateway="10.9.0.1"))
+            rule = {"vip": "10.9.0.9", "ports": [{"name": "web", "port": 80}], "selector": ["app"]}
+            said = await apply(subnet("rule", **rule) | {"kind": "SwitchLBRule"})
+            assert "spec.selector: selector 'app' is not key:value" in said
             lease = {"subnet": "a", "podName": "p", "namespace": "default", "v4IpAddress": "10.1.0.5"}
             ip = {"apiVersion": "kubeovn.io/v1", "kind": "IP", "metadata": {"name": "p.default"}, "spec": lease}
             assert await apply(ip) == ""

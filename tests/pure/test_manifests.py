@@ -104,3 +104,28 @@ def test_what_serves_metrics_is_scraped() -> None:
     for service in serving:
         wanted = service["spec"]["selector"].items()
         assert [pod for pod in pods if wanted <= pod["metadata"]["labels"].items()], service["metadata"]["name"]
+
+
+def reviewed(*, of_controller: bool) -> set[str]:
+    """Resources whose writes are sent to the webhook: those of users, or those of the controller."""
+    (configuration,) = (d for d in documents() if d["kind"] == "ValidatingWebhookConfiguration")
+    hooks = [hook for hook in configuration["webhooks"] if not (of_controller and "matchConditions" in hook)]
+    return {plural for hook in hooks for rule in hook["rules"] for plural in rule["resources"]}
+
+
+def test_what_is_sent_to_the_webhook() -> None:
+    workloads = {"pods", "deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"}
+    policies = {"adminnetworkpolicies", "baselineadminnetworkpolicies", "clusternetworkpolicies"}
+    own = {path.stem for path in (MANIFESTS / "crds").glob("*.yaml")}
+    sent = reviewed(of_controller=False)
+    assert sent >= {"ips", "security-groups", "switch-lb-rules", "router-lb-rules"}
+    assert sent - own == workloads | policies, "no Nodes, Services or other kinds that the cluster needs to run"
+    guarded = {"subnets", "vpcs", "vips", "ippools", "vlans", "provider-networks"}
+    assert reviewed(of_controller=True) == workloads | guarded
+
+
+@pytest.mark.parametrize("flag", ["--enable-anp=", "--enable-dns-name-resolver="])
+def test_the_webhook_judges_policies_by_the_flags_of_the_controller(flag: str) -> None:
+    pods = {d["metadata"]["name"]: d["spec"]["template"]["spec"] for d in documents() if d["kind"] == "Deployment"}
+    (given,) = (word for word in pods["kube-ovn-controller"]["containers"][0]["args"] if word.startswith(flag))
+    assert given in pods["kube-ovn-webhook"]["containers"][0]["args"]

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from ovnbridge.compile.options import Options
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.validation import MalformedReview, answer
 from tests.support.admission import TYPES, accepted, judge, refused, review
@@ -410,3 +411,31 @@ def test_of_several_subnets_the_most_telling_refusal_is_told() -> None:
     response = review(at, "CREATE", pod("app/p", ip_address="10.24.0.2"))
     refused(response, "metadata.annotations", "held by ip q.app")
     assert "pair-b" not in response["status"]["message"]
+
+
+PASS = {"ipVersion": "ipv4", "priority": 1, "remoteType": "address", "remoteAddress": "10.0.0.0/8", "policy": "pass"}
+ALL: Json = {"namespaces": {}}
+ACL = {"direction": "to-lport", "priority": 1, "match": "ip", "action": "pass"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "field", "wrong"),
+    [
+        ("SecurityGroup", {"ingressRules": [PASS]}, "ingressRules", [PASS | {"remoteAddress": "fd00::1"}]),
+        (
+            "AdminNetworkPolicy",
+            {"priority": 99, "subject": ALL, "ingress": [{"action": "Pass", "from": [ALL]}]},
+            "priority",
+            100,
+        ),
+        ("Subnet", {"cidrBlock": "10.9.0.0/24", "acls": [ACL]}, "acls", [ACL | {"match": ""}]),
+        ("SwitchLBRule", {"vip": "10.9.0.9", "ports": [{"port": 80}]}, "vip", "nonsense"),
+        ("RouterLBRule", {"vpc": "later", "ovnEip": "later", "ports": [{"port": 80}]}, "ports", []),
+    ],
+)
+def test_rules_are_refused_for_their_own_faults_only(kind: str, spec: Json, field: str, wrong: object) -> None:
+    """Not for what the webhook cannot know: `pass` needs ACL tiers, and it does not see OVN's schema."""
+    at, obj = judge(), {"kind": kind, "metadata": {"name": "x"}, "spec": spec}
+    at.world.put("Options", "", Options(enable_anp=True))
+    accepted(review(at, "CREATE", obj))
+    refused(review(at, "UPDATE", obj | {"spec": spec | {field: wrong}}, obj), f"spec.{field}")

@@ -47,6 +47,8 @@ spec:
             - --node-switch={{ .Values.networking.NODE_SUBNET }}
             - --node-switch-cidr={{ $stack.JOIN_CIDR }}
             - --service-cluster-ip-range={{ $stack.SVC_CIDR }}
+            - --enable-anp={{ .Values.func.ENABLE_ANP }}
+            - --enable-dns-name-resolver={{ .Values.func.ENABLE_DNS_NAME_RESOLVER }}
             - --tenancy={{ .Values.ovnbridge.tenancy }}
             - --port-security={{ .Values.ovnbridge.portSecurity }}
             - --health-probe-port=10663
@@ -78,10 +80,7 @@ webhooks:
         apiGroups: [""]
         apiVersions: [v1]
         resources: [pods]
-      - operations: [CREATE, UPDATE, DELETE]
-        apiGroups: [kubeovn.io]
-        apiVersions: [v1]
-        resources: [subnets, vpcs, vips, ippools, vlans, provider-networks]
+      {{- .Files.Get "files/admission-guarded-rules.yaml" | trim | nindent 6 }}
     failurePolicy: Ignore
     admissionReviewVersions: [v1]
     sideEffects: None
@@ -93,13 +92,10 @@ webhooks:
           values: [kube-ovn-webhook]
     clientConfig:
       service: {namespace: {{ $namespace }}, name: kube-ovn-webhook, path: /validating, port: 443}
-  # Reservations by hand. The controller's own leases are not asked about: the ledger has decided them.
+  # IPs and all other custom resources that are compiled. What the controller writes, such as leases, is not reviewed.
   - name: ip-validating.kube-ovn.io
     rules:
-      - operations: [CREATE, UPDATE]
-        apiGroups: [kubeovn.io]
-        apiVersions: [v1]
-        resources: [ips]
+      {{- .Files.Get "files/admission-compiled-rules.yaml" | trim | nindent 6 }}
     matchConditions:
       - name: not-the-controller
         expression: request.userInfo.username != 'system:serviceaccount:{{ $namespace }}:ovn'
