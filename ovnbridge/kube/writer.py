@@ -30,8 +30,6 @@ from ovnbridge.observe.log import logger
 log = logger(__name__)
 
 FINALIZERS = frozenset({"kubeovn.io/kube-ovn-controller", "kube-ovn-controller"})
-# Kinds that have a status but no status subresource.
-STATUS_WITH_OBJECT = frozenset({"Vip"})
 # Conflicts in a row after which the next attempt waits.
 CONFLICTS = 2
 # Seconds that an object waits longer than all others after a request of it was not answered.
@@ -77,7 +75,7 @@ class Writer:
         instance: str = "",
         on_error: Callable[[str, str, ApiError], None] | None = None,
         own_finalizers: frozenset[str] = FINALIZERS,
-        status_with_object: frozenset[str] = STATUS_WITH_OBJECT,
+        status_with_object: frozenset[str] = frozenset(),  # kinds without a status subresource
     ) -> None:
         """`version` gives the cached resourceVersion of an object; without it, guarded patches read it first.
 

@@ -20,7 +20,7 @@ from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
-from ovnbridge.model.resource import CONFIG_MAP, DEPLOYMENT, ENDPOINT_SLICE, SERVICE
+from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
 from ovnbridge.ovsdb.dumps import documents
 from ovnbridge.ovsdb.file import NB_SCHEMA, SB_SCHEMA, FileDatabase
 from ovnbridge.settings import FLAGS_VARIABLE
@@ -28,8 +28,6 @@ from ovnbridge.settings import FLAGS_VARIABLE
 Json: TypeAlias = dict[str, Any]
 _BY_KIND = {kind.resource.kind: (kind.resource, kind.type) for kind in FEATURES.kinds}
 _BY_PLURAL = {kind.resource.plural: kind.resource.kind for kind in FEATURES.kinds}
-_OWNERS = FEATURES.optional_kinds | {STATEFUL_SET, SERVICE.kind, ENDPOINT_SLICE.kind, CONFIG_MAP.kind, DEPLOYMENT.kind}
-"""Kinds that dumps often lack: that there is no object of one says nothing, unless an empty list of it is there."""
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
 
 
@@ -176,7 +174,7 @@ def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[str]:
     """
     tables: dict[str, dict[str, Any]] = {kind: {} for kind in _BY_KIND}
     problems: list[str] = []
-    unknown = set(_OWNERS)
+    unknown = set(_BY_KIND)  # a dump may lack any kind: only an empty list says that there are none
     for found in objects:
         unknown.discard(str(found.get("kind")).removesuffix("List"))
         entry = _BY_KIND.get(str(found.get("kind")))

@@ -25,6 +25,7 @@ from ovnbridge.kube.connection import Connection
 from ovnbridge.kube.figures import figures as kubernetes_figures
 from ovnbridge.kube.lease import Elector, Leadership
 from ovnbridge.kube.writer import Writer
+from ovnbridge.model.crd.kinds import STATUS_WITH_OBJECT
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import NORTHBOUND, SOUTHBOUND, Key, TableFacts
@@ -168,6 +169,7 @@ class Controller:
             observe=cache.observe,
             now=lambda: datetime.now(UTC),
             version=cache.version,
+            status_with_object=STATUS_WITH_OBJECT,
         )
         log.info("leading", epoch=leadership.epoch)
         self.leading, self._writer = True, writer

@@ -38,8 +38,6 @@ _OWN: Final = (
 _SHARED: Final = frozenset(flag.name for flag in _OWN)
 FLAGS: Final = (*(flag for flag in CONTROLLER_FLAGS if flag.name not in _SHARED), *_OWN)
 """The controller's flags say what is valid (CIDRs, names), so they are the webhook's as well."""
-_REQUIRED: Final = frozenset({"Node", "Namespace", "Pod", "Vpc", "Subnet", "IP"})
-"""Kinds without which nothing is judged; others may not be installed."""
 _RETRY_SECONDS: Final = 5.0
 
 
@@ -50,7 +48,7 @@ class Webhook:
         self._settings = settings
         self._shared = shared
         self.judge = Judge(compile_options(settings))
-        self._kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
+        self._kinds = {kind.resource.kind for kind in FEATURES.kinds}
         self._cache: Cache | None = None
         self._changed = asyncio.Event()
         self.server = AdmissionServer(
@@ -65,11 +63,11 @@ class Webhook:
             await serve(settings, shared, settings.health_probe_port)
         shared.objects.subscribe(KubeSource(self.judge.world, self._changed.set))
         self._cache = await shared.cache()
-        for name, kind in self._kinds.items():
+        for kind in FEATURES.asked:
             self._cache.want(
                 kind.resource,
                 kind.type,
-                optional=name not in _REQUIRED,
+                optional=kind.optional,
                 field_selector=kind.fields,
                 label_selector=kind.labels,
             )
@@ -82,7 +80,7 @@ class Webhook:
 
     def not_ready(self) -> str | None:
         """What is missing before reviews can be answered."""
-        missing = sorted(set(self._cache.unsynced()) & set(self._kinds)) if self._cache is not None else ["cache"]
+        missing = sorted(set(self._cache.unsynced()) & self._kinds) if self._cache is not None else ["cache"]
         return f"not listed yet: {', '.join(missing)}" if missing else None
 
     async def _keep_up(self) -> None:

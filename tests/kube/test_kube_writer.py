@@ -17,7 +17,7 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.writer import Writer
 from ovnbridge.model.crd.address import IP, Vip, VipStatus
 from ovnbridge.model.crd.base import Condition
-from ovnbridge.model.crd.kinds import KINDS
+from ovnbridge.model.crd.kinds import KINDS, STATUS_WITH_OBJECT
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.meta import ObjectMeta
@@ -39,6 +39,7 @@ class Rig:
         version = self.cache.version if options.pop("versions", True) else None
         resources = {r.kind: r for r in (POD, NODE, CONFIG_MAP, IPS, VIPS, SUBNETS)}
         self.writer = Writer(
+            status_with_object=STATUS_WITH_OBJECT,
             connection=connection,
             resources=resources,
             desired=self.wanted,

@@ -392,3 +392,7 @@ _TABLE = (
 )
 
 KINDS: Mapping[str, KindInfo] = MappingProxyType({info.resource.kind: info for info in _TABLE})
+
+
+STATUS_WITH_OBJECT = frozenset(kind for kind, info in KINDS.items() if not info.status_subresource)
+"""Kinds whose status, if they have one, is written with the object."""
