@@ -131,8 +131,8 @@ def _label(reader: Reader, name: str) -> Iterator[Item]:
 
 def _policy(reader: Reader, uuid: str) -> Iterator[Item]:
     """What is for another cluster does not leave by this one's gateways."""
-    route = reader.get(_ROUTE, uuid)
-    if isinstance(route, LearnedRoute) and reader.query(interconnection) is not None:
+    route = reader.get(LearnedRoute, uuid)
+    if route is not None and reader.query(interconnection) is not None:
         match = (
             f"ip{family(route.prefix)}.dst == {normalise(route.prefix)}"  # ovn-ic writes a port's address with length
         )

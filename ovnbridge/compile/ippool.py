@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile import ownership
-from ovnbridge.compile.lease import POOL_SCOPE, POOL_USAGE
+from ovnbridge.compile.lease import POOL_SCOPE
 from ovnbridge.compile.ownership import pool_scope
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.subnet import subnet_view
@@ -161,8 +161,8 @@ def _status(reader: Reader, name: str) -> Iterator[Item]:
         )
         yield Status("IPPool", name, msgspec.structs.replace(pool.status, conditions=failed))
         return
-    usage = reader.get(POOL_USAGE, name)
-    if not isinstance(usage, PoolUsage):
+    usage = reader.get(PoolUsage, name)
+    if usage is None:
         return
     yield Status(
         "IPPool",

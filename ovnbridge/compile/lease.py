@@ -94,10 +94,16 @@ def vip_lease(vip: Vip) -> Lease | None:
     return Lease(vip_subnet(vip), status.v4_ip, status.v6_ip, status.mac)
 
 
+def ip_object(reader: Reader, name: str) -> IP | None:
+    """The IP object with this name; None also once the allocator is deleting it (the table then holds `Ended`)."""
+    found = reader.get("IP", name)
+    return found if isinstance(found, IP) else None
+
+
 def lease_of(reader: Reader, owner: str) -> IP | None:
     """The IP object with this name, None while there is none that says an address."""
-    found = reader.get("IP", owner)
-    if not isinstance(found, IP) or not addressed(found):  # the allocator has others in that table: `Ended`
+    found = ip_object(reader, owner)
+    if found is None or not addressed(found):
         return None
     return unedited(found, reader.get(EDITED, owner))
 
@@ -114,7 +120,7 @@ def others_lease(reader: Reader, owner: str, namespace: str, name: str) -> str:
     A lease belongs to an object, not to a name: names may have dots, so pod `node-db1` of namespace `prod` and node
     `db1.prod` would share one, as would a pod's further interface and another pod.
     """
-    ip = reader.get("IP", owner)
+    ip = reader.get("IP", owner)  # an `Ended` lease still takes the name
     if ip is None or (ip.spec.namespace, ip.spec.pod_name) == (namespace, name):
         return ""
     other = f"pod {ip.spec.namespace}/{ip.spec.pod_name}" if ip.spec.namespace else f"node {ip.spec.pod_name}"

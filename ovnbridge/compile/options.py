@@ -7,7 +7,7 @@ per `TABLE.column` into table `Schema` (feature gating on the schema, DESIGN sec
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, Protocol, cast
+from typing import Final, Protocol
 
 import msgspec
 
@@ -142,14 +142,14 @@ class _Row(Protocol):
 
 def options(reader: Reader) -> Options:
     """The controller's options."""
-    return cast(Options, reader.get("Options", "")) or Options()
+    return reader.get(Options, "") or Options()
 
 
 def service_cidrs(reader: Reader) -> tuple[str, ...]:
     """CIDRs of Services: the flag's, and those of ServiceCIDR objects, without repetition (spec E.12; memoised)."""
     given = [*options(reader).service_cidrs]
-    for found in reader.all("ServiceCIDR"):
-        given += found.spec.cidrs if isinstance(found, ServiceCIDR) else ()
+    for found in reader.all(ServiceCIDR):
+        given += found.spec.cidrs
     return tuple(dict.fromkeys(cidr for cidr in given if address.family(cidr) is not None))
 
 

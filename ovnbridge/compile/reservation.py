@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ovnbridge.compile.claim import REFUSED, claimed
-from ovnbridge.compile.lease import EDITED, GRANT, RESERVATION, of_pod
+from ovnbridge.compile.lease import EDITED, GRANT, RESERVATION, ip_object, of_pod
 from ovnbridge.compile.request import mac_problem, skipped
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.compile.workload import STATEFUL_SET, VIRTUAL_MACHINE
@@ -21,8 +21,8 @@ from ovnbridge.model.resource import IP as IP_RESOURCE
 
 def reservation_fault(reader: Reader, owner: str) -> Fault | None:
     """Why an IP object made by hand cannot be answered, None when it can, or is none."""
-    ip = reader.get("IP", owner)
-    if not isinstance(ip, IP) or ip.metadata.deleting or reader.get(RESERVATION, owner) is None:
+    ip = ip_object(reader, owner)
+    if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is None:
         return None
     spec = ip.spec
     if not of_pod(ip):
@@ -41,8 +41,8 @@ def reservation_fault(reader: Reader, owner: str) -> Fault | None:
 
 
 def _reservation(reader: Reader, owner: str) -> Iterator[Item]:
-    ip = reader.get("IP", owner)
-    if not isinstance(ip, IP) or ip.metadata.deleting or reader.get(RESERVATION, owner) is None:
+    ip = ip_object(reader, owner)
+    if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is None:
         return
     if fault := reservation_fault(reader, owner):
         yield warning("IP", owner, REFUSED, fault)
@@ -80,10 +80,11 @@ def _filled(ip: IP, lease: Lease) -> Iterator[Item]:
 
 def _amended(reader: Reader, owner: str) -> Iterator[Item]:
     """A lease whose addresses are exchanged in place, as its subnet is another than it was."""
-    ip, granted = reader.get("IP", owner), reader.get(GRANT, owner)
-    if not isinstance(ip, IP) or ip.metadata.deleting or reader.get(RESERVATION, owner) is not None:
+    ip = ip_object(reader, owner)
+    granted: Lease | None = reader.get(GRANT, owner)
+    if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is not None:
         return
-    if isinstance(granted, Lease):
+    if granted is not None:
         yield Spec("IP", owner, _fields(granted))
 
 
@@ -99,8 +100,9 @@ def _fields(lease: Lease) -> dict[str, str]:
 
 def _edited(reader: Reader, owner: str) -> Iterator[Item]:
     """An IP object whose addresses somebody has changed is written as it was."""
-    ip, before = reader.get("IP", owner), reader.get(EDITED, owner)
-    if not isinstance(ip, IP) or not isinstance(before, IPSpec) or ip.metadata.deleting:
+    ip = ip_object(reader, owner)
+    before: IPSpec | None = reader.get(EDITED, owner)
+    if ip is None or before is None or ip.metadata.deleting:
         return
     yield Spec(
         "IP",

@@ -244,7 +244,7 @@ def gateway_nodes(reader: Reader, name: str) -> tuple[str, ...]:
         return ()
     found = dict.fromkeys(n for entry in view.gateway_node.split(",") if (n := entry.partition(":")[0].strip()))
     if subnet.spec.gateway_node_selectors:
-        for node in reader.all("Node"):
+        for node in reader.all(Node):
             labels = node.metadata.all_labels()
             if any(matches(selector, labels) for selector in subnet.spec.gateway_node_selectors):
                 found[node.metadata.name] = None

@@ -90,8 +90,8 @@ def _held(reader: Reader, name: str) -> Problem | None:
     """Who keeps a subnet from being deleted; None for one that is not to go."""
     if not reader.query(closing, name):
         return None
-    usage = reader.get("Usage", name)
-    if not isinstance(usage, SubnetUsage) or usage.using > _MOST_HOLDERS:
+    usage = reader.get(SubnetUsage, name)
+    if usage is None or usage.using > _MOST_HOLDERS:
         # To name some of thousands would cost a look at all of them for each that goes.
         told = f"more addresses than can be listed here: kubectl get ip,vip -l {LABEL_SUBNET}={label_value(name)}"
     else:
@@ -112,8 +112,8 @@ def _reason(found: object, spec: object) -> str:
 
 
 def _counted(reader: Reader, view: SubnetView, value: SubnetStatus) -> SubnetStatus:
-    usage = reader.get("Usage", view.name)
-    if not isinstance(usage, SubnetUsage):
+    usage = reader.get(SubnetUsage, view.name)
+    if usage is None:
         return value
     v4, v6 = address.split(view.cidr_block)
     return msgspec.structs.replace(

@@ -86,8 +86,16 @@ class Reader:
         self._seen[Cell(f"keys:{table}", "")] = None
         return sorted(self._world.keys(table))
 
-    def all(self, table: str) -> list[Any]:
+    @overload
+    def all(self, table: type[V]) -> list[V]: ...
+
+    @overload
+    def all(self, table: str) -> list[Any]: ...
+
+    def all(self, table: type[V] | str) -> list[Any]:
         """All values of a table, by sorted key. Costs a dependency each: for small tables or inside a query."""
+        if not isinstance(table, str):
+            table = table.__name__
         return [self.get(table, key) for key in self.keys(table)]
 
     def by(self, index: str, key: str) -> list[Any]:

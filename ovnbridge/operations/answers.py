@@ -89,7 +89,7 @@ def _items(state: ControllerState, key: str) -> Iterator[Any]:
 
 
 def _subnet(state: ControllerState, key: str, subnet: Subnet) -> dict[str, Any]:
-    usage = state.world.get("Usage", key)
+    usage = state.world.get("SubnetUsage", key)
     counts = {}
     if usage is not None:
         families = zip(("IPv4", "IPv6"), (usage.v4_available, usage.v6_available), strict=True)

@@ -141,7 +141,7 @@ async def gather(
         for table in NORTHBOUND
     }
     desired = state.engine.desired
-    usage = {name: state.world.get("Usage", name) for name in state.world.keys("Usage")}
+    usage = {name: state.world.get("SubnetUsage", name) for name in state.world.keys("SubnetUsage")}
     return Facts(
         options=options,
         objects=objects,

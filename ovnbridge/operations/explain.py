@@ -31,7 +31,7 @@ _SHORT: Final = {
     "vm": "VirtualMachine",
     "vmi": "VirtualMachineInstance",
 }
-_INNER: Final = frozenset({"Options", "Schema", "Usage", "Refusal"})
+_INNER: Final = frozenset({"Options", "Schema", "SubnetUsage", "Refusal"})
 """Tables of the World that are no Kubernetes objects."""
 _TABLES: Final = (*NORTHBOUND, CHASSIS)
 """Tables whose rows can be explained: of SB, only chassis are anything of ours."""

@@ -406,7 +406,7 @@ class Allocator:
     def publish_usage(self) -> None:
         """Put the counts of the subnets whose use has changed into the World."""
         for subnet in self._stale_usage:
-            self._world.put("Usage", subnet, self.ledger.usage(subnet))
+            self._world.put("SubnetUsage", subnet, self.ledger.usage(subnet))
             for pool in self.ledger.pools_of(subnet):
                 self._world.put(POOL_USAGE, pool, self.ledger.pool_usage(pool))
         self._stale_usage.clear()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from ovnbridge.compile.lease import ip_object
 from ovnbridge.compile.subnet import SubnetView, subnet_view
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.world import Index
@@ -78,8 +79,8 @@ def ip(reader: Reader, request: Request) -> Iterator[Problem]:
         yield Problem("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
     view = reader.query(subnet_view, spec.subnet)
     own = {f"ip {request.key}"}
-    pod = reader.get("Pod", f"{spec.namespace}/{spec.pod_name}")
-    if isinstance(pod, Pod):
+    pod = reader.get(Pod, f"{spec.namespace}/{spec.pod_name}")
+    if pod is not None:
         own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # whose address the pod takes over (spec C.8)
     yield from _address(reader, spec.subnet, view, "spec.v4IpAddress", spec.v4_ip_address, own)
     yield from _address(reader, spec.subnet, view, "spec.v6IpAddress", spec.v6_ip_address, own)
@@ -113,7 +114,7 @@ def pool(reader: Reader, request: Request) -> Iterator[Problem]:
     subnet = subject.spec.subnet
     if request.operation == DELETE:
         mine = _ranges(subject.spec.ips)
-        used = [name for name in reader.by("ip-subnet", subnet) if _inside(reader.get("IP", name), mine)]
+        used = [name for name in reader.by("ip-subnet", subnet) if _inside(ip_object(reader, name), mine)]
         if used:
             yield Problem("", f"ippool {request.key} is in use by ip {several(used)}", FORBIDDEN)
         return
@@ -129,6 +130,6 @@ def _ranges(ips: Iterable[str]) -> _Ranges:
     return {version: RangeSet([(low, high) for v, low, high in spans if v == version]) for version in (4, 6)}
 
 
-def _inside(lease: object, ranges: _Ranges) -> bool:
-    texts = (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if isinstance(lease, IP) else ()
+def _inside(lease: IP | None, ranges: _Ranges) -> bool:
+    texts = (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if lease is not None else ()
     return any(address.number_of(t) in ranges[v] for t in texts if (v := address.host_family(t)) is not None)

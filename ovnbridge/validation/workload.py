@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from ovnbridge.compile.lease import ip_object
 from ovnbridge.compile.namespace import namespace_subnets
 from ovnbridge.compile.request import groups, is_list
 from ovnbridge.compile.subnet import SubnetView, subnet_view
 from ovnbridge.engine.engine import Reader
 from ovnbridge.model import address
-from ovnbridge.model.crd.address import IP, Vip
+from ovnbridge.model.crd.address import IPPool, Vip
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation, port_name
@@ -57,7 +58,7 @@ def pod(reader: Reader, request: Request) -> Iterator[Problem]:
     notes = new.metadata.all_annotations()
     if any(name in notes for name in _LIVE_MIGRATION):
         return
-    if isinstance(reader.get("Vip", notes.get(annotation("vip"), "")), Vip):
+    if reader.get(Vip, notes.get(annotation("vip"), "")) is not None:
         return  # the pod takes over its address, and no other (spec C.8, point 3)
     views = _candidates(reader, new)
     yield from _family(
@@ -124,8 +125,8 @@ def _own(reader: Reader, new: Pod, subnet: str, part: str) -> set[str]:
     name, namespace = new.metadata.name, new.metadata.namespace
     own = {f"ip {port_name(name, namespace)}"}
     for lease in reader.by("admission-lease", f"{subnet} {address.canonical(part)}"):
-        found = reader.get("IP", lease)
-        if isinstance(found, IP) and found.spec.namespace == namespace and found.spec.pod_name.startswith(f"{name}-"):
+        found = ip_object(reader, lease)
+        if found is not None and found.spec.namespace == namespace and found.spec.pod_name.startswith(f"{name}-"):
             own.add(f"ip {lease}")
     named = new.metadata.annotation(annotation("vip"))
     return own | ({f"vip {named}"} if named else set())
@@ -136,7 +137,7 @@ def _pool(
 ) -> Iterator[Problem]:
     """A pool's name must exist; of a list, a pod needs one free entry and a workload all of them."""
     if not is_list(text):
-        if reader.get("IPPool", text) is None:
+        if reader.get(IPPool, text) is None:
             yield Problem(field, f"ippool {text} does not exist")
         return
     problems = [list(_group(reader, new, views, field, entry)) for entry in groups(text)]
