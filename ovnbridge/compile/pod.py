@@ -41,7 +41,7 @@ from ovnbridge.model.resource import NAMESPACE, NETWORK_ATTACHMENT_DEFINITION, P
 
 _DEFAULT_GROUP = "default-securitygroup"
 _NEW = ("options:requested-chassis",)
-"""What the port of a predecessor gets as well, if it has none."""
+"""Not added to the existing port of a running pod: a takeover would rewrite every pod's port."""
 _OF_SUBNET = ("logical_router", "vlan_id", "provider_network")
 """Annotations that pods of some subnets have."""
 
@@ -174,7 +174,7 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
             **dhcp.port_columns(view, owner, own, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
         },
         _external_ids(me, wished, view, vips),
-        exact=() if what.runs else _NEW,
+        initial=_NEW if what.runs else (),
     )
     items: list[Item] = [*dhcp.port_rows(reader, view, owner, own, me.opts), row] if own else [row]
     if problem:

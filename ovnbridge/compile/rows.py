@@ -116,11 +116,11 @@ def switch_port(
     columns: Mapping[str, Value],
     ids: Mapping[str, str] | None = None,
     *,
-    exact: tuple[str, ...] = (),
+    initial: tuple[str, ...] = (),
 ) -> Row:
     """A port of a subnet's switch. `columns`: type, addresses, port_security, options, tag, …"""
     given = {"name": name, **columns, "external_ids": marked({"ls": switch, **(ids or {})})}
-    return Row("Logical_Switch_Port", name, given, parent=Ref("Logical_Switch", switch), exact=exact)
+    return Row("Logical_Switch_Port", name, given, parent=Ref("Logical_Switch", switch), initial=initial)
 
 
 def uplink_port(name: str, switch: str, towards: str, answers_for: tuple[str, ...] = ()) -> Row:

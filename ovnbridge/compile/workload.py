@@ -10,8 +10,6 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-import msgspec
-
 from ovnbridge.compile.ippool import pool_facts
 from ovnbridge.compile.lease import STICKY, address_columns, lease_of, lease_value
 from ovnbridge.compile.namespace import namespace_subnets
@@ -161,9 +159,9 @@ def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
         yield Hold(spec.subnet)
     elif view.is_ovn:
         columns = {"addresses": address_columns(lease_value(lease))}
-        port = switch_port(owner, view.name, columns, {"pod": f"{spec.namespace}/{spec.pod_name}"})
+        ids = {"pod": f"{spec.namespace}/{spec.pod_name}"}
         # Of a pod that was: `unknown`, security groups, further addresses.
-        yield msgspec.structs.replace(port, initial=("addresses", "external_ids"))
+        yield switch_port(owner, view.name, columns, ids, initial=("addresses", "external_ids"))
 
 
 def _pods(reader: Reader, lease: IP) -> list[Pod]:

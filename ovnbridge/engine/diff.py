@@ -160,7 +160,7 @@ class Differ:
                 continue
             if not self._actual.has_column(row.table, name):
                 continue
-            value = _without_new(value, actual.columns.get(name), name, facts, row)
+            value = _without_new(value, actual.columns.get(name), name, row)
             if name in facts.own_entries and isinstance(value, dict):  # others may be writing theirs just now
                 change = self._map_members(row.table, row.key, name, value, actual, facts.own_entries[name])
                 entries += [change] if change.add or change.remove else []
@@ -264,13 +264,11 @@ def _entries(values: MemberOwners, of: Iterable[Atom]) -> dict[str, str]:
     return {str(value): values.first(value) or "" for value in of}
 
 
-def _without_new(value: Value, present: Any, column: str, facts: TableFacts, row: Row) -> Value:
+def _without_new(value: Value, present: Any, column: str, row: Row) -> Value:
     """A map without those entries that only new rows get."""
-    if not facts.corrected or not isinstance(value, dict) or not isinstance(present, dict):
+    if not row.initial or not isinstance(value, dict) or not isinstance(present, dict):
         return value
-    new = set(facts.corrected).difference(row.exact)
-    lacking = {entry for name in value if name not in present and (entry := f"{column}:{name}") in new}
-    return {n: entry for n, entry in value.items() if f"{column}:{n}" not in lacking} if lacking else value
+    return {name: entry for name, entry in value.items() if name in present or f"{column}:{name}" not in row.initial}
 
 
 def same(desired: Any, actual: Any) -> bool:

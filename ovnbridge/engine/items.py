@@ -20,9 +20,9 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     """A row that must exist with these column values; columns not named are left alone.
 
     `parent` is the row whose reference set holds it, for tables that have parents. `members` names the set or map
-    columns of this row that `Member` items own completely: a value in them that nobody desires is removed. `exact`
-    names entries (`map:subkey`) that an existing row gets as well, though its table has them in `corrected`; `initial`
-    names columns whose existing value stands, whatever it is.
+    columns of this row that `Member` items own completely: a value in them that nobody desires is removed. `initial`
+    names what only a new row gets: a column, whose existing value stays, or an entry (`map:subkey`), which is not added
+    to an existing map that lacks it.
     """
 
     table: str
@@ -30,7 +30,6 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     columns: Columns
     parent: Ref | None = None
     members: tuple[str, ...] = ()
-    exact: tuple[str, ...] = ()
     initial: tuple[str, ...] = ()
 
 

@@ -39,8 +39,6 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
     `parents`: (parent table, column that holds the references to this table's rows). Rows of such tables live only
     while a parent refers to them; those of root tables only cannot go before.
     `columns`: all columns that we read or write.
-    `corrected`: `"map:subkey"` entries that new rows get, and existing ones only where they have them or `Row.exact`
-    names them: a takeover writes nothing.
     `own_entries`: by map column, the only keys in it that are ours; the others stand.
     `parent_hint`: `"map:subkey"` that names the parent when following the parent's set would be too dear.
     `write_only`: set columns whose content is not replicated (their changes are implied by other rows).
@@ -53,7 +51,6 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
     key: tuple[str, ...]
     columns: tuple[str, ...]
     parents: tuple[tuple[str, str], ...] = ()
-    corrected: tuple[str, ...] = ()
     parent_hint: str = ""
     own_entries: Mapping[str, tuple[str, ...]] = {}
     write_only: tuple[str, ...] = ()
@@ -200,7 +197,6 @@ _NB: Final = (
             "tag",
             "up",
         ),
-        corrected=("options:requested-chassis",),
         parents=(("Logical_Switch", "ports"),),
         parent_hint="external_ids:ls",
         rank=40,
