@@ -8,7 +8,6 @@ foreign: untouched and reported by `plan`. Rows of a held subnet stay whatever i
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Set
-from typing import Final
 
 from ovnbridge.compile.failover import MARKS
 from ovnbridge.compile.options import external_id, ours
@@ -122,11 +121,6 @@ def vpc_load_balancer(row: ActualRow) -> bool:
     return ours(row) and name.startswith("vpc-") and name.endswith("-load")
 
 
-WAY_OUT: Final = 29250
-"""Priority of the policies of pods with a way out of their own (annotations eip, snat, north_gateway). Each one's match
-is a scope: pods whose way out is not compiled here hold theirs."""
-
-
 def pool_scope(name: str) -> str:
     """Scope of an IPPool's address set."""
     return f"ippool/{name}"
@@ -135,11 +129,6 @@ def pool_scope(name: str) -> str:
 def vpc_scope(vpc: str) -> str:
     """Scope (`engine.items.Hold`) of what a VPC's router is told: itself, its routes and its own policies."""
     return f"vpc:{vpc}"
-
-
-def route_scope(vpc: str, table: str, policy: str, prefix: str, nexthop: str) -> str:
-    """Scope of one static route."""
-    return f"route:{vpc}:{table}:{policy}:{prefix}:{nexthop}"
 
 
 def uplink_scope(subnet: str, router: str) -> str:
@@ -169,10 +158,7 @@ def _scopes(table: str, row: ActualRow, parent: Key) -> tuple[str, ...]:
         return (name, uplink_scope(name, ""))
     if table == "Logical_Router":
         return (vpc_scope(name),)
-    if table == "Logical_Router_Static_Route":
-        route = [str(row.columns.get(c) or "") for c in ("route_table", "policy", "ip_prefix", "nexthop")]
-        return (vpc_scope(str(parent)), route_scope(str(parent), *route))
-    if table == "Logical_Router_Policy" and _plain(row):
+    if table == "Logical_Router_Static_Route" or (table == "Logical_Router_Policy" and _plain(row)):
         return (vpc_scope(str(parent)),)
     if table == "ACL":
         return (str(parent), acl_scope(str(parent)))
@@ -188,8 +174,6 @@ def _scopes(table: str, row: ActualRow, parent: Key) -> tuple[str, ...]:
     if table == "BFD":
         return (port_scope(str(row.columns.get("logical_port", ""))),)
     subnet = external_id(row, "subnet") or external_id(row, "ls")
-    if table == "Logical_Router_Policy" and row.columns.get("priority") == WAY_OUT:
-        return (subnet, str(row.columns.get("match")))
     if table == "Logical_Switch_Port" and row.columns.get("type") == "router":
         options = row.columns.get("options")
         port = str(options.get("router-port", "")) if isinstance(options, Mapping) else ""

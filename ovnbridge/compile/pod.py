@@ -18,7 +18,6 @@ from ovnbridge.compile.further import further_addresses
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nets import Net, detached, pod_nets, wishes
 from ovnbridge.compile.options import Options, options
-from ovnbridge.compile.ownership import WAY_OUT
 from ovnbridge.compile.request import Asked, annotation_faults, asked
 from ovnbridge.compile.reservation import reservation_fault
 from ovnbridge.compile.rows import router_policy, switch_port
@@ -40,6 +39,8 @@ from ovnbridge.model.ovn import Ref, Value
 from ovnbridge.model.resource import NAMESPACE, NETWORK_ATTACHMENT_DEFINITION, POD
 
 _DEFAULT_GROUP = "default-securitygroup"
+_WAY_OUT = 29250
+"""Priority of the policies of pods with a way out of their own (annotations eip, snat, north_gateway)."""
 _NEW = ("options:requested-chassis",)
 """Not added to the existing port of a running pod: a takeover would rewrite every pod's port."""
 _OF_SUBNET = ("logical_router", "vlan_id", "provider_network")
@@ -234,15 +235,15 @@ def _way_out(me: _Pod, lease: IP, view: SubnetView) -> Iterator[Item]:
     which are IPv4 only, are not compiled here."""
     gateway = _north_gateway(me)
     if _translated(me):
-        yield Hold(f"ip4.src == {lease.spec.v4_ip_address}")
+        yield Hold(Ref("Logical_Router_Policy", (view.vpc, _WAY_OUT, f"ip4.src == {lease.spec.v4_ip_address}")))
         return
     version = address.host_family(gateway)
     if version is None:  # which has been told with the other annotations
         for own in _addresses(lease).split(","):
-            yield Hold(f"ip{address.family(own)}.src == {own}")
+            yield Hold(Ref("Logical_Router_Policy", (view.vpc, _WAY_OUT, f"ip{address.family(own)}.src == {own}")))
     elif own := lease.spec.v4_ip_address if version == 4 else lease.spec.v6_ip_address:
         match = f"ip{version}.src == {own}"
-        yield router_policy(view.vpc, WAY_OUT, match, "reroute", {gateway}, {"subnet": view.name})
+        yield router_policy(view.vpc, _WAY_OUT, match, "reroute", {gateway}, {"subnet": view.name})
     else:
         name = annotation("north_gateway")
         message = f"annotation {name} is {gateway}, and the pod has no IPv{version} address"

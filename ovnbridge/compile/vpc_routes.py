@@ -11,7 +11,6 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.ownership import route_scope
 from ovnbridge.compile.rows import router_policy, static_route
 from ovnbridge.compile.subnet import SubnetView, subnet_view
 from ovnbridge.engine.engine import Reader
@@ -19,7 +18,7 @@ from ovnbridge.engine.items import Fault, Hold, Item
 from ovnbridge.model import match
 from ovnbridge.model.address import family, host_family
 from ovnbridge.model.crd.vpc import PolicyRoute, StaticRoute, Vpc
-from ovnbridge.model.ovn import Columns
+from ovnbridge.model.ovn import Columns, Ref
 
 BFD_SESSIONS: Final = "BfdSession"
 """World table: UUIDs of the BFD rows in NB, which a route may name."""
@@ -120,7 +119,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
         key = (given.route_table, _ROUTE_POLICY[given.policy], given.cidr, given.next_hop_ip)
         if _waits(reader, given):
             broken = True
-            yield Hold(route_scope(router, *key))
+            yield Hold(Ref("Logical_Router_Static_Route", (router, *key)))
             continue
         wanted[key] = {"bfd": given.bfd_id, "options": {_SYMMETRIC: "true"}} if given.bfd_id else _PLAIN
     if router != opts.cluster_router and not opts.vpc_source_routes and not broken:

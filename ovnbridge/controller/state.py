@@ -245,7 +245,10 @@ class ControllerState:
         """Whether a row would be deleted, were it not kept for an object that cannot be compiled (`Hold`)."""
         return table not in SOUTHBOUND and not self.owns(table, row) and self._owns(table, row, lambda scope: False)
 
-    def _owns(self, table: str, row: ActualRow, held: Callable[[str], bool]) -> bool:
+    def _owns(self, table: str, row: ActualRow, held: Callable[[str | Ref], bool]) -> bool:
+        key = self.replica.key_of(table, row.uuid)
+        if key is not None and held(Ref(table, key)):
+            return False
         parent = self.replica.key_of(*row.parent) if row.parent is not None else None
         nat = table == "Logical_Router_Static_Route" and parent is not None and self._translated(parent, row)
         return owns(FEATURES, table, row, held, parent or "", nat=nat)

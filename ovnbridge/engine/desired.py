@@ -63,7 +63,7 @@ class DesiredStore:
         self._objects: Owners[ObjectKey, UnitKey, tuple[ObjectItem, ...]] = Owners()
         self._claims: Owners[str, UnitKey, Claim] = Owners()
         self._pools: dict[str, Pool] = {}
-        self._holds: Owners[str, UnitKey, None] = Owners()
+        self._holds: Owners[str | Ref, UnitKey, None] = Owners()
         self._touched = Touched(rows={}, objects={}, claims={}, pools={}, released=set())
         self._early: dict[RowKey, None] = {}
         """Ports that were wanted in a group which nobody had compiled yet."""
@@ -163,7 +163,9 @@ class DesiredStore:
             self._touched.pools[item.name] = None
         elif isinstance(item, Hold):
             self._holds.discard(item.scope, unit)
-            if item.scope not in self._holds:
+            if isinstance(item.scope, Ref):
+                self._touched.rows[item.scope.table, item.scope.key] = None
+            elif item.scope not in self._holds:
                 self._touched.released.add(item.scope)
         else:
             objects.setdefault(_about(item), [])
@@ -263,7 +265,7 @@ class DesiredStore:
         """A subnet's address range, or None."""
         return self._pools.get(name)
 
-    def held(self, scope: str) -> bool:
+    def held(self, scope: str | Ref) -> bool:
         """Whether undesired rows of a scope must stay (`Hold`)."""
         return scope in self._holds
 

@@ -173,9 +173,10 @@ class Hold(msgspec.Struct, frozen=True, gc=False):
     """Rows of this scope that nobody desires stay, while the object that says what they should be cannot be compiled.
 
     A bad edit must not tear down what runs. What a scope is, and which rows are in it, `compile/ownership.py` says.
+    One row whose key is known is held by its `Ref`.
     """
 
-    scope: str
+    scope: str | Ref
 
 
 class Pool(msgspec.Struct, frozen=True, gc=False):

@@ -16,7 +16,7 @@ from ovnbridge.engine.items import Claim, Event, Hold, Pool
 from ovnbridge.engine.world import Cell
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.kinds import KINDS as CRDS
-from ovnbridge.model.ovn import NORTHBOUND, Key
+from ovnbridge.model.ovn import NORTHBOUND, Key, Ref
 from ovnbridge.operations.answers import answer
 from ovnbridge.operations.inputs import InputError
 from ovnbridge.operations.words import key_text, named, plain, unit_text
@@ -188,6 +188,8 @@ def _explain_unit(state: ControllerState, unit: UnitKey) -> dict[str, Any]:
         match item:
             case Claim():
                 found["claim"] = item.owner
+            case Hold(scope=Ref() as row):
+                found.setdefault("holds", []).append(f"{row.table} {key_text(row.key)}")
             case Hold():
                 found.setdefault("holds", []).append(item.scope)
             case Event():

@@ -128,7 +128,7 @@ def drawn(cluster: Cluster) -> dict[Any, Any]:
     return found
 
 
-def scopes(cluster: Cluster, key: Any) -> tuple[str, ...]:
+def scopes(cluster: Cluster, key: Any) -> tuple[str | Ref, ...]:
     """What holds a row that nobody desires; nothing for desired ones."""
     table, name = key
     if cluster.engine.desired.row(table, name) is not None:
@@ -136,7 +136,7 @@ def scopes(cluster: Cluster, key: Any) -> tuple[str, ...]:
     row = cluster.memory.find(table, name)
     assert row is not None
     parent = cluster.memory.replica.key_of(*row.parent) if row.parent is not None else ""
-    return _scopes(table, row, parent or "")
+    return (Ref(table, name), *_scopes(table, row, parent or ""))
 
 
 def engine_of(objects: list[Json], options: Options) -> Engine:

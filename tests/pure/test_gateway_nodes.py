@@ -155,3 +155,15 @@ def test_which_groups_a_pod_is_in(spec: dict[str, Any], grouped: set[str]) -> No
     cluster = ready(subnet("s1", cidrBlock="10.17.0.0/24", **spec), lease, pod("app/p", "n-1", logical_switch="s1"))
     found = {key: row["ports"] for (table, key), (row,) in cluster.memory.snapshot().items() if table == "Port_Group"}
     assert {key for key, ports in found.items() if ("Logical_Switch_Port", "p.app") in ports} == grouped
+
+
+def test_the_policy_of_a_pod_is_held_by_its_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So the end of the hold compares one row, not the whole database."""
+    cluster = ready(pod("app/p", "n-1", north_gateway="10.16.0.99"))
+    before = policies(cluster, 29250)
+    cluster.api.patch("Pod", "app/p", {"metadata": {"annotations": {"ovn.kubernetes.io/north_gateway": "nonsense"}}})
+    cluster.run()
+    assert policies(cluster, 29250) == before != {}
+    monkeypatch.setattr(cluster.state.reactor, "touch_all", lambda: pytest.fail("everything is compared"))
+    cluster.delete("Pod", "app/p").run()
+    assert policies(cluster, 29250) == {}
