@@ -9,8 +9,10 @@ nodes + subnets and not with their product; which pods are in is the same.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from msgspec.structs import replace
 
 from ovnbridge.compile import ownership
 from ovnbridge.compile.node import NodeView, node_names, node_view
@@ -29,17 +31,20 @@ from ovnbridge.compile.subnet import (
     subnet_view,
 )
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Hold, Item
 from ovnbridge.model.address import family, split
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import distributed_group, set_name, subnet_node_group
+from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NODE, SUBNET
 
 _WAY_OUT: Final = 29000
 """Priority of the policies by which subnets leave."""
+_NEXT_HOPS: Final = "GatewayNextHops"
+"""World table: next hops that the policies of centralized subnets have in NB. Key: router and match."""
 
 
 def _gateway(reader: Reader, name: str) -> Iterator[Item]:
@@ -86,14 +91,21 @@ def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _centralized(reader: Reader, view: SubnetView) -> Iterator[Item]:
-    names = reader.query(active_gateways, view.name) or reader.query(_standing, view.name)
+    active = reader.query(active_gateways, view.name)
+    names = active or reader.query(_standing, view.name)
     nodes = [v for n in names if (v := reader.query(node_view, n)) is not None]
     for cidr, _ in view.pairs():
         version = family(cidr) or 4
         hops = {n.name: hop for n in nodes if (hop := split(n.join)[0 if version == 4 else 1])}
-        if hops:
-            ids = {"subnet": view.name, **hops}
-            yield router_policy(view.vpc, _WAY_OUT, f"ip{version}.src == {cidr}", "reroute", hops.values(), ids)
+        if not hops:
+            continue
+        match = f"ip{version}.src == {cidr}"
+        # With no node ready, the last working ones stay. NB remembers them, also over a restart.
+        last = reader.get(_NEXT_HOPS, f"{view.vpc} {match}") if view.enable_ecmp and not active else None
+        hops = {node: hop for node, hop in hops.items() if hop in (last or ())} or hops
+        row = router_policy(view.vpc, _WAY_OUT, match, "reroute", hops.values(), {"subnet": view.name, **hops})
+        # What was read is not written back: that would undo a transaction that is still on its way.
+        yield replace(row, initial=("nexthops", "external_ids")) if last == row.columns["nexthops"] else row
 
 
 def _standing(reader: Reader, name: str) -> tuple[str, ...]:
@@ -103,6 +115,12 @@ def _standing(reader: Reader, name: str) -> tuple[str, ...]:
     return nodes if view is not None and view.enable_ecmp else tuple(n for n in nodes if n == current)
 
 
+def _next_hops(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
+    if row.get("priority") != _WAY_OUT or "/" not in row["match"]:  # the many policies of nodes match no CIDR
+        return "", None
+    return f"{key[0]} {row['match']}", frozenset(row.get("nexthops") or ())
+
+
 FEATURE = Feature(
     name="gateway",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
@@ -110,5 +128,6 @@ FEATURE = Feature(
         Unit("gateway", "Subnet", _gateway),
         Unit("node-gateway", "Node", _node_gateway),
     ),
+    facts=(Fact("Logical_Router_Policy", _NEXT_HOPS, _next_hops),),
     owns={"Port_Group": ownership.node_or_u2o_group, "Logical_Router_Policy": ownership.policy_of_subnet_or_node},
 )

@@ -37,8 +37,10 @@ class RowFacts:
                     facts.setdefault(before[0], None)
                 key = self._key_of(table, uuid) if change.new is not None else None
                 if key is not None and change.new is not None:
-                    name, value = self._told[kind, uuid] = fact(uuid, key, change.new)
+                    name, value = fact(uuid, key, change.new)
                     facts[name] = value
+                    if value is not None:
+                        self._told[kind, uuid] = name, value
             for name, value in facts.items():
                 changed |= self._world.put(kind, name, value)
         return changed

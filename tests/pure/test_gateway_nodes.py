@@ -167,3 +167,28 @@ def test_the_policy_of_a_pod_is_held_by_its_key(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(cluster.state.reactor, "touch_all", lambda: pytest.fail("everything is compared"))
     cluster.delete("Pod", "app/p").run()
     assert policies(cluster, 29250) == {}
+
+
+def test_with_no_gateway_ready_the_last_working_ones_stay() -> None:
+    """Field traps, group 3: a node that failed earlier does not get its share of the connections back."""
+    cluster = ready(subnet("s1", **{**CENTRAL, "cidrBlock": "10.17.0.0/24,fd17::/112"}, enableEcmp=True))
+    down = {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}
+
+    def hops() -> set[str]:
+        made = policies(cluster, 29000)
+        return made["ip4.src == 10.17.0.0/24"][1] | made["ip6.src == fd17::/112"][1]
+
+    first, second = {"100.64.0.2", "fd00:100:64::2"}, {"100.64.0.3", "fd00:100:64::3"}
+    cluster.apply(merged(N1, down)).run()
+    cluster.apply(merged(N2, down)).run()
+    assert hops() == second
+    cluster.start()
+    assert cluster.run() == []
+    cluster.apply(N1).run()
+    assert hops() == first
+    cluster.apply(N2).run()
+    cluster.apply(merged(N1, down), merged(N2, down)).run()
+    assert hops() == first | second
+    cluster.api.patch("Subnet", "s1", {"spec": {"gatewayNode": "n-1"}})
+    cluster.run()
+    assert hops() == first, "a node that is no gateway any more does not stay"
