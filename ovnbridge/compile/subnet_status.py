@@ -105,6 +105,7 @@ def _later(reason: str, field: str, message: str) -> Problem:
 
 
 def _reason(found: object, spec: object) -> str:
+    """The reason of success. Users select conditions and events by these words (spec E.1, E.13)."""
     if isinstance(found, SubnetView) and not found.is_ovn:
         return "SetNonOvnSubnetSuccess"
     private = isinstance(spec, SubnetSpec) and spec.private
@@ -139,10 +140,11 @@ def _available(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
 
 
 def _gateway(reader: Reader, view: SubnetView, value: SubnetStatus) -> SubnetStatus:
+    if view.enable_ecmp:
+        return msgspec.structs.replace(value, activate_gateway="")
     nodes, active = reader.query(gateway_nodes, view.name), reader.query(active_gateways, view.name)
     standing = value.activate_gateway if value.activate_gateway in nodes else ""
-    # With ECMP it is the last one without; Kube-OVN lets it stand.
-    return msgspec.structs.replace(value, activate_gateway=active[0] if active and not view.enable_ecmp else standing)
+    return msgspec.structs.replace(value, activate_gateway=active[0] if active else standing)
 
 
 def _owned_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, value: SubnetStatus) -> SubnetStatus:

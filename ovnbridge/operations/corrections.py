@@ -21,6 +21,7 @@ ORDER: Final = "the order of a list"
 CONDITIONS: Final = "the words of conditions"
 MEMBERS: Final = "members of a node's group, which Kube-OVN's two rules put in and take out by turns"
 PROXY: Final = "which port of a switch answers for a load balancer's address"
+GATEWAY: Final = "an active gateway from the time before ECMP"
 MARK: Final = "a mark that one kind of policy lacks"
 
 
@@ -55,7 +56,11 @@ def of_write(state: ControllerState, kind: str, key: str, write: Write) -> str:
     actual = state.world.get(kind, key)
     if write.verb != "patch" or actual is None:
         return ""
-    found = set(_corrected(msgspec.to_builtins(actual), write.body))
+    before, found = msgspec.to_builtins(actual), set[str]()
+    if kind == "Subnet" and actual.spec.enable_ecmp and actual.status.activate_gateway and "status" in write.body:
+        before["status"]["activateGateway"] = ""
+        found.add(GATEWAY)
+    found.update(_corrected(before, write.body))
     return ", ".join(sorted(found)) if found and "" not in found else ""
 
 

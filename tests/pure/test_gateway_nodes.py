@@ -117,11 +117,10 @@ def test_which_subnets_have_an_active_gateway(spec: dict[str, Any], active: str)
     )
 
 
-def test_the_active_gateway_of_before_is_named_while_it_is_one() -> None:
+def test_no_gateway_is_the_active_one_with_ecmp() -> None:
     cluster = ready(subnet("s1", **CENTRAL))
-    cluster.apply(subnet("s1", **CENTRAL, enableEcmp=True)).run()
     assert cluster.get("Subnet", "s1")["status"]["activateGateway"] == "n-2"
-    cluster.apply(subnet("s1", **{**CENTRAL, "gatewayNode": "n-1"}, enableEcmp=True)).run()
+    cluster.apply(subnet("s1", **CENTRAL, enableEcmp=True)).run()
     assert cluster.get("Subnet", "s1")["status"]["activateGateway"] == ""
 
 

@@ -62,7 +62,8 @@ CENTRAL: Json = {**S1, "gatewayType": "centralized", "gatewayNode": "n-1,n-2"}
 
 def test_the_active_gateway_of_a_subnet_that_has_ecmp_now() -> None:
     cluster = ready(subnet("s1", **CENTRAL, enableEcmp=True))
-    assert left(cluster, "Subnet", "s1", {"status": {"activateGateway": "n-2"}}) == []
+    assert len(left(cluster, "Subnet", "s1", {"status": {"activateGateway": "n-2"}})) == 1
+    assert cluster.get("Subnet", "s1")["status"]["activateGateway"] == ""
 
 
 def test_the_global_flag_for_ecmp() -> None:

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.cli import main
+from ovnbridge.operations import corrections
 from tests.pure.test_takeover import BASICS, Site
 
 pytestmark = pytest.mark.skipif(not BASICS.is_dir(), reason="no shared/reference/parity beside the checkout")
@@ -501,3 +502,13 @@ def test_the_rows_are_looked_at(
     found = [o for o in plan(site, tmp_path, capsys) if o["target"] != "kubernetes"]
     assert len(found) == spoilt
     assert {o["operation"] for o in found} <= {"update", "mutate"}, "no row is made anew"
+
+
+def test_an_active_gateway_from_before_ecmp_is_corrected_once(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    site = Built()
+    centralized_with_ecmp(site)
+    site.one("subnets", "ec")["status"]["activateGateway"] = "node1"
+    (operation,) = plan(site, tmp_path, capsys)
+    assert corrections.GATEWAY in operation["corrected_once"]
