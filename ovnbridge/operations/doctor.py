@@ -30,7 +30,7 @@ from ovnbridge.operations.doctor_checks import examine
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
 from ovnbridge.operations.foreign import foreign_entries
-from ovnbridge.operations.inputs import FLAGS_TOO, InputError, Notes
+from ovnbridge.operations.inputs import FLAGS_TOO, InputError, Malformed, Notes
 from ovnbridge.operations.live import SECONDS, Unreadable, loaded, open_connection
 from ovnbridge.operations.words import as_json, as_text, change_text, key_text, not_examined, write_text
 from ovnbridge.ovsdb.client import Database
@@ -87,7 +87,7 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
     southbound = southbound_of(state.southbound.database.rows) if state.southbound is not None else None
     servers = [] if values.from_dir is not None else await _servers(values, settings)
     facts = await gather(state, notes, settings, southbound, servers)
-    return facts, notes, [_unreadable(text) for text in notes.problems] + examine(facts)
+    return facts, notes, [_unreadable(problem) for problem in notes.problems] + examine(facts)
 
 
 async def _doctor(values: argparse.Namespace, read: Read) -> int:
@@ -112,14 +112,13 @@ async def _doctor(values: argparse.Namespace, read: Read) -> int:
     return _FINDINGS if any(finding.severity != "note" for finding in findings) else 0
 
 
-def _unreadable(problem: str) -> Finding:
-    name, _, message = problem.partition(": ")
+def _unreadable(problem: Malformed) -> Finding:
     return Finding(
         "unreadable-object",
         "error",
-        (name,),
-        message,
-        f"correct it (`kubectl edit {name}`); until then the engine keeps what it had",
+        (problem.subject,),
+        problem.message,
+        f"correct it (`kubectl edit {problem.subject}`); until then the engine keeps what it had",
     )
 
 

@@ -43,10 +43,20 @@ class InputError(Exception):
     """An input cannot be read; the text says which and why."""
 
 
+class Malformed(msgspec.Struct, frozen=True):
+    """An object that cannot be decoded: its kind and name, and why."""
+
+    subject: str
+    message: str
+
+    def __str__(self) -> str:
+        return f"{self.subject}: {self.message}"
+
+
 class Notes(msgspec.Struct):
     """What is to be said about an input that was read."""
 
-    problems: list[str] = []
+    problems: list[Malformed] = []
     """Objects that cannot be decoded: what is planned without them cannot be trusted."""
     warnings: list[str] = []
     """What was left out because it is no Kubernetes object."""
@@ -167,13 +177,13 @@ def read_manifests(path: Path) -> list[Json]:
     return found
 
 
-def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[str]:
+def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malformed]:
     """Put objects of the kinds that the controller reads into the World. Returns what could not be decoded.
 
     Of an object that is there twice, the one that a server has stored (it has a uid) counts, not the manifest.
     """
     tables: dict[str, dict[str, Any]] = {kind: {} for kind in _BY_KIND}
-    problems: list[str] = []
+    problems: list[Malformed] = []
     unknown = set(_BY_KIND)  # a dump may lack any kind: only an empty list says that there are none
     for found in objects:
         unknown.discard(str(found.get("kind")).removesuffix("List"))
@@ -187,7 +197,7 @@ def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[str]:
         try:
             value = convert(found, kind)
         except msgspec.ValidationError as error:
-            problems.append(f"{resource.kind} {found['metadata']['name']}: {error}")
+            problems.append(Malformed(f"{resource.kind} {found['metadata']['name']}", str(error)))
             continue
         known = tables[resource.kind].get(value.metadata.key)
         if known is None or value.metadata.uid or not known.metadata.uid:

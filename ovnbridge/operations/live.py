@@ -18,7 +18,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
 from ovnbridge.model.resource import Resource
-from ovnbridge.operations.inputs import GIVE_SB, InputError, Notes, held
+from ovnbridge.operations.inputs import GIVE_SB, InputError, Malformed, Notes, held
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.ovsdb.file import FileDatabase
@@ -161,7 +161,9 @@ async def _objects(connection: Connection, state: ControllerState, notes: Notes)
             decoder=kind.type,
             sink=state.source,
             optional=kind.optional,
-            on_malformed=lambda r, name, ns, error: notes.problems.append(f"{r.kind} {ns}/{name}: {error}"),
+            on_malformed=lambda r, name, ns, error: notes.problems.append(
+                Malformed(f"{r.kind} {ns}/{name}", str(error))
+            ),
         )
         for kind in FEATURES.kinds
     ]

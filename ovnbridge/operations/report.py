@@ -190,7 +190,7 @@ class PlanReport:
             "foreign_rows": [{name: row[name] for name in ("table", "key", "external_ids")} for row in self._foreign],
             "kubernetes": writes,
             "corrected_once": {why: len(lines) for why, lines in self._corrections.items()},
-            "problems": self._notes.problems,
+            "problems": list(map(str, self._notes.problems)),
             "warnings": self._notes.warnings,
             "not_examined": {"southbound": self._notes.unseen} if self._notes.unseen else {},
         }

@@ -16,6 +16,7 @@ import urllib.request
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
+from urllib.error import HTTPError
 
 from ovnbridge.ovn.supervise import wait_for
 from ovnbridge.ovn.tools import ToolError, say
@@ -83,6 +84,10 @@ def get(path: str) -> Any:
     return call(path)
 
 
+class NotFound(ToolError):
+    """The API server has no such object."""
+
+
 def call(path: str, body: Mapping[str, Any] | None = None) -> Any:
     """Ask the API server as this pod's service account; with a body, create an object. Raises ToolError."""
     host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
@@ -97,4 +102,6 @@ def call(path: str, body: Mapping[str, Any] | None = None) -> Any:
         with urllib.request.urlopen(request, timeout=_SECONDS, context=trust) as answer:
             return json.load(answer)
     except (OSError, ValueError) as error:  # URLError and HTTPError are OSErrors
+        if isinstance(error, HTTPError) and error.code == 404:
+            raise NotFound(f"{url}: {error}") from None
         raise ToolError(f"{url}: {error}") from None

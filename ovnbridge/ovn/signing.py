@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from ovnbridge.ovn.members import call
+from ovnbridge.ovn.members import NotFound, call
 from ovnbridge.ovn.tools import ToolError, run
 
 _REQUESTS: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
@@ -72,9 +72,8 @@ class Signer:
         name = self._asked
         try:
             status: dict[str, Any] = call(f"{_REQUESTS}/{name}").get("status") or {}
-        except ToolError as error:
-            if "404" in str(error):  # nobody has answered for a day
-                self._asked = ""
+        except NotFound:  # nobody has answered for a day
+            self._asked = ""
             raise
         for condition in status.get("conditions") or ():
             if condition["type"] in ("Denied", "Failed"):

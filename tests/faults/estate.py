@@ -231,7 +231,7 @@ class Estate(Harness):
         objects = [
             o for c in self.api._store.collections.values() for e in c.objects.values() if "kind" in (o := e.decode())
         ]
-        problems = feed_objects(state, objects)
+        problems = list(map(str, feed_objects(state, objects)))
         settings, _ = parse(FLAGS, [], prog="planned")
         run = await dry_run(state, compile_options(settings))
         writes = [f"{key} {write.verb} {write.body}" for key, write in run.writes]
