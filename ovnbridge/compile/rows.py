@@ -21,11 +21,16 @@ def port_group(name: str, ids: Mapping[str, str]) -> Row:
     return Row("Port_Group", name, {"name": name, "external_ids": marked(ids)}, members=("ports",))
 
 
-def address_set(name: str, ids: Mapping[str, str], addresses: Iterable[str] | None = None) -> Row:
-    """An address set with these addresses; without them, `Member` items on its column `addresses` fill it."""
+def address_set(
+    name: str, ids: Mapping[str, str], addresses: Iterable[str] | None = None, *, complete: bool = True
+) -> Row:
+    """An address set with these addresses; without them, `Member` items on its column `addresses` fill it.
+
+    `complete`: all members are known, so that everything else may go.
+    """
     columns: dict[str, Value] = {"name": name, "external_ids": marked(ids)}
     if addresses is None:
-        return Row("Address_Set", name, columns, members=("addresses",))
+        return Row("Address_Set", name, columns, members=("addresses",) if complete else ())
     return Row("Address_Set", name, {**columns, "addresses": frozenset(addresses)})
 
 
@@ -63,6 +68,11 @@ def meter(name: str, rate: int) -> Iterator[Row]:
     yield Row("Meter_Band", name, {"action": "drop", "rate": rate, "burst_size": rate, "external_ids": {"meter": name}})
     columns: dict[str, Value] = {"name": name, "unit": "pktps", "fair": True, "bands": frozenset({band})}
     yield Row("Meter", name, {**columns, "external_ids": marked()})
+
+
+def logical_router(name: str, options: Mapping[str, str]) -> Row:
+    """A VPC's router."""
+    return Row("Logical_Router", name, {"name": name, "options": options, "external_ids": marked()})
 
 
 def router_policy(

@@ -8,6 +8,7 @@ from typing import Any
 from ovnbridge.compile import bfd, failover, ownership, vpc_external, vpc_lb, vpc_peering, vpc_routes
 from ovnbridge.compile.options import PROTOCOLS, Options, options, ours
 from ovnbridge.compile.ownership import vpc_scope
+from ovnbridge.compile.rows import address_set, logical_router
 from ovnbridge.compile.subnet import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.subnet_spec import described
 from ovnbridge.engine.engine import Reader, Unit
@@ -18,7 +19,6 @@ from ovnbridge.model.address import split
 from ovnbridge.model.crd.vpc import Vpc, VpcStatus
 from ovnbridge.model.kube import Namespace
 from ovnbridge.model.names import FINALIZER, overlay_set
-from ovnbridge.model.ovn import VENDOR
 from ovnbridge.model.resource import NAMESPACE, VPC
 
 EXTERNAL_VPC = "ovn.kubernetes.io/vpc_external"
@@ -83,8 +83,7 @@ def _router(vpc: Vpc, *, u2o: bool) -> Row:
     learns = vpc.spec.enable_external or vpc.spec.vpc_peerings or u2o
     if not learns:
         values["always_learn_from_arp_request"] = "false"
-    name = vpc.metadata.name
-    return Row("Logical_Router", name, {"name": name, "options": values, "external_ids": {"vendor": VENDOR}})
+    return logical_router(vpc.metadata.name, values)
 
 
 def _overlay_cidrs(vpc: str, subnets: list[SubnetView], *, complete: bool) -> Iterator[Item]:
@@ -92,13 +91,11 @@ def _overlay_cidrs(vpc: str, subnets: list[SubnetView], *, complete: bool) -> It
 
     There are empty ones where only policies of underlay subnets name them, which a missing set would make invalid.
     """
-    members = ("addresses",) if complete else ()
     if not any(s.is_ovn and (not s.vlan or (s.u2o and s.overlay_only)) for s in subnets):
         return
     for version in (4, 6):
         name = overlay_set(vpc, version)
-        ids = {"vendor": VENDOR, "isU2OOverlayCIDRs": "true", "vpc": vpc}
-        yield Row("Address_Set", name, {"name": name, "external_ids": ids}, members=members)
+        yield address_set(name, {"isU2OOverlayCIDRs": "true", "vpc": vpc}, complete=complete)
         for subnet in subnets:
             cidr = split(subnet.cidr_block)[0 if version == 4 else 1]
             if subnet.is_ovn and not subnet.vlan and cidr:
