@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import borders, dhcp, localnet, nets, ownership, security_group
+from ovnbridge.compile import dhcp, localnet, nets, ownership, previous_cidr, security_group
+from ovnbridge.compile.address_pairs import further_addresses
 from ovnbridge.compile.announcement import BGP, misunderstood
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.claim import claimed
-from ovnbridge.compile.further import further_addresses
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nets import Net, detached, pod_nets, wishes
 from ovnbridge.compile.options import Options, options
@@ -281,7 +281,7 @@ def _annotations(me: _Pod, net: Net, lease: IP, place: _Place) -> dict[str, str 
         values[annotation("virtualmachine", provider)] = me.own
     if me.pod.spec.node_name:
         values[annotation("routed", provider)] = "true"
-    values.update(borders.outgrown(told, provider, place.view.cidr_block))
+    values.update(previous_cidr.outgrown(told, provider, place.view.cidr_block))
     for suffix in _OF_SUBNET:  # what its subnet was before
         key = annotation(suffix, provider)
         if told.get(key) and key not in values:
@@ -320,6 +320,6 @@ FEATURE = Feature(
         Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
     ),
     units=(Unit("pod", "Pod", _pod),),
-    indexes=(*nets.INDEXES, *localnet.INDEXES, *borders.INDEXES),
+    indexes=(*nets.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
     owns={"Logical_Switch_Port": ownership.compiled_port},
 )

@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile.borders import borders
 from ovnbridge.compile.bounds import list_faults
 from ovnbridge.compile.ippool import namespace_pools, pool_facts
 from ovnbridge.compile.lease import vip_lease, vip_owner
@@ -15,6 +14,7 @@ from ovnbridge.compile.namespace import namespace_subnets
 from ovnbridge.compile.nets import Net, attached_subnet
 from ovnbridge.compile.node import node_addresses
 from ovnbridge.compile.options import ROUTER_MAC, options
+from ovnbridge.compile.previous_cidr import borders
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.compile.vip import vip_of
 from ovnbridge.compile.workload import keeps_address, ordinal

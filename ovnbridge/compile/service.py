@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from ovnbridge.compile import lb_health, near, vpc_lb
+from ovnbridge.compile import lb_health, service_topology, vpc_lb
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
 from ovnbridge.compile.subnet import subnet_view
@@ -54,7 +54,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     session = service.spec.session_affinity == "ClientIP"
     of_rule = any(map(service.metadata.annotation, GIVEN_VIPS))
     slices = [port for found in reader.by("service-slices", key) for port in reader.query(_slice_ports, found)]
-    by_node = near.vips(reader, service, vips)
+    by_node = service_topology.vips(reader, service, vips)
     node_ports, timed = reader.query(_node_ports, key), reader.query(_timed, key)
     yield from (balancer.row(reader) for balancer in reader.query(_by_node, key))
     yield from (balancer.row(reader) for balancer in node_ports | timed)
@@ -74,9 +74,11 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
                 yield Member("Load_Balancer", row, "vips", str(Backend(vip, port.port)), entry=serving[family])
         for balancer in node_ports:
             if balancer.protocol == protocol:
-                yield from near.node_ports(reader, service, port, balancer.name)
+                yield from service_topology.node_ports(reader, service, port, balancer.name)
         if by_node:
-            yield from near.entries(reader, service, port, vpc, {vip: by_node[vip] for vip in served if vip in by_node})
+            yield from service_topology.entries(
+                reader, service, port, vpc, {vip: by_node[vip] for vip in served if vip in by_node}
+            )
         if of_rule:
             mine = {str(Backend(vip, port.port)): serving[family] for vip, family in served.items()}
             router = vpc_lb.OtherBalancer(vpc, vpc_lb.ROUTER, protocol, session)
@@ -94,7 +96,7 @@ def _balanced(reader: Reader, key: str) -> Service | None:
 def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer]:
     """The load balancers with backends by node that a Service is in (memoised question)."""
     service = _balanced(reader, key)
-    vips = near.vips(reader, service, _addresses(service)) if service is not None else {}
+    vips = service_topology.vips(reader, service, _addresses(service)) if service is not None else {}
     if service is None or not vips:
         return frozenset()
     vpc, session = service_vpc(reader, service, options(reader)), service.spec.session_affinity == "ClientIP"

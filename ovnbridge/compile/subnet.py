@@ -18,7 +18,7 @@ from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnet_spec import (
     CENTRALIZED,
     DISTRIBUTED,
-    Problem,
+    SubnetProblem,
     accepted_spec,
     described,
 )
@@ -98,7 +98,7 @@ def _pairs(cidr_block: str, gateway: str) -> tuple[tuple[str, str], ...]:
     return tuple((str(n), gateways[n.version]) for n in address.networks(cidr_block))
 
 
-_Checked: TypeAlias = "SubnetView | Problem | Waiting | None"
+_Checked: TypeAlias = "SubnetView | SubnetProblem | Waiting | None"
 
 
 def checked(reader: Reader, name: str) -> _Checked:
@@ -106,7 +106,7 @@ def checked(reader: Reader, name: str) -> _Checked:
     spec = reader.query(accepted_spec, name)
     if not isinstance(spec, SubnetSpec):
         return spec
-    obstacle: Problem | Waiting | None = None
+    obstacle: SubnetProblem | Waiting | None = None
     if spec.vlan and is_ovn(spec.provider):
         obstacle = reader.query(vlan_problem, spec.vlan)
     obstacle = obstacle or subnet_conflict.conflict(reader, name, spec)
@@ -200,7 +200,7 @@ def _broken(reader: Reader, name: str) -> bool:
     subnet, found = reader.query(described, name), reader.query(checked, name)
     if subnet is None or not is_ovn(subnet.spec.provider):
         return False
-    return isinstance(found, Problem | Waiting) or (found is not None and reader.get(Vpc, found.vpc) is None)
+    return isinstance(found, SubnetProblem | Waiting) or (found is not None and reader.get(Vpc, found.vpc) is None)
 
 
 def connects_underlay(reader: Reader, vpc: str) -> bool:

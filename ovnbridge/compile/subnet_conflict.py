@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 
 from ovnbridge.compile.options import Options, options
-from ovnbridge.compile.subnet_spec import INVALID, Problem, accepted_spec, described
+from ovnbridge.compile.subnet_spec import INVALID, SubnetProblem, accepted_spec, described
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault
 from ovnbridge.engine.world import Index
@@ -21,10 +21,10 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 
 
-def conflict(reader: Reader, name: str, spec: SubnetSpec) -> Problem | None:
+def conflict(reader: Reader, name: str, spec: SubnetSpec) -> SubnetProblem | None:
     """Why a subnet cannot be beside the other objects that there are; `spec` is its defaulted spec."""
     fault = next(_conflicts(reader, name, spec, options(reader)), None)
-    return Problem(INVALID, fault) if fault is not None else None
+    return SubnetProblem(INVALID, fault) if fault is not None else None
 
 
 def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:

@@ -25,7 +25,7 @@ INVALID: Final = "ValidateLogicalSwitchFailed"
 _PROTOCOLS: Final = ("", address.IPV4, address.IPV6, address.DUAL, address.MAC_ONLY)
 
 
-class Problem(msgspec.Struct, frozen=True):
+class SubnetProblem(msgspec.Struct, frozen=True):
     """Why a subnet's spec cannot be accepted, or does not work at present; `reason` is one of spec E.13."""
 
     reason: str
@@ -81,7 +81,7 @@ def described(reader: Reader, name: str) -> Subnet | None:
     return msgspec.structs.replace(subnet, status=SubnetStatus()) if subnet is not None else None
 
 
-def accepted_spec(reader: Reader, name: str) -> SubnetSpec | Problem | None:
+def accepted_spec(reader: Reader, name: str) -> SubnetSpec | SubnetProblem | None:
     """A subnet's defaulted spec, or what is wrong with it by itself; None when there is none (memoised question)."""
     subnet = reader.query(described, name)
     if subnet is None:
@@ -92,7 +92,7 @@ def accepted_spec(reader: Reader, name: str) -> SubnetSpec | Problem | None:
         fault = next(_given_faults(name, subnet.spec), None) or next(_faults(spec, opts), None)
     except ValueError as error:
         fault = Fault("spec.cidrBlock", f"cidrBlock {error}")
-    return Problem(INVALID, fault) if fault is not None else spec
+    return SubnetProblem(INVALID, fault) if fault is not None else spec
 
 
 def _given_faults(name: str, spec: SubnetSpec) -> Iterator[Fault]:

@@ -29,7 +29,7 @@ from ovnbridge.compile.subnet import (
     leaving,
 )
 from ovnbridge.compile.subnet_acl import ACLS_FAILED, acls_fault
-from ovnbridge.compile.subnet_spec import CENTRALIZED, INVALID, Problem, accepted_spec
+from ovnbridge.compile.subnet_spec import CENTRALIZED, INVALID, SubnetProblem, accepted_spec
 from ovnbridge.compile.vlan import Waiting
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
@@ -64,7 +64,7 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     if problem is None:
         if found is None or isinstance(found, Waiting):
             return  # spec D.2.0: a subnet that waits for its vlan keeps the conditions that it has
-        problem = found if isinstance(found, Problem) else _obstacle(reader, name, found, spec)
+        problem = found if isinstance(found, SubnetProblem) else _obstacle(reader, name, found, spec)
     if subnet.metadata.deleting and clusters_own(name, options(reader)):
         message = "the cluster cannot be without this subnet: it stays, and works as before"
         yield Event("Subnet", name, "Warning", "DeletionRefused", message)
@@ -86,7 +86,7 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     yield Status("Subnet", name, value, after_commit=problem is None)
 
 
-def _held(reader: Reader, name: str) -> Problem | None:
+def _held(reader: Reader, name: str) -> SubnetProblem | None:
     """Who keeps a subnet from being deleted; None for one that is not to go."""
     if not reader.query(closing, name):
         return None
@@ -99,9 +99,9 @@ def _held(reader: Reader, name: str) -> Problem | None:
     return _later(DELETING, "", f"the subnet is being deleted, takes nobody new, and waits for {told}")
 
 
-def _later(reason: str, field: str, message: str) -> Problem:
+def _later(reason: str, field: str, message: str) -> SubnetProblem:
     """What may end without a change of the subnet."""
-    return Problem(reason, Fault(field, message, waits=True))
+    return SubnetProblem(reason, Fault(field, message, waits=True))
 
 
 def _reason(found: object, spec: object) -> str:
@@ -185,7 +185,7 @@ def rule_id(subnet: str, number: int, rule: NatOutgoingPolicyRule) -> str:
     return hashlib.sha256(f"{subnet}{number}{text}".encode()).hexdigest()[:12]
 
 
-def _conditions(problem: Problem | None, reason: str, subnet: Subnet) -> tuple[Condition, ...]:
+def _conditions(problem: SubnetProblem | None, reason: str, subnet: Subnet) -> tuple[Condition, ...]:
     if problem is not None:
         # Spec E.1: only what is wrong with the subnet itself makes it invalid.
         validated = "False" if problem.reason == INVALID else "True"
@@ -202,7 +202,7 @@ def _conditions(problem: Problem | None, reason: str, subnet: Subnet) -> tuple[C
     )
 
 
-def _obstacle(reader: Reader, name: str, view: SubnetView, spec: object) -> Problem | None:
+def _obstacle(reader: Reader, name: str, view: SubnetView, spec: object) -> SubnetProblem | None:
     """Why a valid subnet does not work at present."""
     if not view.is_ovn:
         return None
@@ -211,7 +211,7 @@ def _obstacle(reader: Reader, name: str, view: SubnetView, spec: object) -> Prob
     if isinstance(refused := reader.get(ROW_PROBLEMS, problem_key("Subnet", name)), str):
         return _later(REFUSED, "", refused)
     if isinstance(spec, SubnetSpec) and (fault := acls_fault(reader, spec)) is not None:
-        return Problem(ACLS_FAILED, fault)
+        return SubnetProblem(ACLS_FAILED, fault)
     for wanted, owner in (
         (view.u2o, u2o_owner(view.vpc, name)),
         (isinstance(spec, SubnetSpec) and spec.enable_multicast_snoop, mcast_owner(name)),

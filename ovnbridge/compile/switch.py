@@ -13,7 +13,7 @@ from ovnbridge.compile.ownership import vpc_scope
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
 from ovnbridge.compile.service import further_load_balancers, node_load_balancers
 from ovnbridge.compile.subnet import SubnetView, checked, closing, leaving
-from ovnbridge.compile.subnet_spec import DISTRIBUTED, Problem, accepted_spec, default_spec, described
+from ovnbridge.compile.subnet_spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.vip import balanced
 from ovnbridge.compile.vlan import Waiting
 from ovnbridge.engine.engine import Reader, Unit
@@ -43,9 +43,9 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         yield Finalizer("Subnet", name, FINALIZER, present=False)
         return
     view = reader.query(checked, name)
-    if isinstance(view, Problem | Waiting):
+    if isinstance(view, SubnetProblem | Waiting):
         yield from _held(name, subnet.spec.vpc or opts.cluster_router)
-    if isinstance(view, Problem):
+    if isinstance(view, SubnetProblem):
         yield warning("Subnet", name, view.reason, view.fault)
     if isinstance(view, Waiting):
         yield from _write_back(name, subnet, opts)  # the defaults come before the vlan gate (spec D.2)

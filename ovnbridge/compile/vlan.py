@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.options import options
-from ovnbridge.compile.subnet_spec import Problem
+from ovnbridge.compile.subnet_spec import SubnetProblem
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item, Spec, Status, warning
@@ -49,16 +49,16 @@ def vlan_view(reader: Reader, name: str) -> VlanView | None:
     return VlanView(name, tag, network, "")
 
 
-def vlan_problem(reader: Reader, name: str) -> Problem | Waiting | None:
+def vlan_problem(reader: Reader, name: str) -> SubnetProblem | Waiting | None:
     """Why a subnet cannot use a Vlan, or must wait for it (spec D.2.0; memoised question)."""
     view = reader.query(vlan_view, name)
     if view is None:
-        return Problem(VLAN_FAILED, Fault("spec.vlan", f"vlan {name} does not exist", waits=True))
+        return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", f"vlan {name} does not exist", waits=True))
     if not view.network:
         return Waiting(f"vlan {name} gets the default provider network")  # by `_vlan`, spec D.17
     if view.conflict:
         message = f"vlan {name} has the id {view.tag} of vlan {view.conflict} on {view.network}"
-        return Problem(VLAN_FAILED, Fault("spec.vlan", message, waits=True))
+        return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", message, waits=True))
     # The network's status.vlans, which is where others see it, is written from the same facts.
     if reader.get("ProviderNetwork", view.network) is None:
         return Waiting(f"provider network {view.network} does not exist yet")

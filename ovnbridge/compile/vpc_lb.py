@@ -61,7 +61,7 @@ class OtherBalancer(NamedTuple):
 
 
 class NearBalancer(NamedTuple):
-    """A load balancer whose backends are variables (`compile/near.py`). OVN wants one for each family."""
+    """A load balancer whose backends are variables (`compile/service_topology.py`). OVN wants one for each family."""
 
     vpc: str
     protocol: str

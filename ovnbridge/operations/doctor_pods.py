@@ -6,10 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from ovnbridge.compile.borders import CONNECTED_CIDR
 from ovnbridge.compile.lease import addressed, lease_value, occupies, reserved
 from ovnbridge.compile.nets import DEFAULT_NETWORK
 from ovnbridge.compile.options import external_id, ours
+from ovnbridge.compile.previous_cidr import CONNECTED_CIDR
 from ovnbridge.compile.workload import alive, virtual_machine
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.model import address

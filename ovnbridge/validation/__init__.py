@@ -6,7 +6,7 @@ deletion would leave behind, and who holds an address already. Pure; `roles/webh
 """
 
 from ovnbridge.validation.judge import Judge
-from ovnbridge.validation.request import Problem, Request
+from ovnbridge.validation.request import Denial, Request
 from ovnbridge.validation.review import MalformedReview, answer
 
-__all__ = ["Judge", "MalformedReview", "Problem", "Request", "answer"]
+__all__ = ["Denial", "Judge", "MalformedReview", "Request", "answer"]

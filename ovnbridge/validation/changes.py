@@ -12,7 +12,7 @@ from ovnbridge.compile.subnet import broken_subnets, clusters_own, subnets_of_vp
 from ovnbridge.engine.engine import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
-from ovnbridge.validation.request import CONFLICT, CREATE, DELETE, FORBIDDEN, Problem, Request
+from ovnbridge.validation.request import CONFLICT, CREATE, DELETE, FORBIDDEN, Denial, Request
 
 _SHOWN = 3
 
@@ -23,33 +23,33 @@ def several(names: Sequence[str]) -> str:
     return ", ".join(names[:_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def subnet(reader: Reader, request: Request) -> Iterator[Problem]:
+def subnet(reader: Reader, request: Request) -> Iterator[Denial]:
     """Rules for one Subnet."""
     if request.operation == DELETE:
         used = reader.by("ip-subnet", request.key)
         if clusters_own(request.key, options(reader)):
-            yield Problem("", f"the cluster cannot be without subnet {request.key}", FORBIDDEN)
+            yield Denial("", f"the cluster cannot be without subnet {request.key}", FORBIDDEN)
         elif used:
-            yield Problem("", f"subnet {request.key} is in use by ip {several(used)}", FORBIDDEN)
+            yield Denial("", f"subnet {request.key} is in use by ip {several(used)}", FORBIDDEN)
         return
     new = request.value
     if not isinstance(new, Subnet):
         return
     if request.operation == CREATE and reader.get("Vpc", request.key) is not None:
-        yield Problem("metadata.name", f"vpc {request.key} has this name already", CONFLICT)
+        yield Denial("metadata.name", f"vpc {request.key} has this name already", CONFLICT)
     if isinstance(request.old, Subnet):
         yield from _changed(reader, request.key, request.old.spec, new.spec)
 
 
-def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Iterator[Problem]:
+def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Iterator[Denial]:
     if bool(old.cidr_block) != bool(new.cidr_block):
-        yield Problem("spec.cidrBlock", "a subnet with addresses and one without cannot become each other")
+        yield Denial("spec.cidrBlock", "a subnet with addresses and one without cannot become each other")
     router = options(reader).cluster_router
     if new.vpc != old.vpc and not (old.vpc == "" and new.vpc == router):
-        yield Problem("spec.vpc", f"a subnet stays in its vpc; this one is in {old.vpc or router}")
+        yield Denial("spec.vpc", f"a subnet stays in its vpc; this one is in {old.vpc or router}")
     used = reader.by("ip-subnet", name)
     if used and new.gateway != old.gateway and new.gateway != _defaulted(old):
-        yield Problem("spec.gateway", f"the gateway cannot change while addresses are in use by ip {several(used)}")
+        yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {several(used)}")
 
 
 def _defaulted(spec: SubnetSpec) -> str:
@@ -60,11 +60,11 @@ def _defaulted(spec: SubnetSpec) -> str:
         return spec.gateway
 
 
-def vpc(reader: Reader, request: Request) -> Iterator[Problem]:
+def vpc(reader: Reader, request: Request) -> Iterator[Denial]:
     """Rules for one Vpc."""
     if request.operation == DELETE:
         names = {*reader.query(subnets_of_vpc, request.key), *reader.query(broken_subnets, request.key)}
         if names:
-            yield Problem("", f"vpc {request.key} is in use by subnet {several(sorted(names))}", FORBIDDEN)
+            yield Denial("", f"vpc {request.key} is in use by subnet {several(sorted(names))}", FORBIDDEN)
     elif request.operation == CREATE and reader.get("Subnet", request.key) is not None:
-        yield Problem("metadata.name", f"subnet {request.key} has this name already", CONFLICT)
+        yield Denial("metadata.name", f"subnet {request.key} has this name already", CONFLICT)

@@ -21,13 +21,13 @@ from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.validation import changes, holders, ledger, underlay, workload
-from ovnbridge.validation.request import ANNOTATIONS, CREATE, DELETE, Problem, Request
+from ovnbridge.validation.request import ANNOTATIONS, CREATE, DELETE, Denial, Request
 from ovnbridge.validation.speculate import Speculation
 
 _INDEXES: Final = (*FEATURES.indexes, *holders.INDEXES, *ledger.INDEXES, *underlay.INDEXES)
 _LAST: Final = "9999-12-31T23:59:59Z"
 
-_Rule = Callable[[Reader, Request], Iterator[Problem]]
+_Rule = Callable[[Reader, Request], Iterator[Denial]]
 RULES: Final[Mapping[str, _Rule]] = {
     "Subnet": changes.subnet,
     "Vpc": changes.vpc,
@@ -72,7 +72,7 @@ class Judge:
         """How many units the engine has run: what changes cost, not reviews."""
         return self._engine.evaluations
 
-    def review(self, request: Request) -> tuple[Problem, ...]:
+    def review(self, request: Request) -> tuple[Denial, ...]:
         """What is wrong with a write; nothing when it may be done."""
         if request.kind in workload.TEMPLATES:
             if request.operation != CREATE:
@@ -96,7 +96,7 @@ def _newest(value: Any) -> Any:
     return msgspec.structs.replace(value, metadata=metadata)
 
 
-def _compiled(reader: Reader, request: Request) -> Iterator[Problem]:
+def _compiled(reader: Reader, request: Request) -> Iterator[Denial]:
     """What the controller would tell the user about the object. What may end by itself is no reason: the object that it
     waits for may be the next one in the manifest."""
     for unit in FEATURES.units:
@@ -104,4 +104,4 @@ def _compiled(reader: Reader, request: Request) -> Iterator[Problem]:
             if isinstance(item, Event) and (item.kind, item.key) == (request.kind, request.key):
                 for fault in item.faults:
                     if not fault.waits:
-                        yield Problem(fault.field.replace(ANNOTATIONS, request.annotations, 1), fault.message)
+                        yield Denial(fault.field.replace(ANNOTATIONS, request.annotations, 1), fault.message)

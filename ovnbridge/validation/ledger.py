@@ -15,9 +15,9 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.validation.changes import several
 from ovnbridge.validation.holders import holder, place_problem
-from ovnbridge.validation.request import CONFLICT, DELETE, FORBIDDEN, Problem, Request
+from ovnbridge.validation.request import CONFLICT, DELETE, FORBIDDEN, Denial, Request
 
-_Found = Iterator[Problem]
+_Found = Iterator[Denial]
 _POD_TYPES = ("", "VirtualMachine", "StatefulSet")
 
 
@@ -36,30 +36,30 @@ INDEXES = (Index("admission-pool", "IPPool", _pool_subnet), Index("admission-pod
 
 def _address(
     reader: Reader, subnet: str, view: SubnetView | None, field: str, text: str, own: set[str]
-) -> Iterator[Problem]:
+) -> Iterator[Denial]:
     """What is wrong with one wished address."""
     if not text:
         return
     if address.host_family(text) is None:
-        yield Problem(field, f"{text!r} is not an IP address")
+        yield Denial(field, f"{text!r} is not an IP address")
         return
     if text != text.lower():
-        yield Problem(field, f"{text} must be in lower case")
+        yield Denial(field, f"{text} must be in lower case")
     version = 6 if field.endswith(("v6IpAddress", "v6ip")) else 4
     if address.host_family(text) != version:
-        yield Problem(field, f"{text} is not an IPv{version} address")
+        yield Denial(field, f"{text} is not an IPv{version} address")
         return
     if view is None or not view.cidr_block:
         return
     problem = place_problem(view.cidr_block, view.gateway, text)
     if problem:
-        yield Problem(field, f"{problem} of subnet {subnet}")
+        yield Denial(field, f"{problem} of subnet {subnet}")
     other = holder(reader, subnet, text, own=own)
     if other:
-        yield Problem(field, f"{text} of subnet {subnet} is held by {other}", CONFLICT)
+        yield Denial(field, f"{text} of subnet {subnet} is held by {other}", CONFLICT)
 
 
-def ip(reader: Reader, request: Request) -> Iterator[Problem]:
+def ip(reader: Reader, request: Request) -> Iterator[Denial]:
     """Rules for one IP, which the controller or (a reservation) an administrator writes."""
     new, old = request.value, request.old
     if not isinstance(new, IP):
@@ -70,13 +70,13 @@ def ip(reader: Reader, request: Request) -> Iterator[Problem]:
             before, after = getattr(old.spec, name), getattr(spec, name)
             if before and before != after:
                 wire = dict(zip(spec.__struct_fields__, spec.__struct_encode_fields__))[name]
-                yield Problem(f"spec.{wire}", f"cannot change: it is {before}")
+                yield Denial(f"spec.{wire}", f"cannot change: it is {before}")
     if not spec.subnet:
-        yield Problem("spec.subnet", "an IP belongs to a subnet")
+        yield Denial("spec.subnet", "an IP belongs to a subnet")
     if spec.pod_type not in _POD_TYPES:
-        yield Problem("spec.podType", f"{spec.pod_type!r} is none of StatefulSet, VirtualMachine and empty")
+        yield Denial("spec.podType", f"{spec.pod_type!r} is none of StatefulSet, VirtualMachine and empty")
     if spec.mac_address and not address.valid_mac(spec.mac_address):
-        yield Problem("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
+        yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
     view = reader.query(subnet_view, spec.subnet)
     own = {f"ip {request.key}"}
     pod = reader.get(Pod, f"{spec.namespace}/{spec.pod_name}")
@@ -86,27 +86,27 @@ def ip(reader: Reader, request: Request) -> Iterator[Problem]:
     yield from _address(reader, spec.subnet, view, "spec.v6IpAddress", spec.v6_ip_address, own)
 
 
-def vip(reader: Reader, request: Request) -> Iterator[Problem]:
+def vip(reader: Reader, request: Request) -> Iterator[Denial]:
     """Rules for one Vip."""
     if request.operation == DELETE:
         users = reader.by("admission-pod-vip", request.key)
         if users:
-            yield Problem("", f"vip {request.key} is in use by pod {several(users)}", FORBIDDEN)
+            yield Denial("", f"vip {request.key} is in use by pod {several(users)}", FORBIDDEN)
         return
     new = request.value
     if not isinstance(new, Vip):
         return
     spec = new.spec
     if not spec.subnet:
-        yield Problem("spec.subnet", "a vip belongs to a subnet")
+        yield Denial("spec.subnet", "a vip belongs to a subnet")
     if spec.mac_address and not address.valid_mac(spec.mac_address):
-        yield Problem("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
+        yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
     view = reader.query(subnet_view, spec.subnet)
     yield from _address(reader, spec.subnet, view, "spec.v4ip", spec.v4_ip, {f"vip {request.key}"})
     yield from _address(reader, spec.subnet, view, "spec.v6ip", spec.v6_ip, {f"vip {request.key}"})
 
 
-def pool(reader: Reader, request: Request) -> Iterator[Problem]:
+def pool(reader: Reader, request: Request) -> Iterator[Denial]:
     """Rules for one IPPool."""
     subject = request.old if request.operation == DELETE else request.value
     if not isinstance(subject, IPPool):
@@ -116,10 +116,10 @@ def pool(reader: Reader, request: Request) -> Iterator[Problem]:
         mine = _ranges(subject.spec.ips)
         used = [name for name in reader.by("ip-subnet", subnet) if _inside(ip_object(reader, name), mine)]
         if used:
-            yield Problem("", f"ippool {request.key} is in use by ip {several(used)}", FORBIDDEN)
+            yield Denial("", f"ippool {request.key} is in use by ip {several(used)}", FORBIDDEN)
         return
     if isinstance(request.old, IPPool) and request.old.spec.subnet != subnet:
-        yield Problem("spec.subnet", f"cannot change: it is {request.old.spec.subnet}")
+        yield Denial("spec.subnet", f"cannot change: it is {request.old.spec.subnet}")
 
 
 _Ranges = dict[int, RangeSet]

@@ -17,7 +17,7 @@ FORBIDDEN: Final = 403
 ANNOTATIONS: Final = "metadata.annotations"
 
 
-class Problem(msgspec.Struct, frozen=True):
+class Denial(msgspec.Struct, frozen=True):
     """One refusal: path of the field, a sentence that names the other object if there is one, and an HTTP status."""
 
     field: str

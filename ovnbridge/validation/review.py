@@ -10,7 +10,7 @@ import orjson
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.validation.judge import Judge
-from ovnbridge.validation.request import CONFLICT, CREATE, DELETE, FORBIDDEN, INVALID, UPDATE, Problem, Request
+from ovnbridge.validation.request import CONFLICT, CREATE, DELETE, FORBIDDEN, INVALID, UPDATE, Denial, Request
 from ovnbridge.validation.workload import TEMPLATES
 
 _TYPES: Final = {kind.resource.kind: kind.type for kind in FEATURES.kinds}
@@ -45,7 +45,7 @@ def answer(judge: Judge, body: bytes) -> bytes:
     return orjson.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
 
 
-def _problems(judge: Judge, asked: dict[str, Any]) -> tuple[Problem, ...]:
+def _problems(judge: Judge, asked: dict[str, Any]) -> tuple[Denial, ...]:
     kind, operation = _kind(asked), asked.get("operation")
     if kind is None or operation not in (CREATE, UPDATE, DELETE) or asked.get("subResource"):
         return ()
@@ -61,7 +61,7 @@ def _problems(judge: Judge, asked: dict[str, Any]) -> tuple[Problem, ...]:
             )
         )
     except msgspec.ValidationError as error:
-        return (Problem("", f"{kind} cannot be read: {error}"),)
+        return (Denial("", f"{kind} cannot be read: {error}"),)
 
 
 def _kind(asked: dict[str, Any]) -> str | None:
@@ -94,7 +94,7 @@ def _readable(kind: str, document: Any) -> Any | None:
         return None
 
 
-def _status(asked: dict[str, Any], problems: tuple[Problem, ...]) -> dict[str, Any]:
+def _status(asked: dict[str, Any], problems: tuple[Denial, ...]) -> dict[str, Any]:
     """A Status like those of the server's own validation: one cause for each field."""
     code = problems[0].code
     message = "; ".join(map(str, problems))[:_LONGEST]

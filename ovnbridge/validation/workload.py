@@ -16,7 +16,7 @@ from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation, port_name
 from ovnbridge.validation.holders import holder, place_problem
-from ovnbridge.validation.request import CONFLICT, CREATE, Problem, Request
+from ovnbridge.validation.request import CONFLICT, CREATE, Denial, Request
 
 TEMPLATES: Final[Mapping[str, tuple[str, ...]]] = {
     "Deployment": ("spec", "template"),
@@ -50,7 +50,7 @@ def as_pod(request: Request) -> Request:
     )
 
 
-def pod(reader: Reader, request: Request) -> Iterator[Problem]:
+def pod(reader: Reader, request: Request) -> Iterator[Denial]:
     """Addresses that are asked for must be in the pod's subnets, and free."""
     new = request.value
     if request.operation != CREATE or not isinstance(new, Pod) or new.spec.host_network:
@@ -74,7 +74,7 @@ def pod(reader: Reader, request: Request) -> Iterator[Problem]:
         yield from _pool(reader, new, views, field, pool, template=request.template)
 
 
-def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Problem]:
+def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial]:
     """One of the subnets must have addresses of the family that is asked for."""
     if (
         views
@@ -82,7 +82,7 @@ def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Proble
         and not any(f"ipv{net.version}" == family for v in views for net in address.networks(v.cidr_block))
     ):
         names = ", ".join(view.name for view in views)
-        yield Problem(field, f"no {family} addresses in subnet {names}")
+        yield Denial(field, f"no {family} addresses in subnet {names}")
 
 
 def _candidates(reader: Reader, new: Pod) -> list[SubnetView]:
@@ -92,14 +92,14 @@ def _candidates(reader: Reader, new: Pod) -> list[SubnetView]:
     return [view for name in names if (view := reader.query(subnet_view, name)) is not None and view.cidr_block]
 
 
-def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: str) -> Iterator[Problem]:
+def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: str) -> Iterator[Denial]:
     """One address, or one of each family: all must be free in one of the subnets."""
     parts = [part.strip().partition("/")[0] for part in text.split(",")]
     if None in map(address.host_family, parts):
         return  # told by the pod's unit
     if text != text.lower():
-        yield Problem(field, f"{text} must be in lower case")
-    found: list[Problem] = []
+        yield Denial(field, f"{text} must be in lower case")
+    found: list[Denial] = []
     for view in views:
         here = list(_places(reader, new, view, field, parts))
         if not here:
@@ -109,15 +109,15 @@ def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: 
     yield from [problem for problem in found if problem.code == CONFLICT] or found
 
 
-def _places(reader: Reader, new: Pod, view: SubnetView, field: str, parts: list[str]) -> Iterator[Problem]:
+def _places(reader: Reader, new: Pod, view: SubnetView, field: str, parts: list[str]) -> Iterator[Denial]:
     for part in parts:
         problem = place_problem(view.cidr_block, view.gateway, part)
         if problem:
-            yield Problem(field, f"{problem} of subnet {view.name}")
+            yield Denial(field, f"{problem} of subnet {view.name}")
             continue
         other = holder(reader, view.name, part, own=_own(reader, new, view.name, part))
         if other:
-            yield Problem(field, f"{part} of subnet {view.name} is held by {other}", CONFLICT)
+            yield Denial(field, f"{part} of subnet {view.name} is held by {other}", CONFLICT)
 
 
 def _own(reader: Reader, new: Pod, subnet: str, part: str) -> set[str]:
@@ -134,11 +134,11 @@ def _own(reader: Reader, new: Pod, subnet: str, part: str) -> set[str]:
 
 def _pool(
     reader: Reader, new: Pod, views: list[SubnetView], field: str, text: str, *, template: bool
-) -> Iterator[Problem]:
+) -> Iterator[Denial]:
     """A pool's name must exist; of a list, a pod needs one free entry and a workload all of them."""
     if not is_list(text):
         if reader.get(IPPool, text) is None:
-            yield Problem(field, f"ippool {text} does not exist")
+            yield Denial(field, f"ippool {text} does not exist")
         return
     problems = [list(_group(reader, new, views, field, entry)) for entry in groups(text)]
     if template or all(problems):

@@ -96,8 +96,8 @@ def _by_subnet(pod: Pod) -> tuple[str, ...]:
 
 
 FEATURE = Feature(
-    name="further",
-    units=(Unit("further-addresses", "Subnet", _policies),),
+    name="address-pairs",
+    units=(Unit("address-pairs", "Subnet", _policies),),
     indexes=(Index("pod-further", "Pod", _by_subnet),),
     owns={"Logical_Router_Policy": ownership.policy_of_subnet_or_node},
 )

@@ -169,9 +169,9 @@ def _variables(reader: Reader, name: str) -> Iterator[Item]:
 
 
 FEATURE = Feature(
-    name="near",
+    name="service-topology",
     kinds=(Kind(SERVICE, Service), Kind(NODE, Node)),
-    units=(Unit("near", "Node", _variables),),
+    units=(Unit("service-topology", "Node", _variables),),
     indexes=(
         Index("near-services", "Service", lambda service: ("",) if _asks(service) else ()),
         Index("near-node-ports", "Service", lambda service: ("",) if by_asked_node(service) else ()),
