@@ -17,6 +17,7 @@ from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
 from tests.support.attachments import ATTACHMENTS
+from tests.support.manifests import apply
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -47,10 +48,6 @@ def pod(name: str, node: str, **notes: str) -> Json:
     notes = {"k8s.v1.cni.cncf.io/networks": "storage"} | {k.replace("__", "/"): v for k, v in notes.items()}
     spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": notes}, "spec": spec}
-
-
-async def apply(lab: Lab, *objects: Json) -> None:
-    await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
 async def define(lab: Lab) -> None:

@@ -7,7 +7,6 @@ network is set by hand. The OvnEips have addresses that their user gives.
 from __future__ import annotations
 
 import asyncio
-import json
 import signal
 import sys
 from typing import Any
@@ -18,6 +17,8 @@ from conftest import ROOT, Cluster, until
 from test_gateway_switch import tell
 from test_service_packets import ASK, pod, server
 
+from tests.support.manifests import apply
+
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 Json = dict[str, Any]
@@ -27,10 +28,6 @@ PORT = "172.31.0.9"
 
 def made(kind: str, name: str, **spec: Any) -> Json:
     return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
-async def apply(cluster: Cluster, *objects: Json) -> None:
-    await cluster.lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
 def vpc(**spec: Any) -> Json:
@@ -49,7 +46,7 @@ async def outside(cluster: Cluster) -> Cluster:
         await lab.node_exec(machine, "ip", "address", "add", f"{OUTSIDE}/32", "dev", "lo")
         await lab.node_exec(machine, "ip", "route", "add", INSIDE, "via", PORT)
     await apply(
-        cluster,
+        cluster.lab,
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "inside"}},
         made("ProviderNetwork", "net1", defaultInterface="eth1"),
         made("Vlan", "v0", id=0, provider="net1"),
@@ -66,7 +63,7 @@ async def outside(cluster: Cluster) -> Cluster:
     await until(bound, what="the namespace bound")
     spec = {"nodeName": "node3", "containers": [{"name": "c", "image": "x"}]}
     await apply(
-        cluster, {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "c", "namespace": "inside"}, "spec": spec}
+        cluster.lab, {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "c", "namespace": "inside"}, "spec": spec}
     )
     await lab.wait_pods("inside")
     return cluster
@@ -124,7 +121,7 @@ async def test_a_static_route_is_used_while_its_session_is_up(outside: Cluster) 
         {"cidr": "0.0.0.0/0", "nextHopIP": address, "policy": "policyDst", "bfdId": uuid}
         for address, uuid in sessions.items()
     ]
-    await apply(outside, vpc(staticRoutes=routes))
+    await apply(outside.lab, vpc(staticRoutes=routes))
     peers = Peer(outside, "fabric", FABRIC), Peer(outside, "node3", NODE3)
     for peer in peers:
         await peer.start()
@@ -147,7 +144,7 @@ async def test_a_static_route_is_used_while_its_session_is_up(outside: Cluster) 
         return not await answered(outside)
 
     await until(silent, what="no next hop is up, no way out")
-    await apply(outside, vpc(staticRoutes=[]))
+    await apply(outside.lab, vpc(staticRoutes=[]))
     await outside.nb("--all", "destroy", "BFD")
 
 
@@ -174,11 +171,11 @@ async def test_a_chassis_that_loses_the_gateway_gives_the_port_away(outside: Clu
     lab, peer = outside.lab, Peer(outside, "fabric", FABRIC)
     await peer.start()
     bfd = vpc(enableBfd=True)
-    await apply(outside, bfd)
+    await apply(outside.lab, bfd)
     session = await until(lambda: uuid_of_session(outside), what="the session")
     # OVN asks the other end as long as a route needs the answer.
     bfd["spec"]["staticRoutes"] = [{"cidr": "0.0.0.0/0", "nextHopIP": FABRIC, "policy": "policyDst", "bfdId": session}]
-    await apply(outside, bfd)
+    await apply(outside.lab, bfd)
     await becomes(outside, FABRIC, "up")
     await until(lambda: answered(outside), what="the way out")
     before = await first_chassis(outside)
@@ -199,7 +196,7 @@ async def test_a_chassis_that_loses_the_gateway_gives_the_port_away(outside: Clu
     await controller.start()
     await outside.quiet()
     assert await first_chassis(outside) == after, "it stays where it works, also with another controller"
-    await apply(outside, vpc(enableBfd=False))
+    await apply(outside.lab, vpc(enableBfd=False))
     await until(lambda: _is(outside, before), what="the usual order without BFD")
     await peer.stop()
 
@@ -224,7 +221,7 @@ async def test_rules_balance_inside_and_outside(outside: Cluster) -> None:
     rule = {"namespace": "inside", "selector": ["app:server"], "ports": ports}
     switch, router = "10.71.0.100", "172.31.0.20"
     await apply(
-        outside,
+        outside.lab,
         *pods,
         made("Vip", "web", subnet="inside", type="switch_lb_vip", v4ip=switch),
         made("SwitchLBRule", "web", vip=switch, **rule),

@@ -11,7 +11,6 @@ import json
 import re
 import signal
 from collections.abc import AsyncIterator
-from typing import Any
 
 import pytest
 import pytest_asyncio
@@ -20,6 +19,8 @@ from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 from test_gateway_switch import tell
 from test_restart_and_drift import leading
+
+from tests.support.manifests import apply
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -51,20 +52,17 @@ async def central(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
             "gatewayNode": "node2,node3",
         }
         await apply(
-            cluster, {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "central"}, "spec": spec}
+            cluster.lab,
+            {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "central"}, "spec": spec},
         )
         await until(lambda: active(cluster, "node2"), what="node2 is the gateway")
         meta = {"name": "c", "annotations": {"ovn.kubernetes.io/logical_switch": "central"}}
         spec = {"nodeName": "node1", "containers": [{"name": "c", "image": "x"}]}
-        await apply(cluster, {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec})
+        await apply(cluster.lab, {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec})
         await lab.wait_pods("default")
         for address in TARGETS:
             await until(lambda address=address: answered(cluster, address), what=f"an answer from {address}")
         yield cluster
-
-
-async def apply(cluster: Cluster, obj: dict[str, Any]) -> None:
-    await cluster.lab.apply(json.dumps(obj))
 
 
 async def active(cluster: Cluster, name: str) -> bool:

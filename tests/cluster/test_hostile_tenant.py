@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import random
 import re
 import signal
@@ -20,6 +19,7 @@ from test_restart_and_drift import leading
 
 from ovnbridge.model.resource import POD
 from tests.support.army import NETWORKS, NOTES, STRINGS
+from tests.support.manifests import apply
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 STRICT = ("--tenancy=strict", "--port-security=true")
@@ -33,8 +33,8 @@ async def secure() -> AsyncIterator[Cluster]:
     async with Lab(nodes=2, controller_args=STRICT) as lab:
         cluster = Cluster(lab, counts_requests=True)
         for name in ("good", "bad"):
-            await apply(cluster, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
-        await apply(cluster, pod("victim", "good", "node1"), pod("client", "good", "node2"))
+            await apply(cluster.lab, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+        await apply(cluster.lab, pod("victim", "good", "node1"), pod("client", "good", "node2"))
         await lab.wait_pods("good")
         yield cluster
 
@@ -47,10 +47,6 @@ def pod(name: str, space: str, node: str, **notes: str) -> dict[str, Any]:
 
 def ovn(**notes: str) -> dict[str, str]:
     return {f"ovn.kubernetes.io/{name}": value for name, value in notes.items()}
-
-
-async def apply(cluster: Cluster, *objects: dict[str, Any]) -> None:
-    await cluster.lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
 async def said(cluster: Cluster, name: str, space: str, reason: str) -> str:
@@ -99,7 +95,7 @@ async def test_a_pod_with_its_neighbours_address(secure: Cluster) -> None:
     notes = (await secure.get("pod", "victim", "-n", "good"))["metadata"]["annotations"]
     controller = secure.lab.component("controller")
     await controller.kill(signal.SIGKILL)
-    await apply(secure, pod("thief", "bad", "node2", **notes))
+    await apply(secure.lab, pod("thief", "bad", "node2", **notes))
     told = await until(lambda: said(secure, "thief", "bad", "PodNetworkWaiting"), what="an event that says why")
     assert "IP object thief.bad" in told
     assert (await secure.get("pod", "thief", "-n", "bad"))["status"].get("podIP") is None
@@ -112,14 +108,14 @@ async def test_a_pod_with_its_neighbours_address(secure: Cluster) -> None:
 async def test_the_node_where_a_pod_was_hangs(secure: Cluster) -> None:
     """A pod of the same name and address elsewhere gets every packet, and its predecessor none."""
     address = ovn(ip_address="10.16.0.77")
-    await apply(secure, pod("moves", "good", "node1", **address))
+    await apply(secure.lab, pod("moves", "good", "node1", **address))
     await secure.lab.wait_pods("good")
     before = await secure.lab.pod_prefix("moves", "good")
     agent = secure.lab.component("cni-node1")
     await agent.kill(signal.SIGSTOP)
     try:
         await secure.lab.kubectl("delete", "pod", "moves", "-n", "good", "--force", "--grace-period=0")
-        await apply(secure, pod("moves", "good", "node2", **address))
+        await apply(secure.lab, pod("moves", "good", "node2", **address))
         await secure.lab.wait_pods("good")
         old = await echoes(before)
         assert await lost(secure, "client", "good", "10.16.0.77") == []
@@ -139,7 +135,7 @@ async def echoes(prefix: tuple[str, ...]) -> int:
 async def test_a_further_address_answers_clients_outside(secure: Cluster) -> None:
     front = {"cidrBlock": "192.0.2.0/26", "excludeIps": ["192.0.2.10"], "namespaces": ["good"]}
     await apply(
-        secure,
+        secure.lab,
         {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "front"}, "spec": front},
         pod("holder", "good", "node1", **ovn(logical_switch="front", port_vips="192.0.2.10")),
     )
@@ -197,7 +193,7 @@ async def lost_while(cluster: Cluster, crowd: list[dict[str, Any]], names: list[
         for obj in crowd:
             with contextlib.suppress(ApiError):  # too long for the API server
                 await client.create(POD, obj)
-        await apply(cluster, *(pod(name, "good", f"node{number}") for number, name in enumerate(names, 1)))
+        await apply(cluster.lab, *(pod(name, "good", f"node{number}") for number, name in enumerate(names, 1)))
         await cluster.lab.wait_pods("good", timeout=60)
 
     coming, count = asyncio.create_task(come()), 0

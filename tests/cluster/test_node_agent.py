@@ -11,6 +11,8 @@ import pytest_asyncio
 from conftest import until
 from ovnbridge_lab import Lab
 
+from tests.support.manifests import apply
+
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 Json = dict[str, Any]
@@ -20,10 +22,6 @@ Json = dict[str, Any]
 async def lab() -> AsyncIterator[Lab]:
     async with Lab(nodes=2, cni_args=("--enable-tproxy",)) as lab:
         yield lab
-
-
-async def apply(lab: Lab, *objects: Json) -> None:
-    await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
 def made(kind: str, name: str, **spec: Any) -> Json:

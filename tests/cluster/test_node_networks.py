@@ -13,6 +13,8 @@ import pytest_asyncio
 from conftest import until
 from ovnbridge_lab import Lab
 
+from tests.support.manifests import pod
+
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 Json = dict[str, Any]
@@ -24,12 +26,6 @@ MOVED = {"node1": "172.31.0.21", "node2": "172.31.0.22"}
 async def lab() -> AsyncIterator[Lab]:
     async with Lab(nodes=2) as lab:
         yield lab
-
-
-def pod(name: str, node: str, subnet: str) -> Json:
-    notes = {"ovn.kubernetes.io/logical_switch": subnet}
-    spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": notes}, "spec": spec}
 
 
 async def lead(lab: Lab, addresses: dict[str, str]) -> None:
@@ -61,7 +57,7 @@ async def test_pods_of_a_subnet_take_the_second_network(lab: Lab) -> None:
     subnet = {"cidrBlock": "10.60.0.0/24", "nodeNetwork": "storage"}
     objects = [
         {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "storage"}, "spec": subnet},
-        *(pod(f"{subnet}-{node}", node, subnet) for node in SECOND for subnet in ("storage", "ovn-default")),
+        *(pod(f"{subnet}-{node}", node, subnet=subnet) for node in SECOND for subnet in ("storage", "ovn-default")),
     ]
     await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
     pods = await lab.wait_pods("default")

@@ -7,12 +7,13 @@ import json
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 import pytest_asyncio
 from conftest import Cluster, until
 from ovnbridge_lab import Lab
+
+from tests.support.manifests import pod
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 
@@ -29,12 +30,6 @@ async def pair() -> AsyncIterator[Cluster]:
         await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
         await lab.wait_pods("default")
         yield Cluster(lab, counts_requests=False)
-
-
-def pod(name: str, node: str, notes: dict[str, str]) -> dict[str, Any]:
-    meta = {"name": name, "namespace": "default", "annotations": notes}
-    spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec}
 
 
 async def annotate(cluster: Cluster, **values: str | None) -> None:

@@ -13,6 +13,8 @@ import pytest_asyncio
 from conftest import Cluster, until
 from ovnbridge_lab import Lab
 
+from tests.support.manifests import pod
+
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 FLOW = Path(__file__).with_name("flow.py")
@@ -35,7 +37,7 @@ async def cluster() -> AsyncIterator[Cluster]:
     team = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "team"}}
     net = {"cidrBlock": "10.60.0.0/24", "namespaces": ["team"]}
     subnet = {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "team-net"}, "spec": net}
-    pods = [pod(name, "team", node) for name, node in TEAM.items()] + [pod(name, "default", "node3") for name in PEERS]
+    pods = [pod(name, node, namespace="team") for name, node in TEAM.items()] + [pod(name, "node3") for name in PEERS]
     async with Lab(nodes=3) as lab:
         await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": [team, subnet]}))
         found = Cluster(lab, counts_requests=False)
@@ -49,11 +51,6 @@ async def cluster() -> AsyncIterator[Cluster]:
         await lab.wait_pods("default")
         await lab.wait_pods("team")
         yield found
-
-
-def pod(name: str, namespace: str, node: str) -> dict[str, Any]:
-    spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": spec}
 
 
 async def measured(cluster: Cluster, flows: list[Flow], warm: float = WARM) -> float:

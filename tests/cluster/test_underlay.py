@@ -16,6 +16,8 @@ import pytest_asyncio
 from conftest import until
 from ovnbridge_lab import Lab
 
+from tests.support.manifests import apply, pod
+
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 WIRE, FAR, CLIENT = "172.31.0.1", "198.51.100.0/24", "192.0.2.9"
@@ -33,17 +35,6 @@ for line in sys.stdin:
 
 def made(kind: str, name: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
-def pod(name: str, node: str) -> dict[str, Any]:
-    """A pod in the subnet of its name."""
-    notes = {"ovn.kubernetes.io/logical_switch": name}
-    spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": notes}, "spec": spec}
-
-
-async def apply(lab: Lab, *objects: dict[str, Any]) -> None:
-    await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
 NETWORK = made("ProviderNetwork", "net1", defaultInterface="eth1")
@@ -125,8 +116,8 @@ async def _there_and_back(lab: Lab, connected: Callable[[bytes], Awaitable[bool]
         lab,
         made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0", excludeIps=list(HOSTS.values())),
         made("Subnet", "tagged", cidrBlock="172.32.0.0/24", gateway="172.32.0.1", vlan="v100"),
-        pod("flat", "node1"),
-        pod("tagged", "node1"),
+        pod("flat", "node1", subnet="flat"),
+        pod("tagged", "node1", subnet="tagged"),
     )
     await lab.wait_pods("default")
     prefix = await lab.remote.in_machine("fabric")
@@ -210,9 +201,7 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     """`u2oInterconnection`: a router between both; machines on the wire may use it too, and get one answer each."""
     apart = {"vlan": "v0", "excludeIps": [WIRE, *HOSTS.values()]}
     subnet = made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, u2oInterconnection=True, **apart)
-    pods = [pod(subnet, node) for subnet in ("flat", "ovn-default") for node in HOSTS]
-    for one in pods:
-        one["metadata"]["name"] += f"-{one['spec']['nodeName']}"
+    pods = [pod(f"{subnet}-{node}", node, subnet=subnet) for subnet in ("flat", "ovn-default") for node in HOSTS]
     await apply(lab, NETWORK, made("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
     addresses = {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
     router = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionIP}")

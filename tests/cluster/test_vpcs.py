@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import signal
 from typing import Any
 
 import pytest
 from conftest import Cluster, until
+
+from tests.support.manifests import apply
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -43,10 +44,6 @@ def pod(key: str, node: int, **notes: str) -> Json:
             "containers": [{"name": "c", "image": "x", "ports": [{"containerPort": 80}]}],
         },
     }
-
-
-async def apply(cluster: Cluster, *objects: Json) -> None:
-    await cluster.lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
 async def bound(cluster: Cluster, *names: str) -> None:
@@ -97,7 +94,7 @@ async def who_answers(cluster: Cluster, source: str, address: str) -> str:
 async def test_same_addresses_in_two_vpcs_do_not_meet(cluster: Cluster) -> None:
     for side in ("red", "blue"):
         await apply(
-            cluster,
+            cluster.lab,
             namespace(side),
             vpc(f"vpc-{side}", namespaces=[side]),
             subnet(side, vpc=f"vpc-{side}", cidrBlock="10.50.0.0/24,fd50::/64", namespaces=[side]),
@@ -105,11 +102,11 @@ async def test_same_addresses_in_two_vpcs_do_not_meet(cluster: Cluster) -> None:
     await bound(cluster, "red", "blue")
     for side in ("red", "blue"):
         await apply(
-            cluster,
+            cluster.lab,
             pod(f"{side}/{side}1", 1, ip_address="10.50.0.11,fd50::11"),
             pod(f"{side}/{side}2", 2, ip_address="10.50.0.12,fd50::12"),
         )
-    await apply(cluster, pod("red/only-red", 3, ip_address="10.50.0.13,fd50::13"))
+    await apply(cluster.lab, pod("red/only-red", 3, ip_address="10.50.0.13,fd50::13"))
     for side in ("red", "blue"):
         await cluster.lab.wait_pods(side)
         for one, two in (("10.50.0.11", "10.50.0.12"), ("fd50::11", "fd50::12")):
@@ -125,14 +122,14 @@ async def test_peering_connects_and_ends(cluster: Cluster) -> None:
     for side, other in (("east", "west"), ("west", "east")):
         number = {"east": 1, "west": 2}
         await apply(
-            cluster,
+            cluster.lab,
             namespace(side),
             vpc(f"vpc-{side}", namespaces=[side]),
             subnet(side, vpc=f"vpc-{side}", cidrBlock=f"10.5{number[side]}.0.0/24", namespaces=[side]),
         )
         assert other != side
     await bound(cluster, "east", "west")
-    await apply(cluster, pod("east/e", 1), pod("west/w", 2))
+    await apply(cluster.lab, pod("east/e", 1), pod("west/w", 2))
     addresses = {}
     for side in ("east", "west"):
         (found,) = await cluster.lab.wait_pods(side)
@@ -143,7 +140,7 @@ async def test_peering_connects_and_ends(cluster: Cluster) -> None:
         ("west", "east", "169.254.0.2/30", "169.254.0.1", "10.51.0.0/24"),
     ):
         await apply(
-            cluster,
+            cluster.lab,
             vpc(
                 f"vpc-{side}",
                 namespaces=[side],
@@ -162,7 +159,7 @@ async def test_peering_connects_and_ends(cluster: Cluster) -> None:
     controller = cluster.lab.component("controller")  # it is away while the peering ends
     await controller.kill(signal.SIGKILL)
     for side in ("east", "west"):
-        await apply(cluster, vpc(f"vpc-{side}", namespaces=[side]))
+        await apply(cluster.lab, vpc(f"vpc-{side}", namespaces=[side]))
     await reaches(cluster, "east/e", addresses["west"])
     await until(lambda: _ended(cluster), what="controller ended")
     await controller.start()
@@ -191,12 +188,12 @@ async def test_dual_stack_and_ipv6_only_peers(cluster: Cluster) -> None:
         "six": ("vpc-six", "fd62::/64"),
     }
     owned = {"both": ["both", "large"], "six": ["six"]}
-    await apply(cluster, *map(namespace, places))
-    await apply(cluster, *(vpc(f"vpc-{name}", namespaces=owned[name], **spec[name]) for name in spec))
+    await apply(cluster.lab, *map(namespace, places))
+    await apply(cluster.lab, *(vpc(f"vpc-{name}", namespaces=owned[name], **spec[name]) for name in spec))
     nets = (subnet(name, vpc=of, cidrBlock=cidr, namespaces=[name]) for name, (of, cidr) in places.items())
-    await apply(cluster, *nets)
+    await apply(cluster.lab, *nets)
     await bound(cluster, *places)
-    await apply(cluster, pod("both/p", 1), pod("large/q", 2), pod("six/r", 3))
+    await apply(cluster.lab, pod("both/p", 1), pod("large/q", 2), pod("six/r", 3))
     addresses = {}
     for name in places:
         (found,) = await cluster.lab.wait_pods(name)
@@ -216,14 +213,14 @@ async def test_routes_redirect(cluster: Cluster) -> None:
     """A static route and a policy route of each family lead to a pod that holds addresses which nobody else knows."""
     spec = {"namespaces": ["routed"]}
     await apply(
-        cluster,
+        cluster.lab,
         namespace("routed"),
         vpc("vpc-routed", **spec),
         subnet("routed", vpc="vpc-routed", cidrBlock="10.53.0.0/24,fd53::/64", namespaces=["routed"]),
     )
     await bound(cluster, "routed")
     await apply(
-        cluster,
+        cluster.lab,
         pod("routed/appliance", 1, ip_address="10.53.0.10,fd53::10"),
         pod("routed/one", 2, ip_address="10.53.0.11,fd53::11"),
         pod("routed/two", 3, ip_address="10.53.0.12,fd53::12"),
@@ -243,24 +240,24 @@ async def test_routes_redirect(cluster: Cluster) -> None:
         reroute = {"action": "reroute", "nextHopIP": f"{pods}0"}
         policies.append({"priority": 20000, "match": f"{source}1 && {target} {by_policy}", **reroute})
         policies.append({"priority": 32000, "match": f"{source}2 && {target} {by_route}", "action": "drop"})
-    await apply(cluster, vpc("vpc-routed", **spec, staticRoutes=routes, policyRoutes=policies))
+    await apply(cluster.lab, vpc("vpc-routed", **spec, staticRoutes=routes, policyRoutes=policies))
     for by_route, by_policy, _ in families.values():
         await reaches(cluster, "routed/one", by_route)
         await reaches(cluster, "routed/one", by_policy)
         await never_reaches(cluster, "routed/two", by_policy)
         await never_reaches(cluster, "routed/two", by_route)
-    await apply(cluster, vpc("vpc-routed", **spec))
+    await apply(cluster.lab, vpc("vpc-routed", **spec))
     for by_route, by_policy, _ in families.values():
         for address in (by_route, by_policy):
             await stops_reaching(cluster, "routed/one", address)
 
 
 async def test_a_private_subnet(cluster: Cluster) -> None:
-    await apply(cluster, namespace("inside"), namespace("friend"), namespace("stranger"))
+    await apply(cluster.lab, namespace("inside"), namespace("friend"), namespace("stranger"))
     for number, name in enumerate(("inside", "friend", "stranger")):
-        await apply(cluster, subnet(name, cidrBlock=f"10.6{number}.0.0/24", namespaces=[name]))
+        await apply(cluster.lab, subnet(name, cidrBlock=f"10.6{number}.0.0/24", namespaces=[name]))
     await bound(cluster, "inside", "friend", "stranger")
-    await apply(cluster, pod("inside/a", 1), pod("inside/b", 2), pod("friend/f", 2), pod("stranger/s", 3))
+    await apply(cluster.lab, pod("inside/a", 1), pod("inside/b", 2), pod("friend/f", 2), pod("stranger/s", 3))
     found = {}
     for name in ("inside", "friend", "stranger"):
         for made in await cluster.lab.wait_pods(name):
@@ -285,7 +282,7 @@ async def test_a_private_subnet(cluster: Cluster) -> None:
 
 async def test_statefulsets_keep_addresses(cluster: Cluster) -> None:
     await apply(
-        cluster,
+        cluster.lab,
         namespace("sticky"),
         {
             "apiVersion": "apps/v1",
@@ -328,7 +325,7 @@ async def test_statefulsets_keep_addresses(cluster: Cluster) -> None:
     # Another pod wants the addresses while they are free.
     old = await uids()
     await cluster.lab.kubectl("delete", "pod", "-n", "sticky", "--all", "--wait=false")
-    await apply(cluster, *(pod(f"sticky/greedy{n}", 3) for n in range(3)))
+    await apply(cluster.lab, *(pod(f"sticky/greedy{n}", 3) for n in range(3)))
     after = await until(lambda: states(old), timeout=60, what="two new pods")
     assert {name: state[:2] for name, state in after.items()} == identity
     # Rescheduled: their nodes take no pods any more.

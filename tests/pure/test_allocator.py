@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
@@ -12,17 +13,14 @@ from ovnbridge.engine.items import Event
 from ovnbridge.ipam import AddressRequest, Lease
 from ovnbridge.ipam.ledger import Decision
 from tests.support.addresses import events
-from tests.support.cluster import Cluster, Json, ip, key_of, merged, namespace, node, pod, subnet
+from tests.support.cluster import Cluster, Json, ip, key_of, merged, namespace, node, pod, settled, subnet
 
 NARROW = subnet("s1", cidrBlock="10.21.0.0/29", namespaces=["a"])  # .2 to .6
 DUAL = subnet("s2", cidrBlock="10.22.0.0/29,fd22::/125", namespaces=["b"], excludeIps=["10.22.0.1..10.22.0.3"])
 BASE = (namespace("a"), namespace("b"), node("n-1", "192.168.0.11"))
 
 
-def ready(*objects: Json) -> Cluster:
-    cluster = Cluster()
-    cluster.apply(*BASE, NARROW, DUAL, *objects).run()
-    return cluster
+ready = partial(settled, *BASE, NARROW, DUAL)
 
 
 def leases(cluster: Cluster) -> dict[str, Json]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 import pytest
@@ -18,7 +19,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.ovn import Ref
 from tests.support import worlds
-from tests.support.cluster import Cluster, Json, ip, key_of, node, pod, subnet, vpc
+from tests.support.cluster import Cluster, Json, ip, key_of, node, pod, settled, subnet, vpc
 from tests.support.memory import MemoryDatabase, schema
 
 VENDOR = {"vendor": "kube-ovn"}
@@ -64,11 +65,7 @@ def everything(cluster: Cluster) -> list[Change]:
     return [change for key in keys for change in cluster.state._differ.diff(*key)]
 
 
-def ready(*objects: Json, options: Options | None = None, database: MemoryDatabase | None = None) -> Cluster:
-    """A settled cluster with two nodes and these objects."""
-    cluster = Cluster(options=options, database=database)
-    cluster.apply(*worlds.BASE, *objects).run()
-    return cluster
+ready = partial(settled, *worlds.BASE)
 
 
 @given(worlds.worlds(), worlds.worlds(size=12), st.integers(1, 9), st.booleans())

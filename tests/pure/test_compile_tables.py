@@ -6,6 +6,7 @@ Expected values are typed from the spec, never from our output.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -15,8 +16,20 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.subnet_spec import default_spec
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import SubnetSpec
-from tests.support.cluster import Cluster, Json, ip, mac_of, merged, namespace, node, pod, subnet, underlay, vpc
-from tests.support.memory import MemoryDatabase
+from tests.support.cluster import (
+    Cluster,
+    Json,
+    ip,
+    mac_of,
+    merged,
+    namespace,
+    node,
+    pod,
+    settled,
+    subnet,
+    underlay,
+    vpc,
+)
 
 VENDOR = {"vendor": "kube-ovn"}
 N1, N2 = node("n-1", "192.168.0.11"), node("n-2", "192.168.0.12")
@@ -26,11 +39,7 @@ CLUSTER_LBS = {
 }
 
 
-def ready(*objects: Json, options: Options | None = None, database: MemoryDatabase | None = None) -> Cluster:
-    """The worked example's two nodes with their join addresses, and these objects."""
-    cluster = Cluster(options=options, database=database)
-    cluster.apply(namespace("app"), N1, N2, *LEASES, *objects).run()
-    return cluster
+ready = partial(settled, namespace("app"), N1, N2, *LEASES)
 
 
 def policies(

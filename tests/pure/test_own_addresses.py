@@ -6,13 +6,14 @@ Kube-OVN's rules say what must be there in the end; on the way no router port ma
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
 
 from ovnbridge.compile.options import Options
 from tests.support.addresses import events
-from tests.support.cluster import Cluster, Json, ip, namespace, node, pod, subnet, underlay, vpc
+from tests.support.cluster import Cluster, Json, ip, namespace, node, pod, settled, subnet, underlay, vpc
 
 NODES = (node("n-1", "192.168.0.11", "fd01::11"), node("n-2", "192.168.0.12", "fd01::12"))
 ROUTER, QUERIER = "u2o-interconnection.ovn-cluster.s", "mcast-querier.s"
@@ -20,10 +21,7 @@ V4, DUAL, V6 = "10.17.0.0/24", "10.17.0.0/24,fd17::/64", "fd17::/64"
 ADDED = {"gateway": None, "excludeIps": None}
 
 
-def ready(*objects: Json, options: Options | None = None) -> Cluster:
-    cluster = Cluster(options=options)
-    cluster.apply(namespace("app"), *NODES, vpc("v1"), *underlay("v"), *objects).run()
-    return cluster
+ready = partial(settled, namespace("app"), *NODES, vpc("v1"), *underlay("v"))
 
 
 def connected(**spec: Any) -> Json:

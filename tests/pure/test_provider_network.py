@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster import NOW, Cluster, Json, merged, node, pod, underlay
+from tests.support.cluster import NOW, Cluster, Json, merged, node, pod, settled, underlay
 
 SUFFIX = "provider-network.kubernetes.io"
 READY = {f"net1.{SUFFIX}/ready": "true"}
@@ -23,12 +23,6 @@ def annotated(name: str, **notes: str) -> Json:
 def agent(on: str, error: str = "", app: str = "kube-ovn-cni") -> Json:
     notes = {f"net1.{SUFFIX}/err_mesg": error} if error else {}
     return merged(pod(f"kube-system/cni-{on}", on), {"metadata": {"labels": {"app": app}, "annotations": notes}})
-
-
-def ready(*objects: Json) -> Cluster:
-    cluster = Cluster()
-    cluster.apply(*objects).run()
-    return cluster
 
 
 def status(cluster: Cluster) -> Json:
@@ -48,7 +42,9 @@ DONE = ("True", "InitOVSBridgeSucceeded", "")
 
 
 def test_ready_by_the_nodes_labels() -> None:
-    cluster = ready(network(), node("n-1", labels=READY), node("n-2"), agent("n-2", "no such interface"), agent("n-1"))
+    cluster = settled(
+        network(), node("n-1", labels=READY), node("n-2"), agent("n-2", "no such interface"), agent("n-1")
+    )
     assert status(cluster)["ready"] is False
     assert (status(cluster)["readyNodes"], status(cluster)["notReadyNodes"]) == (["n-1"], ["n-2"])
     assert states(cluster) == {"n-1": DONE, "n-2": ("False", "InitOVSBridgeFailed", "no such interface")}
@@ -72,7 +68,7 @@ def test_ready_by_the_nodes_labels() -> None:
 def test_which_nodes_are_part_of_it(spec: Json, part: set[str]) -> None:
     """nodeSelector overrides excludeNodes."""
     nodes = [node(f"n-{n}", labels={**READY, **({"zone": "a"} if n < 3 else {})}) for n in (1, 2, 3)]
-    cluster = ready(network(**spec), *nodes)
+    cluster = settled(network(**spec), *nodes)
     assert set(status(cluster)["readyNodes"]) == set(states(cluster)) == part
     assert status(cluster)["ready"] is True
 
@@ -86,7 +82,7 @@ def test_what_is_not_known_stands() -> None:
                         "lastUpdateTime": NOW, "lastTransitionTime": NOW}],
         "vlans": ["v"],
     }  # fmt: skip
-    cluster = ready(*underlay())
+    cluster = settled(*underlay())
     cluster.apply({**network(), "status": said}, node("n-1"), node("n-2"), agent("n-1", app="other")).run()
     assert {k: v for k, v in status(cluster).items() if v} == said
     cluster.delete("Node", "n-2").run()
@@ -99,7 +95,7 @@ def test_what_is_not_known_stands() -> None:
 
 
 def test_the_time_of_a_nodes_condition_is_its_own() -> None:
-    cluster = ready(network(), node("n-1", labels=READY), node("n-2"), agent("n-2", "broken"))
+    cluster = settled(network(), node("n-1", labels=READY), node("n-2"), agent("n-2", "broken"))
     before = {c["node"]: {**c, "lastTransitionTime": "2025-01-01T00:00:00Z"} for c in status(cluster)["conditions"]}
     cluster.api.patch("ProviderNetwork", "net1", {"status": {"conditions": list(before.values())}})
     cluster.apply(agent("n-2", "still broken")).run()
@@ -111,7 +107,7 @@ def test_the_time_of_a_nodes_condition_is_its_own() -> None:
 
 
 def test_annotations_of_nodes_become_part_of_the_spec() -> None:
-    cluster = ready(
+    cluster = settled(
         network(customInterfaces=[{"interface": "eth2", "nodes": ["n-4"]}]),
         annotated("n-1", exclude="true"),
         annotated("n-2", interface="eth2"),
@@ -133,7 +129,7 @@ def test_annotations_of_nodes_become_part_of_the_spec() -> None:
 
 
 def test_annotations_wait_for_their_network_and_go_after_they_are_served() -> None:
-    cluster = ready(annotated("n-1", interface="eth3"))
+    cluster = settled(annotated("n-1", interface="eth3"))
     assert [n for n in cluster.get("Node", "n-1")["metadata"]["annotations"] if SUFFIX in n]
     cluster.apply(network())
     cluster.hear()

@@ -8,8 +8,8 @@ import pytest
 
 from ovnbridge.compile.options import HASH, TIMEOUT, Options
 from ovnbridge.engine.diff import Mutate
-from tests.pure.test_compile_tables import LEASES, N1, N2
-from tests.support.cluster import Cluster, Json, ip, namespace, node, pod, subnet, vpc
+from tests.pure.test_compile_tables import ready
+from tests.support.cluster import Cluster, Json, ip, node, pod, subnet, vpc
 
 A, B, C = "10.16.0.10", "10.16.0.11", "10.16.0.12"
 READY, ENDING, ENDED = (
@@ -37,12 +37,6 @@ def endpoints(
         "endpoints": [{"addresses": [address], "conditions": conditions} for address, conditions in found],
         "ports": [{"name": n, "port": number, "protocol": protocol} for n, number, protocol in ports],
     }
-
-
-def ready(*objects: Json, options: Options | None = None) -> Cluster:
-    cluster = Cluster(options=options)
-    cluster.apply(namespace("app"), N1, N2, *LEASES, *objects).run()
-    return cluster
 
 
 def vips(cluster: Cluster) -> dict[str, dict[str, str]]:

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
-from tests.support.cluster import Cluster, Json, conditions, namespace, node, pod, subnet, underlay, vpc
+from tests.support.cluster import Cluster, Json, conditions, namespace, node, pod, settled, subnet, underlay, vpc
 
 NODES = (node("n-1", "192.168.0.11"), node("n-2", "192.168.0.12"))
 S1: Json = {"cidrBlock": "10.17.0.0/24"}
 
 
-def ready(*objects: Json) -> Cluster:
-    cluster = Cluster()
-    cluster.apply(namespace("app"), *NODES, vpc("v1"), vpc("v2"), *underlay("v"), *objects).run()
-    return cluster
+ready = partial(settled, namespace("app"), *NODES, vpc("v1"), vpc("v2"), *underlay("v"))
 
 
 def message(cluster: Cluster, name: str) -> str:

@@ -6,6 +6,7 @@ Expected values are typed from the spec or from `reference/parity`, never from o
 from __future__ import annotations
 
 import hashlib
+from functools import partial
 from typing import Any
 
 import pytest
@@ -15,7 +16,20 @@ from ovnbridge.compile.options import Options
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
-from tests.support.cluster import NOW, Cluster, Json, conditions, ip, namespace, node, pod, subnet, underlay, vpc
+from tests.support.cluster import (
+    NOW,
+    Cluster,
+    Json,
+    conditions,
+    ip,
+    namespace,
+    node,
+    pod,
+    settled,
+    subnet,
+    underlay,
+    vpc,
+)
 from tests.support.memory import MemoryDatabase, schema
 
 VENDOR = {"vendor": "kube-ovn"}
@@ -25,10 +39,7 @@ S1: Json = {"cidrBlock": "10.17.0.0/24"}
 DUAL: Json = {"cidrBlock": "10.17.0.0/24,fd17::/64"}
 
 
-def ready(*objects: Json, options: Options | None = None, database: MemoryDatabase | None = None) -> Cluster:
-    cluster = Cluster(options=options, database=database)
-    cluster.apply(namespace("app"), *NODES, *LEASES, *objects).run()
-    return cluster
+ready = partial(settled, namespace("app"), *NODES, *LEASES)
 
 
 def keys(cluster: Cluster, table: str) -> set[Any]:

@@ -5,22 +5,20 @@ Expected values are typed from the spec; `written` is what a new controller woul
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
 
 from ovnbridge.compile.options import Options
-from tests.support.cluster import Cluster, Json, conditions, ip, namespace, node, pod, subnet, underlay, vpc
+from tests.support.cluster import Cluster, Json, conditions, ip, namespace, node, pod, settled, subnet, underlay, vpc
 
 VENDOR = {"vendor": "kube-ovn"}
 S1: Json = {"cidrBlock": "10.17.0.0/24"}
 NODES = (node("n-1", "192.168.0.11"), node("n-2", "192.168.0.12"), *(node(f"n-{i}", ready=False) for i in (3, 4)))
 
 
-def ready(*objects: Json, options: Options | None = None) -> Cluster:
-    cluster = Cluster(options=options)
-    cluster.apply(namespace("app"), *NODES, *objects).run()
-    return cluster
+ready = partial(settled, namespace("app"), *NODES)
 
 
 def left(cluster: Cluster, kind: str, key: str, patch: Json) -> list[Any]:

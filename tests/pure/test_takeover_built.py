@@ -494,8 +494,6 @@ def test_the_rows_are_looked_at(
     spoilt = 0
     for table, rows in site.nb.items():
         for row in rows[known.get(table, 0) :]:
-            if row.get("priority") == 30050:
-                continue  # whose ids stand, see `compile/u2o.py`
             # Others' entries in the ids of load balancers stand.
             row["external_ids"]["vendor" if table == "Load_Balancer" else "strange"] = "yes"
             spoilt += 1

@@ -5,13 +5,14 @@ Expected values are typed from the spec, never from our output.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
 
 from ovnbridge.compile.options import Options
 from ovnbridge.model.ovn import Ref
-from tests.support.cluster import Cluster, Json, ip, merged, namespace, node, subnet, underlay, vpc
+from tests.support.cluster import Cluster, Json, ip, merged, namespace, node, settled, subnet, underlay, vpc
 
 VENDOR = {"vendor": "kube-ovn"}
 N1, N2 = node("n-1", "192.168.0.11"), node("n-2", "192.168.0.12")
@@ -20,11 +21,8 @@ S1 = {"cidrBlock": "10.17.0.0/24"}
 ROUTE = "Logical_Router_Static_Route"
 
 
-def ready(*objects: Json, options: Options | None = None) -> Cluster:
-    cluster = Cluster(options=options)
-    vlans = [made for tag in (1, 17, 18) for made in underlay(f"vlan{tag}", tag)]
-    cluster.apply(namespace("app"), N1, N2, *LEASES, *vlans, *objects).run()
-    return cluster
+VLANS = [made for tag in (1, 17, 18) for made in underlay(f"vlan{tag}", tag)]
+ready = partial(settled, namespace("app"), N1, N2, *LEASES, *VLANS)
 
 
 def keys(cluster: Cluster, table: str, start: str = "") -> set[Any]:

@@ -351,3 +351,10 @@ def conditions(cluster: Cluster, name: str) -> dict[str, tuple[str, str]]:
     """Status and reason of each condition of a subnet."""
     found = cluster.get("Subnet", name).get("status", {}).get("conditions", [])
     return {c["type"]: (c["status"], c.get("reason", "")) for c in found}
+
+
+def settled(*objects: Json, options: Options | None = None, database: MemoryDatabase | None = None) -> Cluster:
+    """A cluster with these objects that has nothing left to write."""
+    cluster = Cluster(options=options, database=database)
+    cluster.apply(*objects).run()
+    return cluster

@@ -1,0 +1,23 @@
+"""Objects for a lab, and `kubectl apply` of them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from ovnbridge_lab import Lab
+
+
+async def apply(lab: Lab, *objects: dict[str, Any]) -> None:
+    await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+
+
+def pod(
+    name: str, node: str, notes: Mapping[str, str] | None = None, *, namespace: str = "default", subnet: str = ""
+) -> dict[str, Any]:
+    """A pod that does nothing. `notes` are its annotations."""
+    annotations = {**(notes or {}), **({"ovn.kubernetes.io/logical_switch": subnet} if subnet else {})}
+    meta = {"name": name, "namespace": namespace, "annotations": annotations}
+    spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec}
