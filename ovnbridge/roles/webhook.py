@@ -121,6 +121,8 @@ class Webhook:
                     await self.server.listen("", settings.port)
                 if not await inject(connection, settings.webhook_configuration, pair.certificate):
                     log.warning("no webhook configuration", configuration=settings.webhook_configuration)
+                    await asyncio.sleep(_RETRY_SECONDS)  # it may be the next object of the manifest
+                    continue
             except (ApiError, CertificateError) as error:
                 log.warning("certificate not in place", error=error)
                 await asyncio.sleep(_RETRY_SECONDS)
