@@ -9,16 +9,15 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import borders, dhcp, localnet, nets, ownership, security_group
+from ovnbridge.compile import dhcp, localnet, nets, ownership, previous_cidr, security_group
+from ovnbridge.compile.address_pairs import further_addresses
 from ovnbridge.compile.announcement import BGP, misunderstood
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.claim import claimed
-from ovnbridge.compile.further import further_addresses
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nets import Net, detached, pod_nets, wishes
 from ovnbridge.compile.options import Options, options
-from ovnbridge.compile.ownership import WAY_OUT
 from ovnbridge.compile.request import Asked, annotation_faults, asked
 from ovnbridge.compile.reservation import reservation_fault
 from ovnbridge.compile.rows import router_policy, switch_port
@@ -40,8 +39,10 @@ from ovnbridge.model.ovn import Ref, Value
 from ovnbridge.model.resource import NAMESPACE, NETWORK_ATTACHMENT_DEFINITION, POD
 
 _DEFAULT_GROUP = "default-securitygroup"
+_WAY_OUT = 29250
+"""Priority of the policies of pods with a way out of their own (annotations eip, snat, north_gateway)."""
 _NEW = ("options:requested-chassis",)
-"""What the port of a predecessor gets as well, if it has none."""
+"""Not added to the existing port of a running pod: a takeover would rewrite every pod's port."""
 _OF_SUBNET = ("logical_router", "vlan_id", "provider_network")
 """Annotations that pods of some subnets have."""
 
@@ -174,7 +175,7 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
             **dhcp.port_columns(view, owner, own, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
         },
         _external_ids(me, wished, view, vips),
-        exact=() if what.runs else _NEW,
+        initial=_NEW if what.runs else (),
     )
     items: list[Item] = [*dhcp.port_rows(reader, view, owner, own, me.opts), row] if own else [row]
     if problem:
@@ -234,15 +235,15 @@ def _way_out(me: _Pod, lease: IP, view: SubnetView) -> Iterator[Item]:
     which are IPv4 only, are not compiled here."""
     gateway = _north_gateway(me)
     if _translated(me):
-        yield Hold(f"ip4.src == {lease.spec.v4_ip_address}")
+        yield Hold(Ref("Logical_Router_Policy", (view.vpc, _WAY_OUT, f"ip4.src == {lease.spec.v4_ip_address}")))
         return
     version = address.host_family(gateway)
     if version is None:  # which has been told with the other annotations
         for own in _addresses(lease).split(","):
-            yield Hold(f"ip{address.family(own)}.src == {own}")
+            yield Hold(Ref("Logical_Router_Policy", (view.vpc, _WAY_OUT, f"ip{address.family(own)}.src == {own}")))
     elif own := lease.spec.v4_ip_address if version == 4 else lease.spec.v6_ip_address:
         match = f"ip{version}.src == {own}"
-        yield router_policy(view.vpc, WAY_OUT, match, "reroute", {gateway}, {"subnet": view.name})
+        yield router_policy(view.vpc, _WAY_OUT, match, "reroute", {gateway}, {"subnet": view.name})
     else:
         name = annotation("north_gateway")
         message = f"annotation {name} is {gateway}, and the pod has no IPv{version} address"
@@ -280,7 +281,7 @@ def _annotations(me: _Pod, net: Net, lease: IP, place: _Place) -> dict[str, str 
         values[annotation("virtualmachine", provider)] = me.own
     if me.pod.spec.node_name:
         values[annotation("routed", provider)] = "true"
-    values.update(borders.outgrown(told, provider, place.view.cidr_block))
+    values.update(previous_cidr.outgrown(told, provider, place.view.cidr_block))
     for suffix in _OF_SUBNET:  # what its subnet was before
         key = annotation(suffix, provider)
         if told.get(key) and key not in values:
@@ -319,6 +320,6 @@ FEATURE = Feature(
         Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
     ),
     units=(Unit("pod", "Pod", _pod),),
-    indexes=(*nets.INDEXES, *localnet.INDEXES, *borders.INDEXES),
+    indexes=(*nets.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
     owns={"Logical_Switch_Port": ownership.compiled_port},
 )

@@ -20,7 +20,7 @@ from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
-from ovnbridge.model.resource import CONFIG_MAP, DEPLOYMENT, ENDPOINT_SLICE, SERVICE
+from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
 from ovnbridge.ovsdb.dumps import documents
 from ovnbridge.ovsdb.file import NB_SCHEMA, SB_SCHEMA, FileDatabase
 from ovnbridge.settings import FLAGS_VARIABLE
@@ -28,8 +28,6 @@ from ovnbridge.settings import FLAGS_VARIABLE
 Json: TypeAlias = dict[str, Any]
 _BY_KIND = {kind.resource.kind: (kind.resource, kind.type) for kind in FEATURES.kinds}
 _BY_PLURAL = {kind.resource.plural: kind.resource.kind for kind in FEATURES.kinds}
-_OWNERS = FEATURES.optional_kinds | {STATEFUL_SET, SERVICE.kind, ENDPOINT_SLICE.kind, CONFIG_MAP.kind, DEPLOYMENT.kind}
-"""Kinds that dumps often lack: that there is no object of one says nothing, unless an empty list of it is there."""
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
 
 
@@ -45,10 +43,20 @@ class InputError(Exception):
     """An input cannot be read; the text says which and why."""
 
 
+class Malformed(msgspec.Struct, frozen=True):
+    """An object that cannot be decoded: its kind and name, and why."""
+
+    subject: str
+    message: str
+
+    def __str__(self) -> str:
+        return f"{self.subject}: {self.message}"
+
+
 class Notes(msgspec.Struct):
     """What is to be said about an input that was read."""
 
-    problems: list[str] = []
+    problems: list[Malformed] = []
     """Objects that cannot be decoded: what is planned without them cannot be trusted."""
     warnings: list[str] = []
     """What was left out because it is no Kubernetes object."""
@@ -169,14 +177,14 @@ def read_manifests(path: Path) -> list[Json]:
     return found
 
 
-def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[str]:
+def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malformed]:
     """Put objects of the kinds that the controller reads into the World. Returns what could not be decoded.
 
     Of an object that is there twice, the one that a server has stored (it has a uid) counts, not the manifest.
     """
     tables: dict[str, dict[str, Any]] = {kind: {} for kind in _BY_KIND}
-    problems: list[str] = []
-    unknown = set(_OWNERS)
+    problems: list[Malformed] = []
+    unknown = set(_BY_KIND)  # a dump may lack any kind: only an empty list says that there are none
     for found in objects:
         unknown.discard(str(found.get("kind")).removesuffix("List"))
         entry = _BY_KIND.get(str(found.get("kind")))
@@ -189,7 +197,7 @@ def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[str]:
         try:
             value = convert(found, kind)
         except msgspec.ValidationError as error:
-            problems.append(f"{resource.kind} {found['metadata']['name']}: {error}")
+            problems.append(Malformed(f"{resource.kind} {found['metadata']['name']}", str(error)))
             continue
         known = tables[resource.kind].get(value.metadata.key)
         if known is None or value.metadata.uid or not known.metadata.uid:

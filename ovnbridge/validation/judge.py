@@ -21,14 +21,14 @@ from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.validation import changes, holders, ledger, underlay, workload
-from ovnbridge.validation.request import ANNOTATIONS, CREATE, DELETE, Problem, Request
+from ovnbridge.validation.request import ANNOTATIONS, CREATE, DELETE, Denial, Request
 from ovnbridge.validation.speculate import Speculation
 
 _INDEXES: Final = (*FEATURES.indexes, *holders.INDEXES, *ledger.INDEXES, *underlay.INDEXES)
 _LAST: Final = "9999-12-31T23:59:59Z"
 
-_Rule = Callable[[Reader, Request], Iterator[Problem]]
-_RULES: Final[Mapping[str, _Rule]] = {
+_Rule = Callable[[Reader, Request], Iterator[Denial]]
+RULES: Final[Mapping[str, _Rule]] = {
     "Subnet": changes.subnet,
     "Vpc": changes.vpc,
     "IP": ledger.ip,
@@ -38,6 +38,7 @@ _RULES: Final[Mapping[str, _Rule]] = {
     "ProviderNetwork": underlay.provider_network,
     "Pod": workload.pod,
 }
+"""Checks that only a review can make: they see the old object, or a deletion. A feature's faults need no entry."""
 
 
 def _keep_subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -57,6 +58,8 @@ class Judge:
     def __init__(self, options: Options) -> None:
         self.world = World(_INDEXES)
         self.world.put("Options", "", options)
+        # The webhook does not see OVN. If OVN is too old for a rule, the controller says so on the object.
+        self.world.put("Schema", "ACL.tier", True)
         keepers = (Unit("keep-subnet", "Subnet", _keep_subnet), Unit("keep-nodes", "Options", _keep_nodes))
         self._engine = Engine(self.world, keepers)
 
@@ -69,7 +72,7 @@ class Judge:
         """How many units the engine has run: what changes cost, not reviews."""
         return self._engine.evaluations
 
-    def review(self, request: Request) -> tuple[Problem, ...]:
+    def review(self, request: Request) -> tuple[Denial, ...]:
         """What is wrong with a write; nothing when it may be done."""
         if request.kind in workload.TEMPLATES:
             if request.operation != CREATE:
@@ -81,7 +84,7 @@ class Judge:
         value = None if request.operation == DELETE else _newest(request.value)
         reader = Speculation(self._engine, _INDEXES, request.kind, request.key, value)
         found = dict.fromkeys(_compiled(reader, request) if value is not None else ())
-        rule = _RULES.get(request.kind)
+        rule = RULES.get(request.kind)
         if rule is not None and not found:
             found = dict.fromkeys(rule(reader, request))
         return tuple(found)
@@ -93,7 +96,7 @@ def _newest(value: Any) -> Any:
     return msgspec.structs.replace(value, metadata=metadata)
 
 
-def _compiled(reader: Reader, request: Request) -> Iterator[Problem]:
+def _compiled(reader: Reader, request: Request) -> Iterator[Denial]:
     """What the controller would tell the user about the object. What may end by itself is no reason: the object that it
     waits for may be the next one in the manifest."""
     for unit in FEATURES.units:
@@ -101,4 +104,4 @@ def _compiled(reader: Reader, request: Request) -> Iterator[Problem]:
             if isinstance(item, Event) and (item.kind, item.key) == (request.kind, request.key):
                 for fault in item.faults:
                     if not fault.waits:
-                        yield Problem(fault.field.replace(ANNOTATIONS, request.annotations, 1), fault.message)
+                        yield Denial(fault.field.replace(ANNOTATIONS, request.annotations, 1), fault.message)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 import pytest
@@ -18,7 +19,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.ovn import Ref
 from tests.support import worlds
-from tests.support.cluster import Cluster, Json, ip, key_of, node, pod, subnet, vpc
+from tests.support.cluster import Cluster, Json, ip, key_of, node, pod, settled, subnet, vpc
 from tests.support.memory import MemoryDatabase, schema
 
 VENDOR = {"vendor": "kube-ovn"}
@@ -64,11 +65,7 @@ def everything(cluster: Cluster) -> list[Change]:
     return [change for key in keys for change in cluster.state._differ.diff(*key)]
 
 
-def ready(*objects: Json, options: Options | None = None, database: MemoryDatabase | None = None) -> Cluster:
-    """A settled cluster with two nodes and these objects."""
-    cluster = Cluster(options=options, database=database)
-    cluster.apply(*worlds.BASE, *objects).run()
-    return cluster
+ready = partial(settled, *worlds.BASE)
 
 
 @given(worlds.worlds(), worlds.worlds(size=12), st.integers(1, 9), st.booleans())
@@ -128,7 +125,7 @@ def drawn(cluster: Cluster) -> dict[Any, Any]:
     return found
 
 
-def scopes(cluster: Cluster, key: Any) -> tuple[str, ...]:
+def scopes(cluster: Cluster, key: Any) -> tuple[str | Ref, ...]:
     """What holds a row that nobody desires; nothing for desired ones."""
     table, name = key
     if cluster.engine.desired.row(table, name) is not None:
@@ -136,7 +133,7 @@ def scopes(cluster: Cluster, key: Any) -> tuple[str, ...]:
     row = cluster.memory.find(table, name)
     assert row is not None
     parent = cluster.memory.replica.key_of(*row.parent) if row.parent is not None else ""
-    return _scopes(table, row, parent or "")
+    return (Ref(table, name), *_scopes(table, row, parent or ""))
 
 
 def engine_of(objects: list[Json], options: Options) -> Engine:

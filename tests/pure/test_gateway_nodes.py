@@ -117,11 +117,10 @@ def test_which_subnets_have_an_active_gateway(spec: dict[str, Any], active: str)
     )
 
 
-def test_the_active_gateway_of_before_is_named_while_it_is_one() -> None:
+def test_no_gateway_is_the_active_one_with_ecmp() -> None:
     cluster = ready(subnet("s1", **CENTRAL))
-    cluster.apply(subnet("s1", **CENTRAL, enableEcmp=True)).run()
     assert cluster.get("Subnet", "s1")["status"]["activateGateway"] == "n-2"
-    cluster.apply(subnet("s1", **{**CENTRAL, "gatewayNode": "n-1"}, enableEcmp=True)).run()
+    cluster.apply(subnet("s1", **CENTRAL, enableEcmp=True)).run()
     assert cluster.get("Subnet", "s1")["status"]["activateGateway"] == ""
 
 
@@ -155,3 +154,40 @@ def test_which_groups_a_pod_is_in(spec: dict[str, Any], grouped: set[str]) -> No
     cluster = ready(subnet("s1", cidrBlock="10.17.0.0/24", **spec), lease, pod("app/p", "n-1", logical_switch="s1"))
     found = {key: row["ports"] for (table, key), (row,) in cluster.memory.snapshot().items() if table == "Port_Group"}
     assert {key for key, ports in found.items() if ("Logical_Switch_Port", "p.app") in ports} == grouped
+
+
+def test_the_policy_of_a_pod_is_held_by_its_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So the end of the hold compares one row, not the whole database."""
+    cluster = ready(pod("app/p", "n-1", north_gateway="10.16.0.99"))
+    before = policies(cluster, 29250)
+    cluster.api.patch("Pod", "app/p", {"metadata": {"annotations": {"ovn.kubernetes.io/north_gateway": "nonsense"}}})
+    cluster.run()
+    assert policies(cluster, 29250) == before != {}
+    monkeypatch.setattr(cluster.state.reactor, "touch_all", lambda: pytest.fail("everything is compared"))
+    cluster.delete("Pod", "app/p").run()
+    assert policies(cluster, 29250) == {}
+
+
+def test_with_no_gateway_ready_the_last_working_ones_stay() -> None:
+    """Field traps, group 3: a node that failed earlier does not get its share of the connections back."""
+    cluster = ready(subnet("s1", **{**CENTRAL, "cidrBlock": "10.17.0.0/24,fd17::/112"}, enableEcmp=True))
+    down = {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}
+
+    def hops() -> set[str]:
+        made = policies(cluster, 29000)
+        return made["ip4.src == 10.17.0.0/24"][1] | made["ip6.src == fd17::/112"][1]
+
+    first, second = {"100.64.0.2", "fd00:100:64::2"}, {"100.64.0.3", "fd00:100:64::3"}
+    cluster.apply(merged(N1, down)).run()
+    cluster.apply(merged(N2, down)).run()
+    assert hops() == second
+    cluster.start()
+    assert cluster.run() == []
+    cluster.apply(N1).run()
+    assert hops() == first
+    cluster.apply(N2).run()
+    cluster.apply(merged(N1, down), merged(N2, down)).run()
+    assert hops() == first | second
+    cluster.api.patch("Subnet", "s1", {"spec": {"gatewayNode": "n-1"}})
+    cluster.run()
+    assert hops() == first, "a node that is no gateway any more does not stay"
