@@ -6,7 +6,6 @@ The host outside has routes to the nodes and none to pods, unless a test gives i
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 import signal
 import time
@@ -19,6 +18,8 @@ from conftest import Cluster, until
 from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Lab, Network
 from test_gateway_switch import tell
+
+from tests.support.manifests import apply
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -79,10 +80,6 @@ def pod(name: str, place: str, address: str = "") -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec}
 
 
-async def apply(cluster: Cluster, *objects: dict[str, Any]) -> None:
-    await cluster.lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
-
-
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def out() -> AsyncIterator[Cluster]:
     """A dual-stack lab with a pod on node1 for each setting."""
@@ -94,8 +91,8 @@ async def out() -> AsyncIterator[Cluster]:
     async with Lab(nodes=3, network=network) as lab:
         cluster = Cluster(lab, counts_requests=False)
         await lab.node_exec("node3", "ip", "address", "add", f"{OWN[0]}/24", "dev", "br-phy")
-        await apply(cluster, *(subnet(name) for name in SUBNETS))
-        await apply(cluster, *(pod(name, *place) for name, place in PODS.items()))
+        await apply(lab, *(subnet(name) for name in SUBNETS))
+        await apply(lab, *(pod(name, *place) for name, place in PODS.items()))
         await lab.wait_pods("default")
         yield cluster
 
@@ -173,7 +170,7 @@ async def test_handed_to_an_external_gateway(out: Cluster) -> None:
         )
         await out.lab.central_exec("ip", "route", "add", "default", "via", ROUTER[family])
         await until(sees(out, "handed", GATEWAY[family], url=url), what="seen as the gateway")
-    await apply(out, subnet("handed", externalEgressGateway="", natOutgoing=True))
+    await apply(out.lab, subnet("handed", externalEgressGateway="", natOutgoing=True))
     for family, url in enumerate(URLS):
         await until(sees(out, "handed", NODES[1][family], url=url), what="seen as its node")
 
@@ -262,7 +259,7 @@ async def test_a_local_node_port_keeps_the_address_of_another_node(out: Cluster,
     spec = {"type": "NodePort", "externalTrafficPolicy": "Local", "ipFamilyPolicy": "RequireDualStack"}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "echo"}}
     await out.lab.kubectl("label", "--overwrite", "pod", "spread", "app=echo")
-    await apply(out, {**service, "spec": {**spec, "ports": ports, "selector": {"app": "echo"}}})
+    await apply(out.lab, {**service, "spec": {**spec, "ports": ports, "selector": {"app": "echo"}}})
     await out.quiet()
     async with echoing(out.lab, "spread"):
         assert await megabyte(out.lab, "node2", NODES[1][family], 30080) == NODES[2][family]
@@ -345,13 +342,13 @@ REPAIRS = {
 async def busy(out: Cluster) -> AsyncIterator[Cluster]:
     """The same with a policy route, and a pod that talks to the outside all the time."""
     kept = {"policyRoutingPriority": 1002, "policyRoutingTableID": 1002, "externalEgressGateway": ",".join(GATEWAY)}
-    await apply(out, subnet("plain", **kept))
+    await apply(out.lab, subnet("plain", **kept))
     asked = ("ovn.kubernetes.io/ingress_rate=100", "ovn.kubernetes.io/mirror=true")
     await out.lab.kubectl("annotate", "pod", "spread", *asked)
     await out.lab.vsctl("node1", "del-br", "br-ex")  # the lab's own, for tests without provider networks
     network = {"defaultInterface": "eth1", "excludeNodes": ["node2", "node3"]}
     meta = {"apiVersion": "kubeovn.io/v1", "kind": "ProviderNetwork", "metadata": {"name": "net1"}}
-    await apply(out, {**meta, "spec": network})
+    await apply(out.lab, {**meta, "spec": network})
     prefix = await out.lab.pod_prefix("spread")
     ping = await asyncio.create_subprocess_exec(
         *prefix, "ping", "-qi0.02", "203.0.113.10", stdout=asyncio.subprocess.PIPE

@@ -19,8 +19,7 @@ from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, thi
 
 def routed(reader: Reader) -> tuple[str, ...]:
     """CIDRs that are reached over `ovn0` (memoised)."""
-    subnets: list[Subnet] = reader.all("Subnet")
-    return tuple(plan.routed_cidrs(subnets, cluster_router=options(reader).cluster_router))
+    return tuple(plan.routed_cidrs(reader.all(Subnet), cluster_router=options(reader).cluster_router))
 
 
 def _routes(reader: Reader, _: str) -> Iterator[Item]:
