@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 
 from ovnbridge.engine.desired import ObjectKey, RowKey
 from ovnbridge.engine.engine import Engine
-from ovnbridge.engine.items import ObjectItem
+from ovnbridge.engine.items import Annotations, ObjectItem
 from ovnbridge.engine.world import World
 from ovnbridge.model.ovn import TRAFFIC_RULES, Atom, Key
 from ovnbridge.observe.log import logger
@@ -110,8 +110,16 @@ class Reactor:
         self.allocator.touch_claims(dict.fromkeys((*desired.claims(), *self.world.keys("IP"))))
         self.touch_all()
         for kind, key in desired.object_keys():
-            objects.touch(kind, key)
+            if not self._annotated(kind, key):
+                objects.touch(kind, key)
         self.wake()
+
+    def _annotated(self, kind: str, key: str) -> bool:
+        """Whether only annotations are wanted of an object, and it has them: true of nearly every pod at a start."""
+        match self.engine.desired.items(kind, key):
+            case [Annotations(values=wanted)] if (actual := self.world.get(kind, key)) is not None:
+                return bool(wanted.items() <= actual.metadata.all_annotations().items())
+        return False
 
     def detach(self) -> None:
         """Stop writing; sources and engine go on (a warm standby)."""
