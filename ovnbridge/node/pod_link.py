@@ -61,7 +61,7 @@ def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: No
         with Netlink() as inside:
             created = _make_pair(outside, inside, wanted, target)
             on_pair()
-            link = read_link(inside, wanted.name)
+            link = _as_made(wanted) if created and wanted.mac and wanted.mtu else read_link(inside, wanted.name)
             if link is None:
                 raise LinkTaken(f"interface {wanted.name} vanished from the sandbox")
             if wanted.software_checksum:
@@ -69,6 +69,11 @@ def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: No
                     netns.disable_tx_checksum(control, wanted.name)
             _configure(inside, wanted, link, fresh=created)
     return Built(link.index, wanted.mac or link.mac, wanted.mtu or link.mtu, created)
+
+
+def _as_made(wanted: Interface) -> HostLink:
+    """The inner end of a new pair. Decoding it from the kernel would hold up the event loop, which adds the port."""
+    return HostLink(name=wanted.name, index=socket.if_nametoindex(wanted.name), mac=wanted.mac, mtu=wanted.mtu)
 
 
 def _make_pair(outside: Netlink, inside: Netlink, wanted: Interface, target: int) -> bool:
@@ -100,10 +105,8 @@ def _configure(inside: Netlink, wanted: Interface, link: HostLink, *, fresh: boo
             requests.append(netlink.change_link(link.index, mtu=wanted.mtu))
         present = set(read_addresses(inside, link.index))
         requests += [netlink.delete_address(link.index, address) for address in sorted(present - set(wanted.addresses))]
-    if link.alias != wanted.alias:  # fast-path modules know our links by it (spec A6)
-        requests.append(netlink.change_link(link.index, ifalias=wanted.alias))
-    if not link.up:
-        requests.append(netlink.change_link(link.index, up=True))
+    if link.alias != wanted.alias or not link.up:  # fast-path modules know our links by the alias (spec A6)
+        requests.append(netlink.change_link(link.index, up=True, ifalias=wanted.alias))
     for address in wanted.addresses:
         if address not in present:
             checked = wanted.duplicate_detection or ":" not in address

@@ -10,6 +10,7 @@ import asyncio
 import os
 import random
 import socket
+import struct
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from typing import Any, Final
@@ -28,6 +29,8 @@ _FIRST_PAUSES: Final = (0.1, 0.2, 0.4)
 _ECHO_IDENTIFIER: Final = 0x6F62
 _PROBES: Final = 3
 _PROBE_WAIT, _PROBE_MIN, _PROBE_MAX, _ANNOUNCE_WAIT = 1.0, 1.0, 2.0, 2.0  # RFC 5227, 1.1
+_LINK_AND_STATE: Final = struct.Struct("=4xiH")
+"""The beginning of a neighbour message (`struct ndmsg`)."""
 _USABLE: Final = NUD_REACHABLE | 0x08 | 0x10 | netlink.NUD_PERMANENT  # reachable, delay, probe, permanent
 
 
@@ -128,9 +131,9 @@ def _read_neighbours(sock: Netlink, index: int, missing: dict[str, int]) -> None
         for kind, flags, sequence, payload in netlink.split(data):
             if kind != RTM_NEWNEIGH:
                 continue
-            message = netlink.decode(kind, flags, sequence, payload)
-            if message["ifindex"] == index and message["state"] & _USABLE:
-                missing.pop(message.get_attr("NDA_DST"), None)
+            link, state = _LINK_AND_STATE.unpack_from(payload)
+            if missing and link == index and state & _USABLE:  # decoding is what costs
+                missing.pop(netlink.decode(kind, flags, sequence, payload).get_attr("NDA_DST"), None)
 
 
 def _packet_socket(path: str, interface: str) -> socket.socket:
