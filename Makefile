@@ -11,7 +11,7 @@ PYTEST := $(BIN)/python -m pytest
 SIDE_BY_SIDE := -n 3 --dist loadfile --no-loadscope-reorder
 
 .DEFAULT_GOAL := help
-.PHONY: help system demo test test-full lint kube nodes conformance conformance-installed image manifests install-demo bench lock crds clean
+.PHONY: help system bytecode demo test test-full lint kube nodes conformance conformance-installed image manifests install-demo bench lock crds clean
 # Where the programs of real nodes are not built, their tests are not chosen.
 REAL_NODES = $(shell test -e "$$(kubernetes/build.sh --print)/e2e.test" || echo "and not real_nodes")
 
@@ -42,13 +42,17 @@ $(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile)
 	@echo "== compiling the CNI plug-in"
 	@$(MAKE) --no-print-directory -C cni-shim all OUT=$(abspath build/cni-shim)
 
+# Tests start hundreds of processes. Where PYTHONDONTWRITEBYTECODE is set, each would compile its modules again.
+bytecode: $(VENV)/.installed
+	@$(BIN)/python -m compileall -q ovnbridge lab/ovnbridge_lab
+
 demo: system $(VENV)/.installed $(SHIM)
 	@$(BIN)/ovnbridge lab run --nodes 3 examples/first-light.yaml
 
-test: system $(VENV)/.installed $(SHIM)
+test: system bytecode $(SHIM)
 	@$(PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes $(REAL_NODES)"
 
-test-full: system $(VENV)/.installed $(SHIM) conformance
+test-full: system bytecode $(SHIM) conformance
 	@tools/system-packages prometheus qemu-system-x86 busybox-static cpio kmod
 	@$(PYTEST) -m "slow or real_kubernetes or real_nodes"
 	@$(PYTEST) $(SIDE_BY_SIDE) -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
@@ -75,7 +79,7 @@ conformance-installed: system $(VENV)/.installed $(SHIM) image
 	@kubernetes/build.sh conformance
 	@tools/conformance-installed
 
-bench: system $(VENV)/.installed $(SHIM)
+bench: system bytecode $(SHIM)
 	@$(BIN)/python -m bench
 
 # What runs, and what develops and builds it: both for every Python and processor that we support, without index addresses.
