@@ -94,6 +94,7 @@ async def test_a_node_that_is_deleted_and_comes_back(cluster: Cluster) -> None:
     await until(marked, timeout=30, what="the mark back with the node")
 
 
+@pytest.mark.slow
 async def test_a_node_that_joins_again_twenty_times(cluster: Cluster) -> None:
     """Without a pause, and with a host name that is not its name (findings, field-traps.md, group 3)."""
     lab = cluster.lab
