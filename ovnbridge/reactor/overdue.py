@@ -68,10 +68,16 @@ class Overdue:
             return pod
         if when <= self._now():
             self._late[key] = pod
-            return None if lost(self._world.get("Node", pod.spec.node_name)) else pod
+            return None if lost(self._world.get("Node", pod.spec.node_name)) else self._last_seen(key, pod)
         heapq.heappush(self._waiting, (when, key))
         self._earlier.set()
         return pod
+
+    def _last_seen(self, key: str, pod: Pod) -> Pod:
+        """The API server sets the grace period to 0 in the request that removes a pod. No unit runs for that."""
+        known: Pod | None = self._world.get("Pod", key)
+        removed = pod.metadata.deletion_grace_period_seconds == 0 and not pod.metadata.finalizers
+        return known if removed and known is not None and known.metadata.uid == pod.metadata.uid else pod
 
     def observe_node(self, name: str, node: Any | None) -> Any | None:
         """A node came, changed or went. Returns it."""

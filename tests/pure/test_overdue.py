@@ -66,6 +66,17 @@ def test_a_pod_that_takes_longer_than_its_grace(happens: Callable[[Cluster], Non
     assert address(cluster, "next.a") == "10.21.0.9"
 
 
+@pytest.mark.parametrize(("more", "changes"), [({}, False), ({"finalizers": ["a/b"]}, True), ({"uid": "other"}, True)])
+def test_the_update_just_before_a_pod_is_removed(more: Json, changes: bool) -> None:
+    """It is no change, and the pod keeps its address until its object is gone."""
+    cluster = ready(pod("a/p", "n-1"))
+    world = cluster.engine.world
+    meta = {"deletionTimestamp": NOW, "deletionGracePeriodSeconds": 0, **more}
+    last = convert(merged(cluster.get("Pod", "a/p"), {"metadata": meta}), Pod)
+    seen = Overdue(world=world, wake=lambda: None, now=lambda: 2.0**32).observe_pod("a/p", last)
+    assert seen is (last if changes else world.get("Pod", "a/p"))
+
+
 def test_a_node_that_is_found_again() -> None:
     """The pod works on, and ends as its kubelet says."""
     cluster = ready(pod("a/p", "n-1"))
