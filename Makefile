@@ -52,7 +52,7 @@ demo: system $(VENV)/.installed $(SHIM)
 test: system bytecode $(SHIM)
 	@$(PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes $(REAL_NODES)"
 
-test-full: system bytecode $(SHIM) conformance
+test-full: system bytecode $(SHIM) image conformance
 	@tools/system-packages prometheus qemu-system-x86 busybox-static cpio kmod
 	@$(PYTEST) -m "slow or real_kubernetes or real_nodes"
 	@$(PYTEST) $(SIDE_BY_SIDE) -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
