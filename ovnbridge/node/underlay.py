@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 from pathlib import Path
 from typing import Any, Final
 
@@ -66,6 +67,8 @@ class Underlay:
         self._links: set[int] = set()
         self._names: set[str] = set()
         self._problems: dict[str, str] = {}
+        self._announced: dict[str, int] = {}
+        """Network → index of the link whose addresses this process has announced; an earlier one may not have."""
         cluster.subscribe(self._on_object)
         switch.subscribe(self._on_rows)
 
@@ -188,6 +191,8 @@ class Underlay:
         await self._note(uplink, bridge, interface)  # before anything moves: the new link may go at any moment
         if moved := await self._kernel.run(link_move.move, interface.index, bridge.index):
             log.info("moved to the bridge", interface=uplink.interface, bridge=uplink.bridge, things=moved)
+        if moved or self._announced.get(uplink.network) != bridge.index:
+            self._announced[uplink.network] = bridge.index
             self._kernel.later(_announce, bridge)
         await self._note(uplink, bridge)
         await self._change(uplink, served=True)
@@ -223,7 +228,6 @@ class Underlay:
         if things and boot == _boot() and index != bridge.index:
             await self._kernel.run(link_move.restore, bridge.index, things)
             log.info("restored on the bridge", bridge=uplink.bridge, things=len(things))
-            self._kernel.later(_announce, bridge)
 
     async def _note(self, uplink: Uplink, *links: HostLink) -> None:
         """Write down what these links have for the host; the first one is the bridge's."""
@@ -241,9 +245,15 @@ class Underlay:
         await self._put(network, msgspec.structs.replace(bridge, served=False))
         if told := await self._kernel.run(give_back, bridge):
             log.info("provider network given up", network=network, what=told)
+        # Twice: after a kill only the bridge's row says that this is due, and the bridge answers ARP until it goes.
+        await self._announce_port(bridge)
         await self._put(network, None)
-        if (target := await self._link(bridge.port)) is not None:
-            await self._kernel.run(_announce, target)  # which may get its own name back next
+        await self._announce_port(bridge)
+
+    async def _announce_port(self, bridge: ProviderBridge) -> None:
+        if (link := await self._link(bridge.port)) is not None:
+            with contextlib.suppress(OSError):  # a link that sends nothing is given back all the same
+                await self._kernel.run(_announce, link)  # not later: it may get its own name back next
 
     async def _tell(self, states: list[_State]) -> bool:
         """Labels of the node, and an annotation with what is wrong; False when that failed."""

@@ -177,6 +177,26 @@ async def test_the_bridge_has_the_interfaces_name(lab: Lab) -> None:
         assert await connected(b"after\n")
 
 
+async def test_an_agent_that_starts_announces_the_address(lab: Lab) -> None:
+    """The one before it may have been killed after it had moved the address and before it had told the neighbours."""
+    await apply(lab, NETWORK)
+    await until(lambda: ready(lab), what="the network ready on both nodes")
+    agent, address = lab.component("cni-node1"), HOSTS["node1"]
+    await agent.kill(signal.SIGKILL)
+    (route,) = json.loads((await lab.node_exec("fabric", "ip", "-j", "route", "get", address)).stdout)
+    (bridge,) = json.loads((await lab.node_exec("node1", "ip", "-j", "link", "show", "br-net1")).stdout)
+    outdated = ("dev", route["dev"], "lladdr", "02:00:00:00:00:01", "nud", "stale")
+    await lab.node_exec("fabric", "ip", "neighbour", "replace", address, *outdated)
+    await agent.start()
+
+    async def known() -> bool:
+        return bridge["address"] in (await lab.node_exec("fabric", "ip", "neighbour", "show", address)).stdout
+
+    await until(known, what="the bridge's MAC address at the neighbour")
+    await lab.kubectl("delete", "provider-network", "net1")
+    await moved(lab, "eth1")
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
 async def test_the_address_outlives_the_bridge_and_the_agent(lab: Lab) -> None:
