@@ -91,6 +91,8 @@ class Allocator:
         """Owner → uid of the IP object whose deletion has been asked for."""
         self._replacing: set[str] = set()
         """Owners of leases that have given up addresses, until their object says so."""
+        self._vip_users: dict[str, str] = {}
+        """Owner of a Vip's lease → that of its pod's. The World cannot tell: it gets a Vip after `observe_vip`."""
         self._dirty: OrderedDict[str, None] = OrderedDict()
         self._refused: dict[str, dict[str, OrderedDict[str, None]]] = {}
         """Subnet → reason → owners that were refused, in the order in which they came."""
@@ -131,7 +133,11 @@ class Allocator:
 
     def observe_vip(self, name: str, vip: Any | None) -> Any | None:
         """A Vip came, changed or went. Returns it."""
-        self._observe(vip_owner(name), vip_lease(vip) if isinstance(vip, Vip) else None, vip is None)
+        owner = vip_owner(name)
+        self._vip_users.pop(owner, None)
+        if isinstance(vip, Vip):
+            self._vip_users[owner] = vip.metadata.label(LABEL_IP_RESERVED)
+        self._observe(owner, vip_lease(vip) if isinstance(vip, Vip) else None, vip is None)
         return vip
 
     def observe_eip(self, name: str, eip: Any | None) -> Any | None:
@@ -173,11 +179,7 @@ class Allocator:
 
     def _shared(self, owner: str, other: str) -> bool:
         """Whether one of two holders is a pod that has taken over the address of the other one, a Vip."""
-        for pod, vip in ((owner, other), (other, owner)):
-            found = self._world.get("Vip", vip.removeprefix(vip_owner("")))
-            if vip.startswith(vip_owner("")) and isinstance(found, Vip):
-                return found.metadata.label(LABEL_IP_RESERVED) == pod
-        return False
+        return self._vip_users.get(owner) == other or self._vip_users.get(other) == owner
 
     def follow_pools(self, names: Iterable[str]) -> None:
         """Address ranges of subnets and IPPools came, changed or went."""

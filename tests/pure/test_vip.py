@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from ovnbridge.model.resource import IP, VIP
 from tests.support.addresses import address, events, notes, port, ready, set_pod, stateful_set, subset, vip
 from tests.support.cluster import Cluster, Json, merged, pod, subnet, underlay, vpc
 
@@ -256,6 +257,20 @@ def test_a_stateful_set_keeps_a_vips_address(restart: bool) -> None:
     cluster.delete("Pod", "a/web-0").delete("StatefulSet", "a/web").run()
     assert not address(cluster, "web-0.a")
     assert (reserved(cluster, "v"), address(cluster, "late.a")) == ("late.a", "10.21.0.50")
+
+
+@pytest.mark.parametrize("kinds", [("IP", "Vip"), ("Vip", "IP")])
+@pytest.mark.parametrize(("owner", "errors"), [("p.a", 0), ("other.a", 1)])
+def test_a_start_tells_a_vips_pod_from_a_second_holder(
+    kinds: tuple[str, str], owner: str, errors: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Either list may come first."""
+    world = ready(vip("v", "s1", v4ip="10.21.0.50"), pod("a/p", "n-1", vip="v")).world
+    listed = {"IP": (IP, owner, world.get("IP", "p.a")), "Vip": (VIP, "v", world.get("Vip", "v"))}
+    source = ready().state.source
+    for kind in kinds:
+        source.apply(*listed[kind])
+    assert caplog.text.count("address held twice") == errors
 
 
 def test_a_vip_in_use_is_deleted_when_the_pod_is_gone() -> None:
