@@ -151,6 +151,11 @@ def connections() -> list[str]:
     return re.findall(r"^(chassis-\S+): #\d+, ESTABLISHED", swanctl(1, "--list-sas"), re.MULTILINE)
 
 
+def connected() -> bool:
+    """strongSwan connects only when a packet is to be sent, so the ping comes first."""
+    return reached() and bool(connections()) and reached()
+
+
 def pings() -> str:
     said = (HOME / "pings").read_text()
     return said if "received" in said else ""
@@ -189,8 +194,7 @@ def main() -> None:
     until("certificates", lambda: all((HOME / f"keys{node}" / "swanctl.conf").exists() for node in NODES))
     for node in NODES:
         on(node, f"ovs-vsctl set Interface ovn-other options:remote_name=chassis-{3 - node}")
-    until("a connection", connections)
-    until("the encrypted tunnel", reached)
+    until("the encrypted tunnel", connected)
     assert seen() == {"ESP"}
     assert on(1, "ping -qc1 -W5 -M do -s 1372 10.0.0.2"), "as large as a pod's packets are"
     say("encrypted")
@@ -210,8 +214,7 @@ def main() -> None:
     assert sent - received < 10
     assert seen() == {"ESP"}
     swanctl(1, f"--terminate --ike {connections()[0]}")
-    until("a new connection", connections)
-    until("the encrypted tunnel", reached)
+    until("a new connection", connected)
     say("another authority")
 
     for node in NODES:
@@ -222,7 +225,7 @@ def main() -> None:
 
     for node in NODES:
         on(node, f"ovs-vsctl set Interface ovn-other options:remote_name=chassis-{3 - node}")
-    until("a connection", connections)
+    until("the encrypted tunnel", connected)
     on(2, "kill -KILL $(cat /run/charon.pid); ip xfrm state flush; ip xfrm policy flush")
     on(2, CHARON.format(node=2))
     until("the node that was lost", lambda: reached() and seen() == {"ESP"}, 180)

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from tests.faults.estate import Estate
+from tests.faults.estate import SETS, Estate
 from tests.faults.estate_scripts import change
 from tests.faults.harness import Harness
 from tests.faults.scripts import draw
@@ -31,7 +31,10 @@ async def _run(seed: int, kills: int, *, raft: bool = False, everything: bool = 
 
 async def _compare_with_rebuilt(harness: Harness) -> None:
     """What many half-done runs have left is what one makes from nothing."""
-    if isinstance(harness, Estate):  # a subnet whose VPC is no more keeps rows that nothing could make anew
+    if isinstance(harness, Estate):
+        # Nothing could make these anew: the DHCP options that a set's port keeps of its last pod until the next one
+        # comes, and the rows of a subnet whose VPC is gone.
+        await harness.run([("put", "subnets", SETS, {"enableDHCP": False})])
         await harness.run([*(("put", "vpcs", f"v{number}", {}) for number in (1, 2, 3)), ("settle",)])
     before = await harness.snapshot()
     await harness.run([("empty_nb",), ("settle",)])
