@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (5fbfa23609c0b9c7) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (ed58853cc498a639) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6457,7 +6457,7 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: kube-ovn-cni
+  name: kube-ovn-cni-config
   namespace: kube-system
 rules:
   # Whom nodes trust where tunnels are encrypted.
@@ -6517,12 +6517,12 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: kube-ovn-cni
+  name: kube-ovn-cni-config
   namespace: kube-system
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: kube-ovn-cni
+  name: kube-ovn-cni-config
 subjects:
   - kind: ServiceAccount
     name: kube-ovn-cni

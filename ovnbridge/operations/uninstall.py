@@ -70,6 +70,7 @@ _ACCOUNTS: Final = (
     "kube-ovn-pinger",
     "kube-ovn-speaker",
 )
+_OTHER_ROLES: Final = ("ovn-leases", "kube-ovn-cni-config")
 _OWN: Final = ((SERVICE_ACCOUNT, CLEANER), (_CLUSTER_BINDING, CLEANER))
 """What manifests/uninstall.yaml runs this with."""
 _REST: Final = (
@@ -81,7 +82,7 @@ _REST: Final = (
     (_LEASE, "kube-ovn-controller"),
     (_POLICY_BINDING, "kube-ovn-cni"),
     (_POLICY, "kube-ovn-cni"),
-    *((kind, name) for name in (*_ACCOUNTS, "ovn-leases") for kind in (_BINDING, _ROLE, _CLUSTER_BINDING)),
+    *((kind, name) for name in (*_ACCOUNTS, *_OTHER_ROLES) for kind in (_BINDING, _ROLE, _CLUSTER_BINDING)),
     *((_CLUSTER_ROLE, f"system:{name}") for name in _ACCOUNTS),
     *((SERVICE_ACCOUNT, name) for name in _ACCOUNTS),
     *_OWN,

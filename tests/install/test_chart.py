@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 from ovnbridge_lab.kubernetes import RealControlPlane
 
 ROOT = Path(__file__).parents[2]
@@ -17,6 +18,14 @@ EXAMPLES = sorted((CHART / "examples").glob("*.yaml"))
 def render(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     command = [ROOT / "tools" / "helm", "template", "ovnbridge", CHART, "-n", "kube-system", *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+def test_no_role_binding_has_the_name_of_one_of_kube_ovn() -> None:
+    """Those of its chart stay in a takeover, and the role of a binding cannot be changed."""
+    objects = filter(None, yaml.safe_load_all((ROOT / "manifests" / "ovnbridge.yaml").read_text()))
+    names = {obj["metadata"]["name"] for obj in objects if obj["kind"] == "RoleBinding"}
+    assert names
+    assert not names & {"ovn", "kube-ovn-cni", "kube-ovn-app"}
 
 
 @pytest.mark.real_kubernetes

@@ -1,7 +1,7 @@
 {{- $stack := include "stack" . | fromJson -}}
 {{ include "account" (list . "kube-ovn-cni" "system:kube-ovn-cni" (.Files.Get "files/cni-rules.yaml")) }}
 ---
-{{ include "namespaced" (list . "kube-ovn-cni" "kube-ovn-cni" (.Files.Get "files/cni-namespace-rules.yaml")) }}
+{{ include "namespaced" (list . "kube-ovn-cni" "kube-ovn-cni-config" (.Files.Get "files/cni-namespace-rules.yaml")) }}
 ---
 apiVersion: v1
 kind: Service
