@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 import sys
 import time
+from pathlib import Path
 
 PORT = 9000
 MEASURED = 2.0
@@ -27,12 +28,24 @@ def receive(kind: socket.SocketKind, warm: float) -> float:
             source, _ = server.accept()
         source.settimeout(5)
         source.recv(1 << 16)
-        begin = time.monotonic() + warm
-        count = 0
-        while (now := time.monotonic()) < begin + MEASURED:
-            size = len(source.recv(1 << 16))
-            count += size if now >= begin else 0
-        return count * 8 / (now - begin) / 1e6
+        read_for(source, warm)
+        begin, before = time.monotonic(), arrived()
+        count = read_for(source, MEASURED)
+        # After a loss TCP hands over at once what came behind the gap, and that may have arrived before `begin`.
+        return min(count, arrived() - before) * 8 / (time.monotonic() - begin) / 1e6
+
+
+def read_for(source: socket.socket, seconds: float) -> int:
+    """Reads for so long; returns the number of bytes."""
+    end, count = time.monotonic() + seconds, 0
+    while time.monotonic() < end:
+        count += len(source.recv(1 << 16))
+    return count
+
+
+def arrived() -> int:
+    """Bytes that the pod's interface has received, with headers."""
+    return int(Path("/proc/self/net/dev").read_text().partition(" eth0:")[2].split()[0])
 
 
 def send(kind: socket.SocketKind, address: str, warm: float) -> None:
