@@ -157,6 +157,8 @@ class Supervisor:
         await self._roles()
         async with self._phase("ready"):
             await nodes.wait(self._client)
+            if self._options.ovn != "none" and self._options.controller and self._options.cni:
+                await nodes.wait_dns(self._client)
 
     async def _central(self, daemons: Daemons) -> None:
         if self._options.ovn == "none":

@@ -84,8 +84,9 @@ async def test_pods_run_talk_and_are_reached_by_the_labs_commands(lab: Lab) -> N
     web = await get_pod(lab, "web")
     assert web is not None
     assert (await lab.exec("shell", "curl", "-s", web["status"]["podIP"])).stdout.split()[0] == "web"
-    # Inside the container, with the cluster's DNS.
-    inside = await lab.kubectl("exec", "shell", "--", "wget", "-qO-", "http://web.default.svc.cluster.local")
+    # Inside the container, with the cluster's DNS. A Service refuses until Kubernetes has listed its ready pod.
+    ask = ("wget", "-nv", "-O-", "--retry-connrefused", "--tries=5", "http://web.default.svc.cluster.local")
+    inside = await lab.kubectl("exec", "shell", "--", *ask)
     assert inside.split()[0] == "web"
     assert command("logs", "--name", lab.name, "shell").stdout == "it runs\n"
     assert command("exec", "--name", lab.name, "shell", "--", "ip", "-br", "addr", "show", "eth0").returncode == 0

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from ovnbridge.model.resource import NODE, Resource
+from ovnbridge.model.resource import ENDPOINT_SLICE, NODE, Resource
 from ovnbridge_lab.client import Client, Object
 from ovnbridge_lab.cluster import RealCluster
 from ovnbridge_lab.errors import LabError
@@ -108,6 +108,17 @@ class RealNodes:
         text = (Path(__file__).parent / "dns.yaml").read_text().replace("DNS_ADDRESS", dns_address(self._options))
         for value in yaml.safe_load_all(text):
             await _create(client, value)
+
+    async def wait_dns(self, client: Client) -> None:
+        """Waits until the Service kube-dns has a ready endpoint, so that the first pod can resolve names."""
+        deadline = time.monotonic() + _READY_TIMEOUT
+        while True:
+            found = await client.list(ENDPOINT_SLICE, "kube-system", labelSelector="k8s-app=kube-dns")
+            if any(end["conditions"]["ready"] for part in found["items"] for end in part.get("endpoints") or ()):
+                return
+            if time.monotonic() > deadline:
+                raise LabError(f"CoreDNS is not ready after {_READY_TIMEOUT:g} s; see {self._paths.logs}")
+            await asyncio.sleep(_POLL)
 
     def sandboxes(self, pods: Iterable[Object]) -> dict[str, dict[str, object]]:
         by_node: dict[str, list[Object]] = {name: [] for name in self._holders}
