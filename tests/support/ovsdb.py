@@ -93,8 +93,10 @@ class Server:
         assert self.process is not None
         if self.process.poll() is not None:
             raise RuntimeError(f"ovsdb-server ended: {self.log.read_text()[-2000:]}")
-        with socket.socket(socket.AF_UNIX) as probe, contextlib.suppress(OSError):
-            probe.connect(str(self.socket))
+        with contextlib.suppress(OSError):
+            for path in (self.socket, self.control):  # the server opens its control socket last
+                with socket.socket(socket.AF_UNIX) as probe:
+                    probe.connect(str(path))
             return True
         return False
 
