@@ -193,22 +193,26 @@ class Supervisor:
             await self._wait_for_roles(roles)
 
     async def _wait_for_roles(self, roles: list[Component]) -> None:
-        """A node role is ready for pods when it has written its network configuration."""
-        writing = self._options.cni and "--non-primary-cni-mode=true" not in self._options.cni_args
-        files = [self._paths.cni_configuration(name) for name in self._options.node_names] if writing else []
+        nodes = self._options.node_names if self._options.cni else ()
         deadline = time.monotonic() + _ROLES_TIMEOUT
         while True:
             for role in roles:
                 if role.pid is None:
                     raise LabError(f"{role.name} {role.state}:\n{role.tail()}")
-            missing = [directory for directory in files if not any(directory.glob("*.conf*"))]
+            missing = [node for node in nodes if not self._serves_pods(node)]
             if not missing:
                 return
             if time.monotonic() > deadline:
                 raise LabError(
-                    f"no network configuration in {missing[0]} after {_ROLES_TIMEOUT:g} s; see {self._paths.logs}"
+                    f"the agent of {missing[0]} is not ready after {_ROLES_TIMEOUT:g} s; see {self._paths.logs}"
                 )
             await asyncio.sleep(0.02)
+
+    def _serves_pods(self, node: str) -> bool:
+        """An agent writes its network configuration last. Beside another CNI it writes none; then its socket tells."""
+        if "--non-primary-cni-mode=true" in self._options.cni_args:
+            return (self._paths.node(node) / "cni.sock").exists()
+        return any(self._paths.cni_configuration(node).glob("*.conf*"))
 
     def _register(self, component: Component) -> Component:
         self._components[component.name] = component

@@ -182,7 +182,8 @@ async def test_beside_another_cni() -> None:
             pods = json.loads(await lab.kubectl("get", "pods", "-o", "json"))["items"]
             return all(f"{PROVIDER}.kubernetes.io/ip_address" in p["metadata"]["annotations"] for p in pods)
 
-        await until(allocated, what="addresses of the second network")
+        # Multus' CRD came after the controller's start; the controller looks for it every 30 s.
+        await until(allocated, what="addresses of the second network", timeout=60)
         for name in ("a", "near", "far"):
             await attach(lab, name)
         assert (await address(lab, "a", "eth0")).startswith("10.200.0.")
