@@ -44,3 +44,9 @@ def standalone(short_tmp: Path) -> Iterator[Callable[[Path], ovsdb.Server]]:
     yield start
     for server in servers:
         server.kill()
+
+
+@pytest.fixture
+def full_transactions(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For tests that count transactions: only its size ends one, not the time that a busy machine needs to fill it."""
+    monkeypatch.setattr("ovnbridge.ovsdb.committer._SLICE", 60.0)

@@ -20,6 +20,7 @@ async def settled(world: World, deadline: float = 20.0) -> None:
         await world.committer.settled()
 
 
+@pytest.mark.usefixtures("full_transactions")
 async def test_rows_members_and_children_land(nb: Server) -> None:
     async with World([nb.remote]).up() as world:
         world.want("ls", switch("ls1"))

@@ -38,6 +38,7 @@ def transactions(sent: bytes) -> list[list[Wire]]:
     return [m["params"][1:] for m in Framer().feed(sent) if m.get("method") == "transact"]
 
 
+@pytest.mark.usefixtures("full_transactions")
 async def test_a_set_gets_one_mutate_per_transaction_and_never_an_assignment(nb: Server, short_tmp: Path) -> None:
     async with Proxy(short_tmp / "proxy", nb.socket) as proxy, World([proxy.remote], max_items=102).up() as world:
         world.want("ls", switch("ls1"), group("pg"), group("pg2"))

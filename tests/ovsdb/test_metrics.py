@@ -23,6 +23,7 @@ def samples(metrics: Metrics) -> dict[str, float]:
     return found
 
 
+@pytest.mark.usefixtures("full_transactions")
 async def test_what_a_role_exposes(nb: Server) -> None:
     metrics = Metrics()
     with_metrics = World([nb.remote])
