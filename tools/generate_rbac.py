@@ -22,7 +22,6 @@ from ovnbridge.model.resource import IP, NODE, OTHER_VERSIONS, POD, SUBNET, Reso
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY as NODE_FEATURES
 from ovnbridge.node.tunnel_keys import SIGNER as TUNNELS_SIGNER
 from ovnbridge.ovn.certificate import SIGNER
-from ovnbridge.validation.judge import RULES
 
 FILES: Final = Path(__file__).parent.parent / "charts" / "ovnbridge" / "files"
 CRDS: Final = FILES / "crds"
@@ -126,14 +125,13 @@ def speaker() -> str:
 
 def guarded() -> set[Resource]:
     """Our kinds whose changes and deletion the webhook has rules for. IPs are left out: each pod has one."""
-    return {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN and kind.resource.kind in RULES} - {
-        IP
-    }
+    checked = {check.kind for check in FEATURES.checks} - {IP.kind}
+    return {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN and kind.resource.kind in checked}
 
 
 def compiled() -> set[Resource]:
     """The other custom resources that a unit compiles. Built-in kinds (Nodes, Services) are never held up."""
-    tables = {unit.table for unit in FEATURES.units} | RULES.keys()
+    tables = {unit.table for unit in FEATURES.units} | {check.kind for check in FEATURES.checks}
     custom = {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN or kind.optional}
     return {resource for resource in custom if resource.kind in tables} - guarded()
 

@@ -17,7 +17,7 @@ changes, the lease is exchanged, and is None meanwhile; with `mode=Mode.AMEND` w
 
 An object that says its address itself, as a Vip does in its status, has no IP object: its owner has a slash
 (`lease.vip_owner`), the mode is GRANT until its status says the address and KEEP from then on, and `recorded` is what
-it says. The allocator learns of such leases from an observer (`reactor/allocator.py`, `observe_vip`).
+it says. Its feature lists the kind in `leases`, from which the allocator learns of such addresses.
 """
 
 from __future__ import annotations

@@ -10,20 +10,21 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile import ownership
-from ovnbridge.compile.lease import POOL_SCOPE
+from ovnbridge.compile.lease import POOL_SCOPE, ip_object
 from ovnbridge.compile.ownership import pool_scope
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.compile.subnet_spec import described
+from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Finalizer, Hold, Item, Pool, Status, warning
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import PoolFacts, PoolUsage, RangeSet
 from ovnbridge.model import address
-from ovnbridge.model.crd.address import IPPool, IPPoolStatus
+from ovnbridge.model.crd.address import IP, IPPool, IPPoolStatus
 from ovnbridge.model.crd.base import MOST_COUNTED, Condition
-from ovnbridge.model.names import FINALIZER, set_name
+from ovnbridge.model.names import FINALIZER, abridged, set_name
 from ovnbridge.model.resource import IP_POOL
 
 _SET_NAME: Final = re.compile(r"[a-zA-Z_.][a-zA-Z_.0-9]*")
@@ -181,6 +182,32 @@ def _status(reader: Reader, name: str) -> Iterator[Item]:
     )
 
 
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """A pool stays while one of its addresses is in use. It does not change its subnet (spec C.6, F.5)."""
+    subject = request.old if request.operation == DELETE else request.value
+    if not isinstance(subject, IPPool):
+        return
+    subnet = subject.spec.subnet
+    if request.operation == DELETE:
+        mine = _ranges(subject.spec.ips)
+        used = [name for name in reader.by("ip-subnet", subnet) if _inside(ip_object(reader, name), mine)]
+        if used:
+            yield Denial("", f"ippool {request.key} is in use by ip {abridged(used)}", FORBIDDEN)
+        return
+    if isinstance(request.old, IPPool) and request.old.spec.subnet != subnet:
+        yield Denial("spec.subnet", f"cannot change: it is {request.old.spec.subnet}")
+
+
+def _ranges(ips: Iterable[str]) -> dict[int, RangeSet]:
+    spans = [span for text in ips if (span := address.span(text)) is not None]
+    return {version: RangeSet([(low, high) for v, low, high in spans if v == version]) for version in (4, 6)}
+
+
+def _inside(lease: IP | None, ranges: dict[int, RangeSet]) -> bool:
+    texts = (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if lease is not None else ()
+    return any(address.number_of(t) in ranges[v] for t in texts if (v := address.host_family(t)) is not None)
+
+
 def _by_subnet(pool: IPPool) -> tuple[str, ...]:
     return (pool.spec.subnet,)
 
@@ -204,4 +231,5 @@ FEATURE = Feature(
     ),
     indexes=INDEXES,
     owns={"Address_Set": ownership.pool_set},
+    checks=(Check("IPPool", _check),),
 )

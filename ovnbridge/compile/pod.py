@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import dhcp, localnet, nets, ownership, previous_cidr, security_group
+from ovnbridge.compile import dhcp, localnet, nets, ownership, pod_check, previous_cidr, security_group
 from ovnbridge.compile.address_pairs import further_addresses
 from ovnbridge.compile.announcement import BGP, misunderstood
 from ovnbridge.compile.bounds import listed
@@ -322,4 +322,5 @@ FEATURE = Feature(
     units=(Unit("pod", "Pod", _pod),),
     indexes=(*nets.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
     owns={"Logical_Switch_Port": ownership.compiled_port},
+    checks=(pod_check.CHECK,),
 )

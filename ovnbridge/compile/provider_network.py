@@ -11,6 +11,7 @@ import msgspec
 
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.vlan import vlan_view
+from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Event, Item, Spec, Status
@@ -22,6 +23,7 @@ from ovnbridge.model.crd.underlay import (
     ProviderNetworkStatus,
 )
 from ovnbridge.model.kube import Node, Pod
+from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import NODE, POD, PROVIDER_NETWORK
 
 _AGENT: Final = "kube-ovn-cni"
@@ -156,6 +158,13 @@ def _consumed(reader: Reader, name: str, spec: ProviderNetworkSpec) -> Iterator[
         yield Annotations("Node", key, {exclude: None, interface: None})
 
 
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """A provider network with Vlans stays (spec A.8, F.6)."""
+    users = reader.by("vlan-network", request.key)
+    if request.operation == DELETE and users:
+        yield Denial("", f"provider network {request.key} is in use by vlan {abridged(users)}", FORBIDDEN)
+
+
 def _by_agent(pod: Pod) -> tuple[str, ...]:
     return (pod.spec.node_name,) if pod.metadata.label("app") == _AGENT else ()
 
@@ -176,4 +185,5 @@ FEATURE = Feature(
     kinds=(Kind(PROVIDER_NETWORK, ProviderNetwork), Kind(NODE, Node), Kind(POD, Pod)),
     units=(Unit("provider-network", "ProviderNetwork", _provider_network),),
     indexes=INDEXES,
+    checks=(Check("ProviderNetwork", _check),),
 )

@@ -4,18 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ovnbridge.compile import holders
 from ovnbridge.compile.claim import REFUSED, claimed
 from ovnbridge.compile.lease import EDITED, GRANT, RESERVATION, ip_object, of_pod
 from ovnbridge.compile.request import mac_problem, skipped
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.compile.workload import STATEFUL_SET, VIRTUAL_MACHINE
+from ovnbridge.engine.admission import Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Item, Labels, Spec, warning
 from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, IPSpec
-from ovnbridge.model.names import LABEL_IP_RESERVED, LABEL_SUBNET, LONGEST_LABEL, label_value, port_name
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import (
+    LABEL_IP_RESERVED,
+    LABEL_SUBNET,
+    LONGEST_LABEL,
+    annotation,
+    label_value,
+    port_name,
+)
 from ovnbridge.model.resource import IP as IP_RESOURCE
 
 
@@ -121,6 +131,33 @@ def _edited(reader: Reader, owner: str) -> Iterator[Item]:
     yield Event("IP", owner, "Warning", "ImmutableFieldChanged", message)
 
 
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """An IP object's addresses must be free, and do not change (spec A.4, C.10, F.5)."""
+    new, old = request.value, request.old
+    if not isinstance(new, IP):
+        return
+    spec = new.spec
+    if isinstance(old, IP):
+        for name in ("subnet", "namespace", "pod_name", "pod_type", "v4_ip_address", "v6_ip_address", "mac_address"):
+            before, after = getattr(old.spec, name), getattr(spec, name)
+            if before and before != after:
+                wire = dict(zip(spec.__struct_fields__, spec.__struct_encode_fields__))[name]
+                yield Denial(f"spec.{wire}", f"cannot change: it is {before}")
+    if not spec.subnet:
+        yield Denial("spec.subnet", "an IP belongs to a subnet")
+    if spec.pod_type not in ("", "VirtualMachine", "StatefulSet"):
+        yield Denial("spec.podType", f"{spec.pod_type!r} is none of StatefulSet, VirtualMachine and empty")
+    if spec.mac_address and not address.valid_mac(spec.mac_address):
+        yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
+    view = reader.query(subnet_view, spec.subnet)
+    own = {f"ip {request.key}"}
+    pod = reader.get(Pod, f"{spec.namespace}/{spec.pod_name}")
+    if pod is not None:
+        own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # whose address the pod takes over (spec C.8)
+    yield from holders.check_address(reader, spec.subnet, view, "spec.v4IpAddress", spec.v4_ip_address, own)
+    yield from holders.check_address(reader, spec.subnet, view, "spec.v6IpAddress", spec.v6_ip_address, own)
+
+
 FEATURE = Feature(
     name="reservation",
     kinds=(Kind(IP_RESOURCE, IP),),
@@ -129,4 +166,5 @@ FEATURE = Feature(
         Unit("ip-edited", EDITED, _edited),
         Unit("ip-amended", GRANT, _amended),
     ),
+    checks=(Check("IP", _check, holders.INDEXES),),
 )

@@ -12,10 +12,11 @@ from ovnbridge.compile.options import ROUTER_MAC, Options, options, router_mac
 from ovnbridge.compile.ownership import vpc_scope
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
 from ovnbridge.compile.service import further_load_balancers, node_load_balancers
-from ovnbridge.compile.subnet import SubnetView, checked, closing, leaving
+from ovnbridge.compile.subnet import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnet_spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.vip import balanced
 from ovnbridge.compile.vlan import Waiting
+from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Pool, Row, Spec, warning
@@ -26,7 +27,7 @@ from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import FINALIZER, router_port_name, switch_router_port_name
+from ovnbridge.model.names import FINALIZER, abridged, router_port_name, switch_router_port_name
 from ovnbridge.model.ovn import Ref
 from ovnbridge.model.resource import IP as IP_RESOURCE
 from ovnbridge.model.resource import NODE, OVN_EIP, SUBNET
@@ -137,6 +138,43 @@ def _advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
     return dhcp.parsed(spec.ipv6_ra_configs or _RA_DEFAULTS)
 
 
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """A subnet in use stays and keeps its gateway. No subnet changes its VPC (spec F.5)."""
+    if request.operation == DELETE:
+        used = reader.by("ip-subnet", request.key)
+        if clusters_own(request.key, options(reader)):
+            yield Denial("", f"the cluster cannot be without subnet {request.key}", FORBIDDEN)
+        elif used:
+            yield Denial("", f"subnet {request.key} is in use by ip {abridged(used)}", FORBIDDEN)
+        return
+    new = request.value
+    if not isinstance(new, Subnet):
+        return
+    if request.operation == CREATE and reader.get("Vpc", request.key) is not None:
+        yield Denial("metadata.name", f"vpc {request.key} has this name already", CONFLICT)
+    if isinstance(request.old, Subnet):
+        yield from _changed(reader, request.key, request.old.spec, new.spec)
+
+
+def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Iterator[Denial]:
+    if bool(old.cidr_block) != bool(new.cidr_block):
+        yield Denial("spec.cidrBlock", "a subnet with addresses and one without cannot become each other")
+    router = options(reader).cluster_router
+    if new.vpc != old.vpc and not (old.vpc == "" and new.vpc == router):
+        yield Denial("spec.vpc", f"a subnet stays in its vpc; this one is in {old.vpc or router}")
+    used = reader.by("ip-subnet", name)
+    if used and new.gateway != old.gateway and new.gateway != _defaulted(old):
+        yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {abridged(used)}")
+
+
+def _defaulted(spec: SubnetSpec) -> str:
+    """The gateway that the controller itself writes into this spec (spec D.2.0)."""
+    try:
+        return address.default_gateway(spec.cidr_block, spec.gateway)
+    except ValueError:
+        return spec.gateway
+
+
 FEATURE = Feature(
     name="subnet",
     kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
@@ -149,4 +187,5 @@ FEATURE = Feature(
         "ACL": ownership.switch_acl,
         "DHCP_Options": ownership.dhcp,
     },
+    checks=(Check("Subnet", _check),),
 )

@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
 
+from ovnbridge.compile import holders
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.claim import REFUSED, Claimed, claimed
-from ovnbridge.compile.lease import GRANT, lease_of, others_lease, vip_lease, vip_owner, vip_subnet
+from ovnbridge.compile.lease import (
+    GRANT,
+    iptables_eip_lease,
+    iptables_eip_owner,
+    lease_of,
+    others_lease,
+    vip_lease,
+    vip_owner,
+    vip_subnet,
+)
 from ovnbridge.compile.options import ROUTER_MAC
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnet import SubnetView, subnet_view
 from ovnbridge.compile.subnet_spec import described
 from ovnbridge.compile.workload import alive, holder
+from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Labels, Spec, Status, presentable, warning
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import AddressRequest, Lease, Mode
@@ -31,6 +42,7 @@ from ovnbridge.model.names import (
     LABEL_IP_RESERVED,
     LABEL_SUBNET,
     OVN_PROVIDER,
+    abridged,
     annotation,
     label_value,
     port_name,
@@ -282,6 +294,32 @@ def _ports(pod: Pod, own: str, subnet: str) -> Iterator[str]:
                 yield port_name(own, pod.metadata.namespace, provider)
 
 
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """A Vip that a pod names stays. The addresses that a Vip asks for must be free (spec F.5)."""
+    if request.operation == DELETE:
+        users = reader.by("admission-pod-vip", request.key)
+        if users:
+            yield Denial("", f"vip {request.key} is in use by pod {abridged(users)}", FORBIDDEN)
+        return
+    new = request.value
+    if not isinstance(new, Vip):
+        return
+    spec = new.spec
+    if not spec.subnet:
+        yield Denial("spec.subnet", "a vip belongs to a subnet")
+    if spec.mac_address and not address.valid_mac(spec.mac_address):
+        yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
+    view = reader.query(subnet_view, spec.subnet)
+    yield from holders.check_address(reader, spec.subnet, view, "spec.v4ip", spec.v4_ip, {f"vip {request.key}"})
+    yield from holders.check_address(reader, spec.subnet, view, "spec.v6ip", spec.v6_ip, {f"vip {request.key}"})
+
+
+def _by_any_use(pod: Pod) -> Iterable[str]:
+    """Vips that a pod names: `aaps` and `vip`, which are names in its own namespace's view (spec B.1)."""
+    names = ",".join(pod.metadata.annotation(annotation(name)) for name in ("aaps", "vip"))
+    return {name.strip() for name in names.split(",") if name.strip()}
+
+
 def _by_vip(pod: Pod) -> tuple[str, ...]:
     name = pod.metadata.annotation(annotation("vip"))
     return (name,) if name else ()
@@ -313,4 +351,9 @@ FEATURE = Feature(
     kinds=(Kind(VIP, Vip), Kind(IPTABLES_EIP, IptablesEIP)),
     units=(Unit("vip", "Vip", _vip),),
     indexes=INDEXES,
+    checks=(Check("Vip", _check, (*holders.INDEXES, Index("admission-pod-vip", "Pod", _by_any_use))),),
+    leases=(
+        LeaseRecord("Vip", vip_owner, vip_lease, shared_with=lambda vip: vip.metadata.label(LABEL_IP_RESERVED)),
+        LeaseRecord("IptablesEIP", iptables_eip_owner, iptables_eip_lease),
+    ),
 )

@@ -10,12 +10,14 @@ import msgspec
 
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnet_spec import SubnetProblem
+from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item, Spec, Status, warning
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import Vlan
+from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import VLAN
 
 VLAN_FAILED: Final = "ValidateSubnetVlanFailed"
@@ -99,6 +101,19 @@ def _vlan(reader: Reader, name: str) -> Iterator[Item]:
     yield Status("Vlan", name, msgspec.structs.replace(vlan.status, subnets=subnets, conflict=bool(view.conflict)))
 
 
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """A Vlan with subnets stays. A Vlan needs a provider network and a valid tag (spec A.7, F.6)."""
+    users = reader.by("subnet-vlan", request.key)
+    if request.operation == DELETE and users:
+        yield Denial("", f"vlan {request.key} is in use by subnet {abridged(users)}", FORBIDDEN)
+    new = request.value
+    if request.operation != DELETE and isinstance(new, Vlan):
+        if not (new.spec.provider or new.spec.provider_interface_name):
+            yield Denial("spec.provider", "a vlan is on a provider network")
+        if not 0 <= (new.spec.id or new.spec.vlan_id) <= 4095:
+            yield Denial("spec.id", f"{new.spec.id or new.spec.vlan_id} is not between 0 and 4095")
+
+
 def _by_tag(vlan: Vlan) -> tuple[str, ...]:
     return (_tag_key(vlan),)
 
@@ -123,4 +138,5 @@ FEATURE = Feature(
     kinds=(Kind(VLAN, Vlan),),
     units=(Unit("vlan", "Vlan", _vlan),),
     indexes=INDEXES,
+    checks=(Check("Vlan", _check),),
 )

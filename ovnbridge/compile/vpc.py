@@ -11,6 +11,7 @@ from ovnbridge.compile.ownership import vpc_scope
 from ovnbridge.compile.rows import address_set, logical_router
 from ovnbridge.compile.subnet import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.subnet_spec import described
+from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Member, Row, Status, warning
@@ -18,7 +19,7 @@ from ovnbridge.engine.world import Index
 from ovnbridge.model.address import split
 from ovnbridge.model.crd.vpc import Vpc, VpcStatus
 from ovnbridge.model.kube import Namespace
-from ovnbridge.model.names import FINALIZER, overlay_set
+from ovnbridge.model.names import FINALIZER, abridged, overlay_set
 from ovnbridge.model.resource import NAMESPACE, VPC
 
 EXTERNAL_VPC = "ovn.kubernetes.io/vpc_external"
@@ -154,6 +155,16 @@ def _namespaces(vpc: Vpc) -> tuple[str, ...]:
     return vpc.spec.namespaces
 
 
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """A VPC with subnets stays. A new one must not have a subnet's name (spec F.5)."""
+    if request.operation == DELETE:
+        names = {*reader.query(subnets_of_vpc, request.key), *reader.query(broken_subnets, request.key)}
+        if names:
+            yield Denial("", f"vpc {request.key} is in use by subnet {abridged(sorted(names))}", FORBIDDEN)
+    elif request.operation == CREATE and reader.get("Subnet", request.key) is not None:
+        yield Denial("metadata.name", f"subnet {request.key} has this name already", CONFLICT)
+
+
 INDEXES = (Index("vpc-namespaces", "Vpc", _namespaces),)
 
 
@@ -181,4 +192,5 @@ FEATURE = Feature(
         "HA_Chassis": ownership.bfd_chassis,
         "BFD": ownership.session,
     },
+    checks=(Check("Vpc", _check),),
 )

@@ -14,13 +14,13 @@ import msgspec
 
 from ovnbridge.compile import failover
 from ovnbridge.compile.chassis import EXTERNAL_GATEWAY, external_chassis, spread
-from ovnbridge.compile.lease import eip_lease
+from ovnbridge.compile.lease import eip_lease, eip_owner
 from ovnbridge.compile.options import ROUTER_MAC, Options, options, router_mac
 from ovnbridge.compile.ownership import port_scope
 from ovnbridge.compile.rows import marked, router_port, uplink_port
 from ovnbridge.compile.subnet import subnet_view, subnets_of_vpc
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row
 from ovnbridge.model import address
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -205,4 +205,5 @@ FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
     units=(Unit("ovn-eip", "OvnEip", _eip_port),),
+    leases=(LeaseRecord("OvnEip", eip_owner, eip_lease),),
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Set
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -19,13 +20,7 @@ from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.ovn import NORTHBOUND, REFERENCES, SOUTHBOUND, Atom, Key, Ref
 from ovnbridge.model.resource import IP as IP_RESOURCE
-from ovnbridge.model.resource import (
-    IPTABLES_EIP,
-    NODE,
-    OVN_EIP,
-    POD,
-    VIP,
-)
+from ovnbridge.model.resource import NODE, POD
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.followed import RowFacts
 from ovnbridge.ovsdb.replica import Replica, Replicated, monitored_columns
@@ -69,11 +64,9 @@ class ControllerState:
             self.reactor.wake,
             {
                 IP_RESOURCE.kind: self.reactor.allocator.observe_ip,
-                VIP.kind: self.reactor.allocator.observe_vip,
-                OVN_EIP.kind: self.reactor.allocator.observe_eip,
                 POD.kind: self.overdue.observe_pod,
                 NODE.kind: self.overdue.observe_node,
-                IPTABLES_EIP.kind: self.reactor.allocator.observe_iptables_eip,
+                **{record.kind: partial(self.reactor.allocator.observe_record, record) for record in FEATURES.leases},
             },
             self.reactor.object_changed,
         )

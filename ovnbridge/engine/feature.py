@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
+from ovnbridge.engine.admission import Check
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.reader import Unit
 from ovnbridge.engine.world import Catalogue, Index
@@ -46,6 +47,20 @@ class Fact(NamedTuple):
     fact: Callable[[str, Key, Mapping[str, Any]], tuple[str, Any]]
 
 
+class LeaseRecord(NamedTuple):
+    """A kind whose objects record their own addresses, without an IP object. Nobody else is given these addresses.
+
+    `owner`: the lease's owner for an object's key. It has a slash, which keeps it apart from names of IP objects.
+    `lease`: the `ipam.Lease` that an object records, or None.
+    `shared_with`: the other owner that may hold the same addresses, or "".
+    """
+
+    kind: str
+    owner: Callable[[str], str]
+    lease: Callable[[Any], Any]
+    shared_with: Callable[[Any], str] = lambda _: ""
+
+
 RowTest: TypeAlias = Callable[[ActualRow], bool]
 Scopes: TypeAlias = Callable[[ActualRow, Key], Iterable[str]]
 
@@ -66,6 +81,8 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     facts: tuple[Fact, ...] = ()
     owns: Mapping[str, RowTest] = {}
     scopes: Mapping[str, Scopes] = {}
+    checks: tuple[Check, ...] = ()
+    leases: tuple[LeaseRecord, ...] = ()
 
 
 class Features:
@@ -84,6 +101,8 @@ class Features:
         self.units = tuple(unit for feature in self.all for unit in feature.units)
         self.indexes = tuple(dict.fromkeys(index for feature in self.all for index in feature.indexes))
         self.facts = tuple(fact for feature in self.all for fact in feature.facts)
+        self.checks = tuple(check for feature in self.all for check in feature.checks)
+        self.leases = tuple(record for feature in self.all for record in feature.leases)
         self.owned_tables = tuple(dict.fromkeys(table for feature in self.all for table in feature.owns))
         """NB tables in which rows may be ours."""
         self._owns = {table: [f.owns[table] for f in self.all if table in f.owns] for table in self.owned_tables}

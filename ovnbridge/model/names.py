@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Final
 
@@ -144,3 +144,9 @@ def label_value(text: str) -> str:
 def acl_name(text: str) -> str:
     """An ACL name of at most 63 characters (spec H.2)."""
     return text if len(text) <= 63 else f"{text[:60]}..."
+
+
+def abridged(names: Sequence[str], shown: int = 3) -> str:
+    """The first names of a list for a message, and how many more there are."""
+    more = len(names) - shown
+    return ", ".join(names[:shown]) + (f" and {more} more" if more > 0 else "")

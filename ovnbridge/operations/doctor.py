@@ -23,6 +23,7 @@ from ovnbridge.controller import SB_COLUMNS, ControllerState
 from ovnbridge.engine.items import Event
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError
+from ovnbridge.model.names import abridged
 from ovnbridge.model.ovn import NORTHBOUND, Key
 from ovnbridge.model.resource import LEASE, POD
 from ovnbridge.operations import corrections, doctor_node
@@ -37,7 +38,6 @@ from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles
 from ovnbridge.roles.controller_flags import compile_options
 from ovnbridge.roles.ovn import northbound_remotes, southbound_remotes, tls_files
-from ovnbridge.validation.changes import several
 
 _FINDINGS: Final = 2
 _SEVERITIES: Final = ("error", "warning", "note")
@@ -204,7 +204,7 @@ def text(findings: Sequence[Finding], *, unseen: str, fix: Mapping[str, Any]) ->
     lines += [finding.text() for finding in findings if finding.severity != "note"]
     for finding in findings:
         if finding.severity == "note":
-            lines.append(f"note: {finding.check}: {several(finding.objects)}: {finding.message} ({finding.action})")
+            lines.append(f"note: {finding.check}: {abridged(finding.objects)}: {finding.message} ({finding.action})")
     if unseen:
         lines.append(not_examined(unseen))
     counts = Counter(finding.severity for finding in findings)

@@ -18,7 +18,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import annotation, node_port_name
+from ovnbridge.model.names import abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
 from ovnbridge.operations.doctor_pods import (
     addresses_that_differ,
@@ -33,7 +33,6 @@ from ovnbridge.operations.doctor_pods import (
 )
 from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.words import complaints, failing, key_text
-from ovnbridge.validation.changes import several
 
 _FULL: Final = 0.9
 """Share of used addresses from which on a subnet is nearly full."""
@@ -58,7 +57,7 @@ def foreign_rows(facts: Facts) -> Iterator[Finding]:
         yield Finding("foreign-rows", "note", (table,), f"{count} {words}", action)
     for found_in in facts.entries:
         where = f"{found_in.table} {key_text(found_in.key)}"
-        message = f"{len(found_in.names)} {found_in.column} that ovnbridge does not manage: {several(found_in.names)}"
+        message = f"{len(found_in.names)} {found_in.column} that ovnbridge does not manage: {abridged(found_in.names)}"
         yield Finding("foreign-entries", "note", (where,), message, _LEAVE)
 
 

@@ -25,30 +25,23 @@ from ovnbridge.compile.lease import (
     addressed,
     by_hand,
     claimable,
-    eip_lease,
-    eip_owner,
     identity,
     ip_body,
-    iptables_eip_lease,
-    iptables_eip_owner,
     lease_value,
     occupies,
     readable,
     reserved,
     unedited,
-    vip_lease,
-    vip_owner,
 )
 from ovnbridge.engine.desired import DesiredStore
+from ovnbridge.engine.feature import LeaseRecord
 from ovnbridge.engine.world import World
 from ovnbridge.ipam import NO_ADDRESS, AddressRequest, Lease, Ledger, Mode, PoolFacts, Refusal, SubnetFacts
-from ovnbridge.model.crd.address import IP, IPSpec, Vip
-from ovnbridge.model.crd.nat_gateway import IptablesEIP
-from ovnbridge.model.crd.ovn_nat import OvnEip
+from ovnbridge.model.crd.address import IP, IPSpec
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node
 from ovnbridge.model.meta import ObjectMeta
-from ovnbridge.model.names import LABEL_IP_RESERVED, MCAST_PREFIX, U2O_PREFIX
+from ovnbridge.model.names import MCAST_PREFIX, U2O_PREFIX
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
@@ -91,8 +84,8 @@ class Allocator:
         """Owner → uid of the IP object whose deletion has been asked for."""
         self._replacing: set[str] = set()
         """Owners of leases that have given up addresses, until their object says so."""
-        self._vip_users: dict[str, str] = {}
-        """Owner of a Vip's lease → that of its pod's. The World cannot tell: it gets a Vip after `observe_vip`."""
+        self._shared_with: dict[str, str] = {}
+        """Owner → who shares its lease, as a pod does a Vip's. The World gets an object only after `observe_record`."""
         self._dirty: OrderedDict[str, None] = OrderedDict()
         self._refused: dict[str, dict[str, OrderedDict[str, None]]] = {}
         """Subnet → reason → owners that were refused, in the order in which they came."""
@@ -131,25 +124,14 @@ class Allocator:
         self._world.put(EDITED, owner, right.spec if edited else None)
         return unedited(ip, right.spec if edited else None)
 
-    def observe_vip(self, name: str, vip: Any | None) -> Any | None:
-        """A Vip came, changed or went. Returns it."""
-        owner = vip_owner(name)
-        self._vip_users.pop(owner, None)
-        if isinstance(vip, Vip):
-            self._vip_users[owner] = vip.metadata.label(LABEL_IP_RESERVED)
-        self._observe(owner, vip_lease(vip) if isinstance(vip, Vip) else None, vip is None)
-        return vip
-
-    def observe_eip(self, name: str, eip: Any | None) -> Any | None:
-        """An OvnEip came, changed or went: its address is nobody else's, and counts as used. Returns it."""
-        self._observe(eip_owner(name), eip_lease(eip) if isinstance(eip, OvnEip) else None, eip is None)
-        return eip
-
-    def observe_iptables_eip(self, name: str, eip: Any | None) -> Any | None:
-        """An IptablesEIP came, changed or went: the same. Returns it."""
-        lease = iptables_eip_lease(eip) if isinstance(eip, IptablesEIP) else None
-        self._observe(iptables_eip_owner(name), lease, eip is None)
-        return eip
+    def observe_record(self, record: LeaseRecord, key: str, value: Any | None) -> Any | None:
+        """An object that records its own lease came, changed or went. Returns it."""
+        owner = record.owner(key)
+        self._shared_with.pop(owner, None)
+        if value is not None and (other := record.shared_with(value)):
+            self._shared_with[owner] = other
+        self._observe(owner, record.lease(value) if value is not None else None, value is None)
+        return value
 
     def _observe(self, owner: str, lease: Lease | None, gone: bool) -> None:
         pending = self._pending.get(owner)
@@ -179,7 +161,7 @@ class Allocator:
 
     def _shared(self, owner: str, other: str) -> bool:
         """Whether one of two holders is a pod that has taken over the address of the other one, a Vip."""
-        return self._vip_users.get(owner) == other or self._vip_users.get(other) == owner
+        return self._shared_with.get(owner) == other or self._shared_with.get(other) == owner
 
     def follow_pools(self, names: Iterable[str]) -> None:
         """Address ranges of subnets and IPPools came, changed or went."""

@@ -1,14 +1,14 @@
 """The judge: a World that follows the cluster, and what is wrong with a write to one of its objects.
 
 `review` first lets the controller's compile units look at the candidate; a fault that they find in the object itself
-is a refusal. Otherwise come the rules of `changes` (what an update or a deletion must not do) and `holders` (addresses
-that somebody else has). Only changes of the spec are judged: metadata, status and objects that are being deleted always
-pass, so that finalizers can go and a broken object can be repaired step by step.
+is a refusal. Otherwise come the features' checks. Only changes of the spec are judged: metadata, status and objects
+that are being deleted always pass, so that finalizers can go and a broken object can be repaired step by step.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
+from itertools import chain
 from typing import Any, Final
 
 import msgspec
@@ -16,29 +16,16 @@ import msgspec
 from ovnbridge.compile.node import node_addresses
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.subnet import subnet_view
+from ovnbridge.engine.admission import ANNOTATIONS, CREATE, DELETE, Denial, Request
 from ovnbridge.engine.engine import Engine, Reader, Unit
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
-from ovnbridge.validation import changes, holders, ledger, underlay, workload
-from ovnbridge.validation.request import ANNOTATIONS, CREATE, DELETE, Denial, Request
+from ovnbridge.validation import workload
 from ovnbridge.validation.speculate import Speculation
 
-_INDEXES: Final = (*FEATURES.indexes, *holders.INDEXES, *ledger.INDEXES, *underlay.INDEXES)
+_INDEXES: Final = tuple(dict.fromkeys(chain(FEATURES.indexes, *(check.indexes for check in FEATURES.checks))))
 _LAST: Final = "9999-12-31T23:59:59Z"
-
-_Rule = Callable[[Reader, Request], Iterator[Denial]]
-RULES: Final[Mapping[str, _Rule]] = {
-    "Subnet": changes.subnet,
-    "Vpc": changes.vpc,
-    "IP": ledger.ip,
-    "IPPool": ledger.pool,
-    "Vip": ledger.vip,
-    "Vlan": underlay.vlan,
-    "ProviderNetwork": underlay.provider_network,
-    "Pod": workload.pod,
-}
-"""Checks that only a review can make: they see the old object, or a deletion. A feature's faults need no entry."""
 
 
 def _keep_subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -84,9 +71,9 @@ class Judge:
         value = None if request.operation == DELETE else _newest(request.value)
         reader = Speculation(self._engine, _INDEXES, request.kind, request.key, value)
         found = dict.fromkeys(_compiled(reader, request) if value is not None else ())
-        rule = RULES.get(request.kind)
-        if rule is not None and not found:
-            found = dict.fromkeys(rule(reader, request))
+        if not found:
+            checks = (check for check in FEATURES.checks if check.kind == request.kind)
+            found = dict.fromkeys(denial for check in checks for denial in check.run(reader, request))
         return tuple(found)
 
 

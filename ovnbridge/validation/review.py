@@ -7,10 +7,10 @@ from typing import Any, Final
 import msgspec
 import orjson
 
+from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, INVALID, UPDATE, Denial, Request
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.validation.judge import Judge
-from ovnbridge.validation.request import CONFLICT, CREATE, DELETE, FORBIDDEN, INVALID, UPDATE, Denial, Request
 from ovnbridge.validation.workload import TEMPLATES
 
 _TYPES: Final = {kind.resource.kind: kind.type for kind in FEATURES.kinds}

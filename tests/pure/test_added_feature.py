@@ -13,7 +13,9 @@ import pytest
 MODULE = '''
 """Lamps: for each Lamp a port group with its colour."""
 
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.admission import DELETE, Check, Denial
+from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
+from ovnbridge.ipam import Lease
 from ovnbridge.compile.options import external_id, ours
 from ovnbridge.compile.rows import port_group
 from ovnbridge.engine.items import Fault, warning
@@ -25,6 +27,7 @@ from ovnbridge.model.resource import Resource
 
 class LampSpec(Struct, frozen=True, kw_only=True):
     colour: str = ""
+    address: str = ""
 
 
 class Lamp(Struct, frozen=True, kw_only=True):
@@ -42,22 +45,37 @@ def lamp(reader, key):
     yield port_group(f"lamp.{found.metadata.name}", {"lamp": found.spec.colour})
 
 
+def check(reader, request):
+    if request.operation == DELETE and request.old.spec.colour == "red":
+        yield Denial("spec.colour", "a red lamp stays")
+
+
+def lease(found):
+    return Lease("ovn-default", found.spec.address, "", "") if found.spec.address else None
+
+
 FEATURE = Feature(
     name="lamp",
     kinds=(Kind(Resource("example.org", "v1", "lamps", "Lamp", False), Lamp, optional=True),),
     units=(Unit("lamp", "Lamp", lamp),),
     owns={"Port_Group": lambda row: ours(row) and bool(external_id(row, "lamp"))},
+    checks=(Check("Lamp", check),),
+    leases=(LeaseRecord("Lamp", "lamp/{}".format, lease),),
 )
 '''
 REVIEW = """
 import json, sys
-from ovnbridge.compile.options import Options
-from ovnbridge.validation import Judge, answer
-request = {"uid": "u", "kind": {"group": "example.org", "version": "v1", "kind": "Lamp"}, "name": "hall",
-           "operation": "CREATE",
-           "object": {"kind": "Lamp", "metadata": {"name": "hall"}, "spec": {"colour": sys.argv[1]}}}
-review = {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request}
-print(answer(Judge(Options()), json.dumps(review).encode()).decode())
+from tests.support.admission import GROUPS, judge, review
+GROUPS["Lamp"] = "example.org"
+lamp = {"kind": "Lamp", "metadata": {"name": "hall"}, "spec": {"colour": sys.argv[2]}}
+print(json.dumps(review(judge(), sys.argv[1], **{"old" if sys.argv[1] == "DELETE" else "obj": lamp})))
+"""
+ALLOCATE = """
+from tests.support.cluster import Cluster, namespace, node, pod
+lamp = {"kind": "Lamp", "metadata": {"name": "hall"}, "spec": {"colour": "red", "address": "10.16.0.2"}}
+cluster = Cluster().apply(namespace("a"), node("n-1", "192.168.0.11"), lamp, pod("a/p", "n-1"))
+cluster.run()
+print(cluster.get("IP", "p.a")["spec"]["ipAddress"])
 """
 
 
@@ -96,12 +114,23 @@ def test_everybody_knows_it(tmp_path: Path, environment: dict[str, str]) -> None
     assert "lamp.hall" in run("doctor")
 
 
-@pytest.mark.parametrize(("colour", "allowed"), [("red", True), ("", False)])
-def test_the_webhook_refuses_what_it_calls_wrong(environment: dict[str, str], colour: str, allowed: bool) -> None:
-    done = subprocess.run(
-        [sys.executable, "-c", REVIEW, colour], env=environment, capture_output=True, timeout=60, check=True
-    )
-    response = json.loads(done.stdout)["response"]
+def python(environment: dict[str, str], *arguments: str) -> str:
+    """What a script prints in a process that has the package."""
+    return subprocess.check_output([sys.executable, "-c", *arguments], env=environment, text=True, timeout=60)
+
+
+@pytest.mark.parametrize(
+    ("operation", "colour", "allowed"),
+    [("CREATE", "red", True), ("CREATE", "", False), ("DELETE", "blue", True), ("DELETE", "red", False)],
+)
+def test_the_webhook_refuses_what_it_calls_wrong(
+    environment: dict[str, str], operation: str, colour: str, allowed: bool
+) -> None:
+    response = json.loads(python(environment, REVIEW, operation, colour))
     assert response["allowed"] is allowed
     if not allowed:
         assert [cause["field"] for cause in response["status"]["details"]["causes"]] == ["spec.colour"]
+
+
+def test_no_pod_gets_the_address_that_it_records(environment: dict[str, str]) -> None:
+    assert python(environment, ALLOCATE).strip() == "10.16.0.3"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from ovnbridge.compile.subnet import SubnetView
+from ovnbridge.engine.admission import CONFLICT, Denial
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
@@ -54,3 +56,28 @@ def place_problem(cidr_block: str, gateway: str, text: str) -> str:
         if net.version == address.family(text) and not first <= number <= last:
             return f"{text} is the network or broadcast address of {net}"
     return ""
+
+
+def check_address(
+    reader: Reader, subnet: str, view: SubnetView | None, field: str, text: str, own: set[str]
+) -> Iterator[Denial]:
+    """What is wrong with one wished address."""
+    if not text:
+        return
+    if address.host_family(text) is None:
+        yield Denial(field, f"{text!r} is not an IP address")
+        return
+    if text != text.lower():
+        yield Denial(field, f"{text} must be in lower case")
+    version = 6 if field.endswith(("v6IpAddress", "v6ip")) else 4
+    if address.host_family(text) != version:
+        yield Denial(field, f"{text} is not an IPv{version} address")
+        return
+    if view is None or not view.cidr_block:
+        return
+    problem = place_problem(view.cidr_block, view.gateway, text)
+    if problem:
+        yield Denial(field, f"{problem} of subnet {subnet}")
+    other = holder(reader, subnet, text, own=own)
+    if other:
+        yield Denial(field, f"{text} of subnet {subnet} is held by {other}", CONFLICT)

@@ -1,10 +1,14 @@
-"""What is asked of the judge, and what it answers."""
+"""A write that the webhook reviews, and a feature's check of it (spec F)."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
 
 import msgspec
+
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Index
 
 CREATE: Final = "CREATE"
 UPDATE: Final = "UPDATE"
@@ -50,3 +54,15 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         if self.value is None or self.value.metadata.deleting:
             return False
         return self.old is None or bool(self.value.spec != self.old.spec)
+
+
+class Check(NamedTuple):
+    """What the webhook refuses for a kind and no unit can see: a deletion, a change, an address that is taken.
+
+    The webhook refuses the faults that units find without any check. Only the webhook keeps `indexes`, so they cost the
+    controller no memory.
+    """
+
+    kind: str
+    run: Callable[[Reader, Request], Iterator[Denial]]
+    indexes: tuple[Index, ...] = ()
