@@ -23,7 +23,6 @@ def samples(metrics: Metrics) -> dict[str, float]:
     return found
 
 
-@pytest.mark.usefixtures("full_transactions")
 async def test_what_a_role_exposes(nb: Server) -> None:
     metrics = Metrics()
     with_metrics = World([nb.remote])
@@ -48,7 +47,8 @@ async def test_what_a_role_exposes(nb: Server) -> None:
         assert found["ovnbridge_committer_bad_rows_total{}"] == 1
         assert found["ovnbridge_committer_bisects_total{}"] >= 1
         committed = found["ovnbridge_committer_batch_rows_count{}"]
-        assert found["ovnbridge_committer_batch_rows_sum{}"] == 40
+        # Ports that follow their switch's refused transaction meet no parent. Each is a conflict, and is sent again.
+        assert found["ovnbridge_committer_batch_rows_sum{}"] == 40 + world.committer.stats.conflicts
         assert found["ovnbridge_committer_commit_seconds_count{}"] == committed
         # All rows were touched before anything was sent.
         assert found["ovnbridge_convergence_seconds_count{}"] == committed
