@@ -38,7 +38,7 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
         facts: dict[str, Any] = {
             "rounds": rounds,
             "plugin": str(lab.cni_directories("node1")[1] / "kube-ovn"),
-            "socket": str(node / "cni.sock"),
+            "socket": str(lab.remote.paths.cni_socket("node1")),
             "switch": str(node / "run" / "db.sock"),
             "uid": pod["metadata"]["uid"],
             "port": port_name("p", "default", "ovn"),

@@ -46,6 +46,9 @@ class LabPaths:
     def cni_configuration(self, node: str) -> Path:
         return self.node(node) / "cni" / "net.d"
 
+    def cni_socket(self, node: str) -> Path:
+        return self.node(node) / "cni.sock"
+
     def cni_binaries(self, node: str) -> Path:
         return self.node(node) / "cni" / "bin"
 

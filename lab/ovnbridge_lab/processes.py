@@ -10,7 +10,8 @@ import contextlib
 import os
 import signal
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
+import time
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -169,6 +170,15 @@ async def run(
     if found.returncode:
         raise LabError(f"{' '.join(command)}: {found.stderr.strip() or f'status {found.returncode}'}")
     return found.stdout
+
+
+async def wait_ready(missing: Callable[[], Awaitable[Collection[str]]], timeout: float, logs: Path) -> None:
+    """Waits until `missing` names nothing. Raises LabError with what it still names after `timeout` seconds."""
+    deadline = time.monotonic() + timeout
+    while names := await missing():
+        if time.monotonic() > deadline:
+            raise LabError(f"not ready after {timeout:g} s: {', '.join(sorted(names))}; see {logs}")
+        await asyncio.sleep(0.05)
 
 
 async def wait_for_socket(path: Path, component: Component, timeout: float = 20) -> None:

@@ -8,6 +8,8 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
+import aiohttp
+
 from ovnbridge_lab.machine import Holder
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.ovn import NORTHBOUND_PORT, SOUTHBOUND_PORT
@@ -48,7 +50,7 @@ def node_agent(options: LabOptions, paths: LabPaths, name: str, number: int, hol
     directory = paths.node(name)
     arguments = (
         f"--ovs-socket=unix:{directory}/run/db.sock",
-        f"--bind-socket={directory}/cni.sock",
+        f"--bind-socket={paths.cni_socket(name)}",
         f"--kubeconfig={paths.nodes_kubeconfig}",
         f"--cni-conf-dir={paths.cni_configuration(name)}",
         f"--cni-conf-name={CONFLIST}",
@@ -60,6 +62,23 @@ def node_agent(options: LabOptions, paths: LabPaths, name: str, number: int, hol
     environment = _environment(f"kube-ovn-cni-{name}", name, options.node_addresses(number))
     environment["ENABLE_BIND_LOCAL_IP"] = "true"
     return _role("cni", f"cni-{name}", arguments, environment, paths, holder)
+
+
+async def serves_pods(options: LabOptions, paths: LabPaths, node: str) -> bool:
+    """Whether a runtime would take the node's agent for ready: it is configured, and CNI STATUS succeeds."""
+    primary = "--non-primary-cni-mode=true" not in options.cni_args  # beside another CNI it writes no configuration
+    if primary and not any(paths.cni_configuration(node).glob("*.conf*")):
+        return False
+    connector = aiohttp.UnixConnector(str(paths.cni_socket(node)))
+    network = {"cniVersion": "1.1.0", "name": "kube-ovn", "type": "kube-ovn"}
+    try:
+        async with (
+            aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(total=5)) as session,
+            session.post("http://agent/cni/v1", headers={"Cni-Command": "STATUS"}, json=network) as response,
+        ):
+            return response.ok
+    except (aiohttp.ClientError, TimeoutError):
+        return False
 
 
 def _environment(pod: str, node: str, addresses: Sequence[str]) -> dict[str, str]:

@@ -39,7 +39,7 @@ from ovnbridge_lab.objects import create_objects
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.ovn import Daemons
 from ovnbridge_lab.paths import LabPaths
-from ovnbridge_lab.processes import Component
+from ovnbridge_lab.processes import Component, wait_ready
 from ovnbridge_lab.reach import reach
 from ovnbridge_lab.tasks import Tasks
 from ovnbridge_lab.workloads import start_workloads
@@ -190,29 +190,14 @@ class Supervisor:
             return
         async with self._phase("roles"):
             await asyncio.gather(*(self._register(role).start() for role in roles))
-            await self._wait_for_roles(roles)
+            await wait_ready(lambda: self._missing_agents(roles), _ROLES_TIMEOUT, self._paths.logs)
 
-    async def _wait_for_roles(self, roles: list[Component]) -> None:
+    async def _missing_agents(self, roles: list[Component]) -> list[str]:
+        for role in roles:
+            if role.pid is None:
+                raise LabError(f"{role.name} {role.state}:\n{role.tail()}")
         nodes = self._options.node_names if self._options.cni else ()
-        deadline = time.monotonic() + _ROLES_TIMEOUT
-        while True:
-            for role in roles:
-                if role.pid is None:
-                    raise LabError(f"{role.name} {role.state}:\n{role.tail()}")
-            missing = [node for node in nodes if not self._serves_pods(node)]
-            if not missing:
-                return
-            if time.monotonic() > deadline:
-                raise LabError(
-                    f"the agent of {missing[0]} is not ready after {_ROLES_TIMEOUT:g} s; see {self._paths.logs}"
-                )
-            await asyncio.sleep(0.02)
-
-    def _serves_pods(self, node: str) -> bool:
-        """An agent writes its network configuration last. Beside another CNI it writes none; then its socket tells."""
-        if "--non-primary-cni-mode=true" in self._options.cni_args:
-            return (self._paths.node(node) / "cni.sock").exists()
-        return any(self._paths.cni_configuration(node).glob("*.conf*"))
+        return [f"cni-{n}" for n in nodes if not await role_processes.serves_pods(self._options, self._paths, n)]
 
     def _register(self, component: Component) -> Component:
         self._components[component.name] = component

@@ -76,7 +76,7 @@ async def attach(lab: Lab, name: str, command: str = "ADD") -> Json:
     found = json.loads(await lab.kubectl("get", "pod", name, "-o", "json"))
     sandbox = (await lab.remote.sandboxes())[f"default/{name}"]
     node = sandbox["node"]
-    config = CONFIG | {"name": "storage", "server_socket": f"{lab.remote.paths.node(node)}/cni.sock"}
+    config = CONFIG | {"name": "storage", "server_socket": str(lab.remote.paths.cni_socket(node))}
     arguments = {
         "IgnoreUnknown": "1",
         "K8S_POD_NAMESPACE": "default",

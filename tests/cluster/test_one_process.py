@@ -17,7 +17,7 @@ async def test_two_roles_in_one_process() -> None:
             *("env", "POD_NAME=both", "NODE_NAME=node1", "POD_IP=172.30.0.101", "POD_IPS=172.30.0.101"),
             *(sys.executable, "-m", "ovnbridge", "--role=controller,cni", f"--kubeconfig={paths.nodes_kubeconfig}"),
             *("--ovn-nb-addr=tcp:172.30.0.10:6641", f"--ovs-socket=unix:{home}/run/db.sock"),
-            *(f"--bind-socket={home}/cni.sock", f"--cni-conf-dir={paths.cni_configuration('node1')}"),
+            *(f"--bind-socket={paths.cni_socket('node1')}", f"--cni-conf-dir={paths.cni_configuration('node1')}"),
             *("--cni-conf-name=01-kube-ovn.conflist", f"--cni-bin-dir={paths.cni_binaries('node1')}"),
         )
         running = asyncio.create_task(lab.node_exec("node1", *command, check=False, timeout=90))

@@ -80,7 +80,7 @@ async def install_multus(lab: Lab, node: str) -> None:
         "clusterNetwork": "/etc/cni/net.d/01-kube-ovn.conflist",
     }
     await lab.node_exec(node, "mkdir", "-p", "/run/openvswitch")
-    await lab.node_exec(node, "ln", "-sfn", f"{lab.remote.paths.node(node)}/cni.sock", SOCKET)
+    await lab.node_exec(node, "ln", "-sfn", str(lab.remote.paths.cni_socket(node)), SOCKET)
     (configuration / "00-multus.conf").write_text(json.dumps(wrapped))
 
 

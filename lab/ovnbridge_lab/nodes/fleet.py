@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -12,7 +11,6 @@ import yaml
 from ovnbridge.model.resource import ENDPOINT_SLICE, NODE, Resource
 from ovnbridge_lab.client import Client, Object
 from ovnbridge_lab.cluster import RealCluster
-from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.machine import CENTRAL, Holder, start_real_machine
 from ovnbridge_lab.namespaces import Namespaces
 from ovnbridge_lab.nodes.groups import NodeGroups, lab_groups, make_groups
@@ -22,10 +20,9 @@ from ovnbridge_lab.nodes.registry import Registry
 from ovnbridge_lab.nodes.sandboxes import sandboxes
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.paths import LabPaths
-from ovnbridge_lab.processes import Component, run
+from ovnbridge_lab.processes import Component, run, wait_ready
 
 _READY_TIMEOUT = 120.0
-_POLL = 0.1
 
 
 class RealNodes:
@@ -89,19 +86,14 @@ class RealNodes:
 
     async def wait(self, client: Client) -> None:
         """Waits until the nodes are there and, with OVN, Ready; then marks the first as the master."""
-        deadline = time.monotonic() + _READY_TIMEOUT
-        while waiting := set(self._options.node_names) - await self._settled(client):
-            if time.monotonic() > deadline:
-                raise LabError(
-                    f"not ready after {_READY_TIMEOUT:g} s: {', '.join(sorted(waiting))}; see {self._paths.logs}"
-                )
-            await asyncio.sleep(_POLL)
+        await wait_ready(lambda: self._missing_nodes(client), _READY_TIMEOUT, self._paths.logs)
         labels = {"node-role.kubernetes.io/control-plane": "", "kube-ovn/role": "master"}
         await client.patch(NODE, "", "node1", {"metadata": {"labels": labels}})
 
-    async def _settled(self, client: Client) -> set[str]:
+    async def _missing_nodes(self, client: Client) -> set[str]:
         nodes = (await client.list(NODE)).get("items") or ()
-        return {node["metadata"]["name"] for node in nodes if self._options.ovn == "none" or _ready(node)}
+        ready = {node["metadata"]["name"] for node in nodes if self._options.ovn == "none" or _ready(node)}
+        return set(self._options.node_names) - ready
 
     async def create_dns(self, client: Client) -> None:
         """CoreDNS; it runs when the network lets it."""
@@ -111,14 +103,13 @@ class RealNodes:
 
     async def wait_dns(self, client: Client) -> None:
         """Waits until the Service kube-dns has a ready endpoint, so that the first pod can resolve names."""
-        deadline = time.monotonic() + _READY_TIMEOUT
-        while True:
+
+        async def missing() -> list[str]:
             found = await client.list(ENDPOINT_SLICE, "kube-system", labelSelector="k8s-app=kube-dns")
-            if any(end["conditions"]["ready"] for part in found["items"] for end in part.get("endpoints") or ()):
-                return
-            if time.monotonic() > deadline:
-                raise LabError(f"CoreDNS is not ready after {_READY_TIMEOUT:g} s; see {self._paths.logs}")
-            await asyncio.sleep(_POLL)
+            ready = any(end["conditions"]["ready"] for part in found["items"] for end in part.get("endpoints") or ())
+            return [] if ready else ["CoreDNS"]
+
+        await wait_ready(missing, _READY_TIMEOUT, self._paths.logs)
 
     def sandboxes(self, pods: Iterable[Object]) -> dict[str, dict[str, object]]:
         by_node: dict[str, list[Object]] = {name: [] for name in self._holders}
