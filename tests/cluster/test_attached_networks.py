@@ -54,6 +54,7 @@ async def define(lab: Lab) -> None:
     """The second network: a definition for Multus, and a subnet of its provider."""
     await lab.apply(json.dumps(ATTACHMENTS))
     await lab.kubectl("wait", "--for=condition=Established", "crd", ATTACHMENTS["metadata"]["name"])
+    await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
     await apply(
         lab,
         {
@@ -182,7 +183,6 @@ async def test_beside_another_cni() -> None:
             pods = json.loads(await lab.kubectl("get", "pods", "-o", "json"))["items"]
             return all(f"{PROVIDER}.kubernetes.io/ip_address" in p["metadata"]["annotations"] for p in pods)
 
-        # Multus' CRD came after the controller's start; the controller looks for it every 30 s.
         await until(allocated, what="addresses of the second network", timeout=60)
         for name in ("a", "near", "far"):
             await attach(lab, name)
