@@ -9,9 +9,12 @@ KUBE_PROXY ?= nftables
 PYTEST := $(BIN)/python -m pytest
 # Files in their order (those that take long come first), three at a time: many tests wait for other programs.
 SIDE_BY_SIDE := -n 3 --dist loadfile --no-loadscope-reorder
+LONG := -m "slow or real_kubernetes or real_nodes"
+RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
+MATRICES := tests/pure tests/oracle
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full lint kube nodes conformance conformance-installed image manifests install-demo bench lock crds clean
+.PHONY: help system bytecode demo test test-full test-live test-matrices lint kube nodes conformance conformance-installed image manifests install-demo bench lock crds clean
 # Where the programs of real nodes are not built, their tests are not chosen.
 REAL_NODES = $(shell test -e "$$(kubernetes/build.sh --print)/e2e.test" || echo "and not real_nodes")
 
@@ -52,10 +55,26 @@ demo: system $(VENV)/.installed $(SHIM)
 test: system bytecode $(SHIM)
 	@$(PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes $(REAL_NODES)"
 
-test-full: system bytecode $(SHIM) image conformance
+# Tests of running programs mostly wait; the matrices compute meanwhile. A part that fails does not stop the others.
+test-full: system bytecode $(SHIM) image
 	@tools/system-packages prometheus qemu-system-x86 busybox-static cpio kmod
-	@$(PYTEST) -m "slow or real_kubernetes or real_nodes"
-	@$(PYTEST) $(SIDE_BY_SIDE) -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
+	@kubernetes/build.sh conformance
+	@$(MAKE) --no-print-directory --keep-going --jobs=2 test-live test-matrices
+	@echo "== all parts of test-full passed"
+
+test-live:
+	@failed=0; \
+	$(MAKE) --no-print-directory conformance || failed=1; \
+	$(PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) $(addprefix --ignore=,$(MATRICES)) || failed=1; \
+	$(PYTEST) $(SIDE_BY_SIDE) $(RANDOM_EXAMPLES) $(addprefix --ignore=,$(MATRICES)) || failed=1; \
+	exit $$failed
+
+test-matrices:
+	@echo "== the matrices run in the background; their progress is in build/matrices.log"
+	@failed=0; \
+	nice $(PYTEST) $(RANDOM_EXAMPLES) $(MATRICES) > build/matrices.log || failed=1; \
+	nice $(PYTEST) $(LONG) --timeout 3600 $(MATRICES) >> build/matrices.log || failed=1; \
+	cat build/matrices.log; exit $$failed
 
 lint: $(VENV)/.installed
 	@$(BIN)/ruff check ovnbridge lab tests tools bench
