@@ -2,100 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import json
-import tempfile
 from collections.abc import AsyncIterator
-from pathlib import Path
-from typing import Any, TypeVar
 
 import pytest
 import pytest_asyncio
+from cluster_harness import Cluster
 from ovnbridge_lab import Lab
-
-from tests.support.waiting import until
-
-T = TypeVar("T")
-ROOT = Path(__file__).resolve().parents[2]
-
-
-@contextlib.asynccontextmanager
-async def running(lab: Lab, machine: str, *command: str) -> AsyncIterator[None]:
-    """A program on a machine of the lab, as long as the block lasts; it is asked to end, as Kubernetes does."""
-    prefix = await lab.remote.in_machine(machine)
-    with tempfile.TemporaryFile() as output:
-        # What enters the machine's namespaces passes no signals on: the program hears of its end.
-        child = await asyncio.create_subprocess_exec(
-            *prefix, "setpriv", "--pdeathsig", "TERM", *command, stdout=output, stderr=output
-        )
-        try:
-            yield
-            ended = child.returncode
-        finally:
-            if child.returncode is None:
-                child.kill()
-            await child.wait()
-            output.seek(0)
-            said = output.read().decode()[-3000:]
-        assert ended is None, said
-
-
-class Cluster:
-    """A lab with the questions that several tests ask."""
-
-    def __init__(self, lab: Lab, *, counts_requests: bool) -> None:
-        self.lab = lab
-        self.counts_requests = counts_requests
-
-    async def get(self, kind: str, *arguments: str) -> dict[str, Any]:
-        """Objects as JSON."""
-        return json.loads(await self.lab.kubectl("get", kind, *arguments, "-o", "json"))  # type: ignore[no-any-return]
-
-    async def nb(self, *arguments: str) -> str:
-        """What ovn-nbctl prints."""
-        return str(await self.lab.nbctl(*arguments))
-
-    async def ports(self) -> set[str]:
-        """Names of all logical switch ports."""
-        return set((await self.nb("--bare", "--columns=name", "list", "Logical_Switch_Port")).split())
-
-    def transactions(self) -> int:
-        """Transactions that NB has committed: records of its file. Changes by northd's own columns included."""
-        text = b"".join(path.read_bytes() for path in self.lab.directory.rglob("*nb*.db"))
-        return text.count(b"OVSDB JSON ") + text.count(b"OVSDB CLUSTER ")
-
-    async def quiet(self) -> None:
-        """Wait until the controller has nothing left to write."""
-
-        async def still() -> bool:
-            before = (self.transactions(), await self.versions())
-            await asyncio.sleep(1.5)
-            return before == (self.transactions(), await self.versions())
-
-        await until(still, timeout=60, what="nothing being written")
-
-    async def versions(self) -> dict[str, str]:
-        """resourceVersion of every object that the product writes to: nobody wrote when it stays the same."""
-        kinds = "nodes,namespaces,pods,events,vpcs,subnets,ips"
-        found = (await self.get(kinds, "--all-namespaces"))["items"]
-        return {
-            f"{o['kind']} {o['metadata'].get('namespace', '')}/{o['metadata']['name']}": o["metadata"][
-                "resourceVersion"
-            ]
-            for o in found
-        }
-
-    async def writes(self) -> dict[tuple[str, str], int]:
-        """Write requests to the Kubernetes API since the last reset, without leases; only the embedded one counts."""
-        if not self.counts_requests:
-            return {}
-        counts = await self.lab.requests()
-        return {
-            key: count
-            for key, count in counts.items()
-            if key[0] in {"POST", "PUT", "PATCH", "DELETE"} and "leases" not in key[1]
-        }
 
 
 @pytest_asyncio.fixture(

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from conftest import ROOT
+from cluster_harness import ROOT
 
 SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared"))
 BOUTIQUE = SHARED / "reference" / "apps" / "online-boutique.yaml"

@@ -6,7 +6,9 @@ import asyncio
 import sys
 
 import pytest
-from conftest import ROOT, Cluster, until
+from cluster_harness import ROOT, Cluster
+
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -13,8 +13,10 @@ from typing import Any
 
 import pytest
 import yaml
-from conftest import ROOT, running, until
+from cluster_harness import ROOT, running
 from ovnbridge_lab import Lab
+
+from tests.support.waiting import until
 
 SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared")) / "reference" / "dashboards"
 MONITORING = ROOT / "manifests" / "monitoring"

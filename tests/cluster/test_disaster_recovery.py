@@ -17,8 +17,10 @@ from pathlib import Path
 
 import pytest
 import yaml
-from conftest import ROOT, Cluster, until
+from cluster_harness import ROOT, Cluster
 from ovnbridge_lab.errors import LabError
+
+from tests.support.waiting import until
 
 _PINGS = 100
 pytestmark = pytest.mark.asyncio(loop_scope="module")

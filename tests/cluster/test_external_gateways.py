@@ -13,11 +13,12 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from conftest import ROOT, Cluster, until
+from cluster_harness import ROOT, Cluster
 from test_gateway_switch import tell
 from test_service_packets import ASK, pod, server
 
 from tests.support.manifests import apply
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -6,8 +6,10 @@ import json
 import sys
 
 import pytest
-from conftest import ROOT, Cluster, until
+from cluster_harness import ROOT, Cluster
 from ovnbridge_lab import Completed
+
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -10,7 +10,9 @@ import json
 from typing import Any
 
 import pytest
-from conftest import Cluster, until
+from cluster_harness import Cluster
+
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -14,13 +14,14 @@ from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
-from conftest import Cluster, until
+from cluster_harness import Cluster
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 from test_gateway_switch import tell
 from test_restart_and_drift import leading
 
 from tests.support.manifests import apply
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

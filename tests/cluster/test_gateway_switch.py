@@ -13,8 +13,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from conftest import Cluster, until
+from cluster_harness import Cluster
 from ovnbridge_lab.role_processes import controller
+
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

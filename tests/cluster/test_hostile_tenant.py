@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from conftest import Cluster, running, until
+from cluster_harness import Cluster, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.client import ApiError
 from test_restart_and_drift import leading
@@ -20,6 +20,7 @@ from test_restart_and_drift import leading
 from ovnbridge.model.resource import POD
 from tests.support.army import NETWORKS, NOTES, STRINGS
 from tests.support.manifests import apply
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 STRICT = ("--tenancy=strict", "--port-security=true")

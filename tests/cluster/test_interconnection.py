@@ -10,9 +10,11 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from conftest import running, until
+from cluster_harness import running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
+
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from conftest import until
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
 from tests.support.manifests import apply
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

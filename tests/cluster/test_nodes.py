@@ -6,7 +6,9 @@ import json
 import signal
 
 import pytest
-from conftest import Cluster, until
+from cluster_harness import Cluster
+
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import sys
 
-from conftest import ROOT
+from cluster_harness import ROOT
 from ovnbridge_lab import Lab
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import subprocess
 import sys
 
-from conftest import until
 from ovnbridge_lab import Lab
+
+from tests.support.waiting import until
 
 POD = """
 apiVersion: v1

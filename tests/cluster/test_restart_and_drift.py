@@ -5,7 +5,9 @@ from __future__ import annotations
 import signal
 
 import pytest
-from conftest import ROOT, Cluster, until
+from cluster_harness import ROOT, Cluster
+
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -16,11 +16,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from conftest import Cluster, until
+from cluster_harness import Cluster
 from ovnbridge_lab import Lab
 from ovnbridge_lab.informer import Informer
 
 from ovnbridge.model.resource import POD
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 PODS = 60

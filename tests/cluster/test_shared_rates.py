@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from conftest import Cluster, until
+from cluster_harness import Cluster
 from ovnbridge_lab import Lab
 
 from tests.support.manifests import pod
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

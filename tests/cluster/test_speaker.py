@@ -13,9 +13,11 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from conftest import ROOT, running, until
+from cluster_harness import ROOT, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
+
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -8,7 +8,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from conftest import Cluster
+from cluster_harness import Cluster
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from conftest import until
 from echo import echoing, megabyte
 from ovnbridge_lab import Lab
 
 from tests.support.manifests import apply, pod
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -6,9 +6,10 @@ import signal
 from typing import Any
 
 import pytest
-from conftest import Cluster, until
+from cluster_harness import Cluster
 
 from tests.support.manifests import apply
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

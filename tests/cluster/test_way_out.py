@@ -14,12 +14,13 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from conftest import Cluster, until
+from cluster_harness import Cluster
 from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Lab, Network
 from test_gateway_switch import tell
 
 from tests.support.manifests import apply
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
