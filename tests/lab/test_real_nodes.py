@@ -98,9 +98,10 @@ WEB = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mode", ["iptables", "nftables"])
-async def test_the_way_out_and_in_beside_kube_proxy(mode: str) -> None:
-    """With Docker's policy. The agent writes nothing during two of kube-proxy's periods (field-traps.md, group 3)."""
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(("mode", "silence"), [("iptables", 65), ("nftables", 600)])
+async def test_the_way_out_and_in_beside_kube_proxy(mode: str, silence: int) -> None:
+    """With Docker's policy. The agent writes nothing for `silence` seconds (field-traps.md, group 3)."""
     spec = {**WEB, "type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}
     async with real_lab(kube_proxy=mode) as lab:
         for node in lab.node_names:
@@ -115,7 +116,7 @@ async def test_the_way_out_and_in_beside_kube_proxy(mode: str) -> None:
         assert (await lab.exec("web", *ask, lab.options.outside_addresses[0], timeout=40)).stdout.strip() == second
         for address in (first, second):
             assert (await lab.outside_exec(*ask, f"{address}:30080", timeout=40)).stdout.startswith("web")
-        heard = await lab.node_exec("node2", "timeout", "65", "nft", "monitor", check=False, timeout=90)
+        heard = await lab.node_exec("node2", "timeout", str(silence), "nft", "monitor", check=False, timeout=700)
         assert heard.returncode == 124, heard.stderr
         assert [line for line in heard.stdout.splitlines() if "ovnbridge" in line or "ovn0" in line] == []
 
