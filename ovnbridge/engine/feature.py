@@ -53,6 +53,8 @@ class LeaseRecord(NamedTuple):
     `owner`: the lease's owner for an object's key. It has a slash, which keeps it apart from names of IP objects.
     `lease`: the `ipam.Lease` that an object records, or None.
     `shared_with`: the other owner that may hold the same addresses, or "".
+
+    Which kinds keep a subnet from being deleted is the subnet's own rule (`compile.subnet.HOLDERS`, spec D.2).
     """
 
     kind: str
