@@ -55,6 +55,10 @@ def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
     view = reader.query(subnet_view, subnet)
     if view is None:
         return f"external subnet {subnet} does not exist or is not valid"
+    if not view.is_ovn:
+        return f"external subnet {subnet} has no switch, because its provider is {view.provider}: name a subnet of OVN"
+    if reader.get(Vpc, view.vpc) is None:
+        return f"external subnet {subnet} has no switch: create its vpc {view.vpc}"
     if view.needs_router and view.vpc == vpc:
         return f"subnet {subnet} is attached to the router as one of its own"
     eip = reader.get(OvnEip, router_port_name(vpc, subnet))

@@ -72,6 +72,15 @@ def test_external_port() -> None:
     assert keys(cluster, "Gateway_Chassis") == {"v2-external-chassis-2"}
 
 
+@pytest.mark.parametrize(("spec", "told"), [({"provider": "macvlan.a"}, "macvlan.a"), ({"vpc": "absent"}, "absent")])
+def test_an_external_subnet_without_a_switch(spec: Json, told: str) -> None:
+    external = subnet("external", cidrBlock="172.16.0.0/16", **spec)
+    cluster = ready(G1, external, eip("v1-external"), vpc("v1", enableExternal=True))
+    assert "v1-external" not in keys(cluster, "Logical_Router_Port")
+    assert told in warnings(cluster, "v1")[0]
+    assert not status(cluster, "v1")["enableExternal"]
+
+
 def test_an_address_that_the_user_gives_a_port_is_nobody_elses() -> None:
     """The first one that a pod in the subnet would get."""
     given = {"externalSubnet": "external", "type": "lrp", "v4Ip": "172.16.0.2"}
