@@ -332,3 +332,7 @@ def retained(roots: list[Any]) -> int:
         elif isinstance(value, list | tuple):
             pending.extend(value)
     return total
+
+
+def test_nul_is_replaced_in_the_keys_of_a_map_too() -> None:
+    assert Decoder(dict[str, str]).decode(json.dumps({"a\0": "b\0"})) == {"a\ufffd": "b\ufffd"}

@@ -56,7 +56,7 @@ def _clean(value: Any) -> Any:
     if isinstance(value, str):
         return value.replace("\0", UNREPRESENTABLE)
     if isinstance(value, dict):
-        return {name: _clean(field) for name, field in value.items() if field is not None}
+        return {_clean(name): _clean(field) for name, field in value.items() if field is not None}
     if isinstance(value, list | tuple):
         return [_clean(item) for item in value]
     return value
