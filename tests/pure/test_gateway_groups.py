@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 
 from ovnbridge.compile.options import PER_NODE, PER_SUBNET, Options
 from ovnbridge.engine.diff import Delete
@@ -84,11 +84,16 @@ def leaves(engine: Any) -> dict[str, set[str]]:
         group = row.columns["match"].rpartition("$")[2].rpartition("_")[0]
         held = engine.desired.members("Port_Group", group).get("ports", {})
         for hop in row.columns["nexthops"]:
-            found.setdefault(hop, set()).update(ref.key for ref in held)
-    return {hop: ports for hop, ports in found.items() if ports}
+            for ref in held:
+                # ovn-nb(5), Port_Group: `$group_ip4` has only the IPv4 addresses of the group's ports.
+                spec = engine.world.get("IP", ref.key).spec
+                if spec.v4_ip_address if row.columns["match"].endswith("_ip4") else spec.v6_ip_address:
+                    found.setdefault(hop, set()).add(ref.key)
+    return found
 
 
 @given(worlds.worlds())
+@example([("put", o) for o in (NODES[0], subnet("s2", cidrBlock="fd22::/64"), pod("a/p", "n-1", logical_switch="s2"))])
 def test_the_same_pods_leave_through_the_same_nodes(script: list[worlds.Edit]) -> None:
     cluster = Cluster()
     cluster.apply(*worlds.BASE)
