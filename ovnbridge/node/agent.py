@@ -228,7 +228,7 @@ class Agent:
                 socket=options.socket,
                 binaries=options.plugin_directory,
             )
-            log.info("network configuration installed", path=options.configuration, written=written)
+            log.info("network configuration installed", path=str(options.configuration), written=written)
         self.ready.set()
 
     async def _install_plugin(self, directory: Path) -> None:
@@ -237,7 +237,7 @@ class Agent:
             raise install.InstallError("no CNI plug-in to install; build it with `make -C cni-shim`")
         written = install.install_plugin(source, directory)
         others = install.install_standard_plugins(directory)
-        log.info("cni plug-in installed", directory=directory, written=written, others=others)
+        log.info("cni plug-in installed", directory=str(directory), written=written, others=others)
 
     def _waited(self, kind: str, seconds: float) -> None:
         if name := _WAITS.get(kind):
