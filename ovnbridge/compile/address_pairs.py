@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from ovnbridge.compile import ownership
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.nets import wishes
 from ovnbridge.compile.node import node_view
 from ovnbridge.compile.options import options
+from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnet import DISTRIBUTED, SubnetView, has_gateways, subnet_view
 from ovnbridge.compile.tenancy import further_problem
@@ -99,5 +99,5 @@ FEATURE = Feature(
     name="address-pairs",
     units=(Unit("address-pairs", "Subnet", _policies),),
     indexes=(Index("pod-further", "Pod", _by_subnet),),
-    owns={"Logical_Router_Policy": ownership.policy_of_subnet_or_node},
+    owns={"Logical_Router_Policy": marked_with("subnet")},
 )

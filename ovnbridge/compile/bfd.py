@@ -7,11 +7,15 @@ from typing import Final
 
 from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.node import node_names
-from ovnbridge.compile.options import router_mac
-from ovnbridge.compile.ownership import port_scope
+from ovnbridge.compile.options import external_id, ours, router_mac
+from ovnbridge.compile.ownership import (
+    name_of,
+    port_scope,
+)
 from ovnbridge.compile.rows import marked, router_port
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnet import node_ready
+from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item, Row
 from ovnbridge.model.address import family
@@ -105,6 +109,16 @@ def _group(name: str, chassis: Sequence[str]) -> Iterator[Item]:
             {"chassis_name": one, "priority": 100 - index, "external_ids": marked({"group": name})},
             parent=Ref("HA_Chassis_Group", name),
         )
+
+
+def port_of(row: ActualRow) -> str:
+    """The BFD port that an HA_Chassis_Group or HA_Chassis is for."""
+    return name_of(row) or external_id(row, "group")
+
+
+def own_group(row: ActualRow) -> bool:
+    """Whether an HA_Chassis_Group or HA_Chassis is that of a VPC's BFD port."""
+    return ours(row) and port_of(row).startswith(bfd_port_name(""))
 
 
 def bfd_status(reader: Reader, vpc: Vpc) -> BfdPortStatus:

@@ -95,8 +95,8 @@ def _chassis(reader: Reader, name: str) -> Iterator[Item]:
             yield Member(CHASSIS, named, "external_ids", key, entry=value)
     # Those that are not left over are wanted as they are: when that ends, they are looked at.
     for other in reader.by("chassis-node", name):
-        found = reader.get(CHASSIS, other)
-        if other != named and isinstance(found, Registered) and not left_over(reader.get, other, found):
+        found: Registered | None = reader.get(CHASSIS, other)
+        if other != named and found is not None and not left_over(reader.get, other, found):
             yield Row(CHASSIS, other, {})
 
 

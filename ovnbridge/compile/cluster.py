@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ovnbridge.compile.interconnection import interconnection
-from ovnbridge.compile.options import Options, options
-from ovnbridge.compile.ownership import uplink_scope
+from ovnbridge.compile.options import Options, external_id, options
+from ovnbridge.compile.ownership import name_of, router_port_of, subnet_of
+from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Hold, Item, Member, Object, Row
@@ -17,7 +18,7 @@ from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node, ServiceCIDR
 from ovnbridge.model.names import ENCRYPTS, annotation
-from ovnbridge.model.ovn import Value
+from ovnbridge.model.ovn import Key, Value
 from ovnbridge.model.resource import NODE, PROVIDER_NETWORK, SERVICE_CIDR, SUBNET, VLAN, VPC
 
 UNDERLAY = "vlan"
@@ -28,13 +29,23 @@ _ENCRYPTING = "nodes-by-encryption"
 
 
 def _cluster(reader: Reader, key: str) -> Iterator[Item]:
-    if reader.get("Options", key) is None:
+    if reader.get(Options, key) is None:
         return
     opts = options(reader)
     yield from _objects(opts)
     yield from _global(reader, opts)
     for router in ("", opts.cluster_router):  # spec D.18, not compiled yet
-        yield Hold(uplink_scope(opts.external_gateway_switch, router))
+        yield Hold(_uplink_scope(opts.external_gateway_switch, router))
+
+
+def _uplink_scope(subnet: str, router: str) -> str:
+    """Scope of a switch's port towards a router; without a router, of the switch and its ports that are no pods'."""
+    return f"uplink:{subnet}:{router}"
+
+
+def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    subnet = subnet_of(row)
+    return () if external_id(row, "pod") else (_uplink_scope(subnet, router_port_of(row).removesuffix(f"-{subnet}")),)
 
 
 def _objects(opts: Options) -> Iterator[Item]:
@@ -157,4 +168,8 @@ FEATURE = Feature(
     units=(Unit("cluster", "Options", _cluster),),
     indexes=(Index(_ENCRYPTING, "Node", _encrypting),),
     facts=(Fact("NB_Global", _ENCRYPTED, lambda uuid, key, row: ("", row.get("ipsec"))),),
+    scopes={
+        "Logical_Switch": lambda row, _: (_uplink_scope(name_of(row), ""),),
+        "Logical_Switch_Port": _switch_port_scopes,
+    },
 )

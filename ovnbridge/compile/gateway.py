@@ -14,10 +14,9 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ovnbridge.compile import ownership
 from ovnbridge.compile.node import NodeView, node_names, node_view
-from ovnbridge.compile.options import PER_NODE, PER_SUBNET, options
-from ovnbridge.compile.ownership import node_gateway_scope
+from ovnbridge.compile.options import PER_NODE, PER_SUBNET, external_id, options
+from ovnbridge.compile.ownership import marked_with, subnet_of
 from ovnbridge.compile.rows import port_group, router_policy
 from ovnbridge.compile.subnet import (
     CENTRALIZED,
@@ -30,6 +29,7 @@ from ovnbridge.compile.subnet import (
     has_gateways,
     subnet_view,
 )
+from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Hold, Item
@@ -79,7 +79,7 @@ def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
     if node is None:
         return
     if reader.query(broken_subnets, opts.cluster_router):
-        yield Hold(node_gateway_scope(name))  # pods of a subnet that cannot be compiled may have no other way out
+        yield Hold(_node_scope(name))  # pods of a subnet that cannot be compiled may have no other way out
     if opts.gateway_groups != PER_NODE or reader.get(Vpc, opts.cluster_router) is None:
         return
     group = distributed_group(name)
@@ -121,6 +121,20 @@ def _next_hops(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozen
     return f"{key[0]} {row['match']}", frozenset(row.get("nexthops") or ())
 
 
+def _node_scope(node: str) -> str:
+    """Scope of the group and the policies that a node's pods of all distributed subnets share."""
+    return f"node-gateway:{node}"
+
+
+def _group_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    return () if subnet_of(row) or external_id(row, "np") else (_node_scope(external_id(row, "node")),)
+
+
+def _policy_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    shared = row.columns.get("priority") == _WAY_OUT and not subnet_of(row)
+    return (_node_scope(external_id(row, "node")),) if shared else ()
+
+
 FEATURE = Feature(
     name="gateway",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
@@ -129,5 +143,6 @@ FEATURE = Feature(
         Unit("node-gateway", "Node", _node_gateway),
     ),
     facts=(Fact("Logical_Router_Policy", _NEXT_HOPS, _next_hops),),
-    owns={"Port_Group": ownership.node_or_u2o_group, "Logical_Router_Policy": ownership.policy_of_subnet_or_node},
+    owns={"Port_Group": marked_with("node"), "Logical_Router_Policy": marked_with("subnet", "node")},
+    scopes={"Port_Group": _group_scopes, "Logical_Router_Policy": _policy_scopes},
 )

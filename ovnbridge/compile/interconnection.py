@@ -15,17 +15,18 @@ import msgspec
 from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.node import node_names
 from ovnbridge.compile.options import external_id, options, ours, router_mac
-from ovnbridge.compile.rows import router_policy, router_port, uplink_port
+from ovnbridge.compile.ownership import name_of
+from ovnbridge.compile.rows import gateway_chassis, router_policy, router_port, uplink_port
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
-from ovnbridge.engine.items import Hold, Item, Labels, Member, Row
+from ovnbridge.engine.items import Hold, Item, Labels, Member
 from ovnbridge.model.address import family, normalise, overlaps, split
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.interconnection import ANNOTATION, Interconnection, is_transit_switch, parse
 from ovnbridge.model.kube import Node
-from ovnbridge.model.ovn import Key, Ref, Value
+from ovnbridge.model.ovn import Key, Value
 from ovnbridge.model.resource import NODE, SUBNET, VPC
 
 GATEWAY: Final = "ovn.kubernetes.io/ic-gw"
@@ -108,16 +109,7 @@ def _ports(reader: Reader, router: str, wanted: Interconnection) -> Iterator[Ite
         yield router_port(port, router, router_mac(reader, port), columns, members=("gateway_chassis",))
         yield uplink_port(f"{switch}-{wanted.zone}", switch, port)
         first = index % len(chassis)
-        for place, one in enumerate(chassis[first:] + chassis[:first]):
-            key = f"{port}-{one}"
-            values: dict[str, Value] = {
-                "name": key,
-                "chassis_name": one,
-                "priority": 100 - place,
-                "external_ids": {"lrp": port},
-            }
-            yield Row("Gateway_Chassis", key, values, parent=Ref("Logical_Router_Port", port))
-            yield Member("Logical_Router_Port", port, "gateway_chassis", Ref("Gateway_Chassis", key))
+        yield from gateway_chassis(port, chassis[first:] + chassis[:first])
 
 
 def _label(reader: Reader, name: str) -> Iterator[Item]:
@@ -151,7 +143,7 @@ def _learned(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Learned
 
 def _own_port(row: ActualRow) -> bool:
     """Ports between a router and a transit switch."""
-    name = str(row.columns.get("name", ""))
+    name = name_of(row)
     return ours(row) and (is_transit_switch(external_id(row, "ls")) or is_transit_switch(name.rpartition("-")[2]))
 
 

@@ -9,9 +9,9 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile import ownership
 from ovnbridge.compile.lease import POOL_SCOPE, ip_object
-from ovnbridge.compile.ownership import pool_scope
+from ovnbridge.compile.options import external_id
+from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.compile.subnet_spec import described
@@ -118,6 +118,11 @@ def namespace_pools(reader: Reader, namespace: str) -> tuple[str, ...]:
     """Names of the pools that a namespace is bound to (memoised question)."""
     pools = ((name, reader.get(IPPool, name)) for name in reader.by("ippool-namespaces", namespace))
     return tuple(sorted(name for name, pool in pools if pool is not None and not pool.metadata.deleting))
+
+
+def pool_scope(name: str) -> str:
+    """Scope of an IPPool's address set."""
+    return f"ippool/{name}"
 
 
 def _ippool(reader: Reader, name: str) -> Iterator[Item]:
@@ -230,6 +235,7 @@ FEATURE = Feature(
         Unit("ippool-status", "IPPool", _status),
     ),
     indexes=INDEXES,
-    owns={"Address_Set": ownership.pool_set},
+    owns={"Address_Set": marked_with("ippool")},
+    scopes={"Address_Set": lambda row, _: (pool_scope(external_id(row, "ippool")),)},
     checks=(Check("IPPool", _check),),
 )

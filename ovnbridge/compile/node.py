@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 import msgspec
 
-from ovnbridge.compile import ownership
 from ovnbridge.compile.claim import claimed
 from ovnbridge.compile.lease import GRANT, address_columns, own_lease
 from ovnbridge.compile.options import Options, options
+from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import port_group, router_policy, switch_port
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
@@ -151,5 +151,5 @@ FEATURE = Feature(
     kinds=(Kind(NODE, Node), Kind(SUBNET, Subnet)),
     units=(Unit("node", "Node", _node), Unit("non-tunnel-ips", "Options", _published)),
     indexes=(Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),),
-    owns={"Port_Group": ownership.node_or_u2o_group, "Logical_Router_Policy": ownership.policy_of_subnet_or_node},
+    owns={"Port_Group": marked_with("node"), "Logical_Router_Policy": marked_with("node")},
 )

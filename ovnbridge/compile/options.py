@@ -16,6 +16,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.base import shorten
 from ovnbridge.model.kube import ServiceCIDR
 from ovnbridge.model.names import distributed_group, subnet_node_group
+from ovnbridge.model.ovn import VENDOR
 
 PROTOCOLS: Final = ("tcp", "udp", "sctp")
 
@@ -122,8 +123,8 @@ ROUTER_MAC: Final = "RouterMac"
 def router_mac(reader: Reader, port: str, wished: str = "") -> str:
     """The MAC address of a router port. The one that it has stands, since its neighbours remember it; a new port gets
     the wished one, or one made of its name."""
-    known = reader.get(ROUTER_MAC, port)
-    return known if isinstance(known, str) and known else wished or address.derived_mac("router-port", port)
+    known: str | None = reader.get(ROUTER_MAC, port)
+    return known or wished or address.derived_mac("router-port", port)
 
 
 UNKNOWN_KINDS: Final = "UnknownKind"
@@ -166,4 +167,4 @@ def external_id(row: _Row, name: str) -> str:
 
 def ours(row: _Row) -> bool:
     """Whether a row carries the vendor mark."""
-    return external_id(row, "vendor") == "kube-ovn"
+    return external_id(row, "vendor") == VENDOR

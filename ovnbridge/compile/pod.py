@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import dhcp, localnet, nets, ownership, pod_check, previous_cidr, security_group
+from ovnbridge.compile import dhcp, localnet, nets, pod_check, previous_cidr, security_group
 from ovnbridge.compile.address_pairs import further_addresses
 from ovnbridge.compile.announcement import BGP, misunderstood
 from ovnbridge.compile.bounds import listed
@@ -17,7 +17,8 @@ from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.claim import claimed
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nets import Net, detached, pod_nets, wishes
-from ovnbridge.compile.options import Options, options
+from ovnbridge.compile.options import Options, external_id, options, ours
+from ovnbridge.compile.ownership import name_of
 from ovnbridge.compile.request import Asked, annotation_faults, asked
 from ovnbridge.compile.reservation import reservation_fault
 from ovnbridge.compile.rows import router_policy, switch_port
@@ -26,6 +27,7 @@ from ovnbridge.compile.tenancy import choice_faults
 from ovnbridge.compile.u2o import ungrouped
 from ovnbridge.compile.vip import vip_with_port
 from ovnbridge.compile.workload import VIRTUAL_MACHINE, alive, holder, serving_pod
+from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import STANDS, Annotations, Event, Fault, Hold, Item, Member, annotation_fault, warning
@@ -33,8 +35,20 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.underlay import Vlan
 from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
-from ovnbridge.model.names import LONGEST_NAME, OVN_PROVIDER, annotation, node_group, port_name, subnet_node_group
+from ovnbridge.model.names import (
+    LONGEST_NAME,
+    MCAST_PREFIX,
+    OVN_PROVIDER,
+    annotation,
+    localnet_port_name,
+    mcast_owner,
+    node_group,
+    node_port_name,
+    port_name,
+    subnet_node_group,
+)
 from ovnbridge.model.ovn import Ref, Value
 from ovnbridge.model.resource import NAMESPACE, NETWORK_ATTACHMENT_DEFINITION, POD
 
@@ -312,6 +326,27 @@ def _place(reader: Reader, subnet: str, provider: str, is_ovn: bool) -> _Place |
     return _Place(view, {annotation(suffix, provider): value for suffix, value in values.items()})
 
 
+def compiled_port(row: ActualRow) -> bool:
+    """Ports of pods, nodes, subnets and Vips, and those towards routers; not those of gateways and so on."""
+    kind, name = row.columns.get("type") or "", name_of(row)
+    subnet = external_id(row, "ls")
+    if not ours(row) or kind not in {"", "router", "localnet", "virtual"} or is_transit_switch(subnet):
+        return False
+    if kind == "localnet" or name.startswith(MCAST_PREFIX):
+        return name in (localnet_port_name(subnet), mcast_owner(subnet))
+    if kind:
+        return True
+    namespace, _, pod = external_id(row, "pod").partition("/")
+    if pod:
+        values = row.columns.get("options")
+        if isinstance(values, Mapping) and "activation-strategy" in values:
+            return False  # of a virtual machine that migrates (spec D.22), which is not compiled here
+        primary = port_name(pod, namespace)
+        return name == primary or name.startswith(f"{primary}.")
+    # `<vip>.<namespace>`; an OvnEip's port has the name of the OvnEip, or of a node, and is held.
+    return name.startswith(node_port_name("")) or "." in name
+
+
 FEATURE = Feature(
     name="pod",
     kinds=(
@@ -321,6 +356,6 @@ FEATURE = Feature(
     ),
     units=(Unit("pod", "Pod", _pod),),
     indexes=(*nets.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
-    owns={"Logical_Switch_Port": ownership.compiled_port},
+    owns={"Logical_Switch_Port": compiled_port},
     checks=(pod_check.CHECK,),
 )

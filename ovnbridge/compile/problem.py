@@ -27,7 +27,7 @@ def problem_key(kind: str, key: str) -> str:
 def _problem(reader: Reader, key: str) -> Iterator[Item]:
     text = reader.get(TABLE, key)
     kind, _, name = key.partition(" ")
-    if isinstance(text, str) and reader.get(kind, name) is not None:
+    if text is not None and reader.get(kind, name) is not None:
         yield Event(kind, name, "Warning", REFUSED, text)
 
 

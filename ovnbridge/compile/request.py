@@ -232,7 +232,7 @@ def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
     for name in subnets if mac else ():
         view = reader.query(subnet_view, name)
         found = reader.get(ROUTER_MAC, router_port_name(view.vpc, name)) if view is not None else None
-        if isinstance(found, str) and found.lower() == mac.lower():
+        if found and found.lower() == mac.lower():
             return f"AddressConflict: MAC {mac} is the gateway's"
     return ""
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from ovnbridge.engine.items import Row
-from ovnbridge.model.ovn import VENDOR, Ref, Value
+from ovnbridge.engine.items import Member, Row
+from ovnbridge.model.ovn import VENDOR, Columns, Ref, Value
 
 
 def marked(ids: Mapping[str, str] | None = None) -> dict[str, str]:
@@ -155,6 +155,15 @@ def router_port(
     """A port of a VPC's router. `mac`: see `options.router_mac`. `columns`: networks, options, …"""
     given = {"name": name, "mac": mac, **columns, "external_ids": marked({"lr": router, **(ids or {})})}
     return Row("Logical_Router_Port", name, given, parent=Ref("Logical_Router", router), members=members)
+
+
+def gateway_chassis(port: str, chassis: Iterable[str]) -> Iterator[Row | Member]:
+    """The chassis that may host a router port, the preferred one first. These rows have no vendor mark."""
+    for place, name in enumerate(chassis):
+        key = f"{port}-{name}"
+        columns: Columns = {"name": key, "chassis_name": name, "priority": 100 - place, "external_ids": {"lrp": port}}
+        yield Row("Gateway_Chassis", key, columns, parent=Ref("Logical_Router_Port", port))
+        yield Member("Logical_Router_Port", port, "gateway_chassis", Ref("Gateway_Chassis", key))
 
 
 def load_balancer(

@@ -27,10 +27,8 @@ from ovnbridge.compile.network_policy_order import (
     last_priority,
     tier,
 )
-from ovnbridge.compile.options import external_id, ours
-from ovnbridge.compile.ownership import acl_scope
+from ovnbridge.compile.ownership import acl_scope, marked_with
 from ovnbridge.compile.rows import acl, address_set, port_group
-from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Status, warning
@@ -219,10 +217,6 @@ def _rule_problem(rule: SecurityGroupRule, own_tier: int, tiers: bool) -> str:
     return ""
 
 
-def _ours(row: ActualRow) -> bool:
-    return ours(row) and bool(external_id(row, "sg"))
-
-
 def _last(group: SecurityGroup) -> Iterator[int]:
     yield from (GROUP_ALWAYS, GROUP_ROUTERS, GROUP_INSIDE, GROUP_DROP)
     if group.spec.tier:
@@ -234,5 +228,5 @@ FEATURE = Feature(
     kinds=(Kind(SECURITY_GROUP, SecurityGroup),),
     units=(Unit("security-group", SECURITY_GROUP.kind, _group),),
     indexes=(last_priorities(SECURITY_GROUP.kind, _last),),
-    owns={"Port_Group": _ours, "Address_Set": _ours},
+    owns={"Port_Group": marked_with("sg"), "Address_Set": marked_with("sg")},
 )

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, TypeAlias
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.labels import NOTHING, Selector, Term, Terms, matches, satisfied, terms
 from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.kube import Namespace
 
 __all__ = ["NOTHING", "Selector", "Term", "Terms", "matches", "satisfied", "terms"]
 
@@ -98,7 +99,7 @@ def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) 
 
 def _namespaces_terms(reader: Reader, catalogue: str, namespace: str) -> tuple[Terms, ...]:
     """The namespace selectors of a catalogue that match a namespace (memoised question); "" matches () alone."""
-    value = reader.get("Namespace", namespace) if namespace else None
+    value = reader.get(Namespace, namespace) if namespace else None
     known = value.metadata.all_labels() if value is not None else {}
     return tuple(
         wanted

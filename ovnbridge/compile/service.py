@@ -18,6 +18,7 @@ from ovnbridge.engine.items import Annotations, Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
+from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Service
 from ovnbridge.model.names import annotation, port_name
 from ovnbridge.model.ovn import Ref
@@ -147,7 +148,7 @@ def _of_rule(
 ) -> Iterator[Item]:
     """What the Services of load-balancer rules have besides: health checks, and a load balancer of the router."""
     balancers = [row]
-    if served and service.metadata.annotation(ROUTER_VIP_NOTE) and reader.get("Vpc", router.vpc) is not None:
+    if served and service.metadata.annotation(ROUTER_VIP_NOTE) and reader.get(Vpc, router.vpc) is not None:
         yield router.row(reader)
         yield Member("Logical_Router", router.vpc, "load_balancer", Ref("Load_Balancer", router.name))
         for vip, backends in served.items():

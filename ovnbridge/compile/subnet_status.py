@@ -208,7 +208,7 @@ def _obstacle(reader: Reader, name: str, view: SubnetView, spec: object) -> Subn
         return None
     if reader.get(Vpc, view.vpc) is None:
         return _later(INVALID, "spec.vpc", f"vpc {view.vpc} does not exist")
-    if isinstance(refused := reader.get(ROW_PROBLEMS, problem_key("Subnet", name)), str):
+    if (refused := reader.get(ROW_PROBLEMS, problem_key("Subnet", name))) is not None:
         return _later(REFUSED, "", refused)
     if isinstance(spec, SubnetSpec) and (fault := acls_fault(reader, spec)) is not None:
         return SubnetProblem(ACLS_FAILED, fault)

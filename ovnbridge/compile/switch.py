@@ -6,10 +6,16 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import dhcp, localnet, multicast, ownership, subnet_acl, subnet_conflict
+from ovnbridge.compile import dhcp, localnet, multicast, subnet_acl, subnet_conflict
 from ovnbridge.compile import subnet as subnets
-from ovnbridge.compile.options import ROUTER_MAC, Options, options, router_mac
-from ovnbridge.compile.ownership import vpc_scope
+from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
+from ovnbridge.compile.ownership import (
+    acl_scope,
+    marked_with,
+    name_of,
+    subnet_of,
+    vpc_scope,
+)
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
 from ovnbridge.compile.service import further_load_balancers, node_load_balancers
 from ovnbridge.compile.subnet import SubnetView, checked, closing, clusters_own, leaving
@@ -17,6 +23,7 @@ from ovnbridge.compile.subnet_spec import DISTRIBUTED, SubnetProblem, accepted_s
 from ovnbridge.compile.vip import balanced
 from ovnbridge.compile.vlan import Waiting
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Pool, Row, Spec, warning
@@ -26,9 +33,10 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import FINALIZER, abridged, router_port_name, switch_router_port_name
-from ovnbridge.model.ovn import Ref
+from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.resource import IP as IP_RESOURCE
 from ovnbridge.model.resource import NODE, OVN_EIP, SUBNET
 
@@ -150,7 +158,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     new = request.value
     if not isinstance(new, Subnet):
         return
-    if request.operation == CREATE and reader.get("Vpc", request.key) is not None:
+    if request.operation == CREATE and reader.get(Vpc, request.key) is not None:
         yield Denial("metadata.name", f"vpc {request.key} has this name already", CONFLICT)
     if isinstance(request.old, Subnet):
         yield from _changed(reader, request.key, request.old.spec, new.spec)
@@ -175,6 +183,25 @@ def _defaulted(spec: SubnetSpec) -> str:
         return spec.gateway
 
 
+def _own_switch(row: ActualRow) -> bool:
+    return ours(row) and not is_transit_switch(name_of(row)) and name_of(row) != "ovn-external"
+
+
+def _own_acl(row: ActualRow) -> bool:
+    return ours(row) and row.parent is not None and row.parent[0] == "Logical_Switch"
+
+
+def _named_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
+    """A subnet's name is the scope of all its rows."""
+    return (subnet_of(row),)
+
+
+def _linked_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
+    if row.columns.get("peer"):  # it leads to another VPC, which may have the name of a subnet
+        return ()
+    return (name_of(row).removeprefix(router_port_name(external_id(row, "lr"), "")),)
+
+
 FEATURE = Feature(
     name="subnet",
     kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
@@ -182,10 +209,16 @@ FEATURE = Feature(
     indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES),
     # Load balancers' addresses answer with the MAC of their router's port, which may be older than we are (spec D.13).
     facts=(Fact("Logical_Router_Port", ROUTER_MAC, lambda uuid, key, row: (str(key), row.get("mac"))), *dhcp.FACTS),
-    owns={
-        "Logical_Switch": ownership.switch,
-        "ACL": ownership.switch_acl,
-        "DHCP_Options": ownership.dhcp,
+    owns={"Logical_Switch": _own_switch, "ACL": _own_acl, "DHCP_Options": marked_with("ls")},
+    scopes={
+        "Logical_Switch": lambda row, _: (name_of(row),),
+        "ACL": lambda _, parent: (str(parent), acl_scope(str(parent))),
+        "Logical_Router_Port": _linked_subnet,
+        "Logical_Switch_Port": _named_subnet,
+        "Logical_Router_Policy": _named_subnet,
+        "Port_Group": _named_subnet,
+        "Address_Set": _named_subnet,
+        "DHCP_Options": _named_subnet,
     },
     checks=(Check("Subnet", _check),),
 )

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ovnbridge.compile import ownership
 from ovnbridge.compile.claim import Claimed, claimed
 from ovnbridge.compile.lease import OWNER_NAMESPACE
 from ovnbridge.compile.node import NodeView, node_names, node_view
 from ovnbridge.compile.options import Options, options, service_cidrs
+from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import address_set, port_group, router_policy
 from ovnbridge.compile.subnet import SubnetView, leaving, subnet_view
 from ovnbridge.compile.subnet_spec import accepted_spec, described
@@ -126,5 +126,5 @@ FEATURE = Feature(
     name="u2o",
     kinds=(Kind(SUBNET, Subnet),),
     units=(Unit("u2o", "Subnet", _u2o),),
-    owns={"Port_Group": ownership.node_or_u2o_group, "Address_Set": ownership.u2o_set},
+    owns={"Port_Group": marked_with("u2o"), "Address_Set": marked_with("isU2OOverlayCIDRs", "isU2ORoutePolicy")},
 )

@@ -169,8 +169,8 @@ def _router_mac(reader: Reader, vip: Vip, subnet: str) -> str:
     port = router_port_name(view.vpc, view.name)
     if view.u2o_mac:
         return view.u2o_mac
-    known = reader.get(ROUTER_MAC, port)
-    if isinstance(known, str):
+    known: str | None = reader.get(ROUTER_MAC, port)
+    if known is not None:
         return known
     return address.derived_mac("router-port", port) if view.is_ovn and view.needs_router else ""
 

@@ -16,7 +16,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item, Spec, Status, warning
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.crd.underlay import Vlan
+from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import VLAN
 
@@ -62,7 +62,7 @@ def vlan_problem(reader: Reader, name: str) -> SubnetProblem | Waiting | None:
         message = f"vlan {name} has the id {view.tag} of vlan {view.conflict} on {view.network}"
         return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", message, waits=True))
     # The network's status.vlans, which is where others see it, is written from the same facts.
-    if reader.get("ProviderNetwork", view.network) is None:
+    if reader.get(ProviderNetwork, view.network) is None:
         return Waiting(f"provider network {view.network} does not exist yet")
     return None
 

@@ -5,21 +5,29 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from ovnbridge.compile import bfd, failover, ownership, vpc_external, vpc_lb, vpc_peering, vpc_routes
-from ovnbridge.compile.options import PROTOCOLS, Options, options, ours
-from ovnbridge.compile.ownership import vpc_scope
+from ovnbridge.compile import bfd, failover, vpc_external, vpc_lb, vpc_peering, vpc_routes
+from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
+from ovnbridge.compile.ownership import (
+    name_of,
+    only_marked,
+    subnet_of,
+    vpc_scope,
+)
 from ovnbridge.compile.rows import address_set, logical_router
 from ovnbridge.compile.subnet import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.subnet_spec import described
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Member, Row, Status, warning
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import split
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc, VpcStatus
 from ovnbridge.model.kube import Namespace
-from ovnbridge.model.names import FINALIZER, abridged, overlay_set
+from ovnbridge.model.names import FINALIZER, abridged, bfd_port_name, overlay_set, router_port_name
+from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NAMESPACE, VPC
 
 EXTERNAL_VPC = "ovn.kubernetes.io/vpc_external"
@@ -161,8 +169,28 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         names = {*reader.query(subnets_of_vpc, request.key), *reader.query(broken_subnets, request.key)}
         if names:
             yield Denial("", f"vpc {request.key} is in use by subnet {abridged(sorted(names))}", FORBIDDEN)
-    elif request.operation == CREATE and reader.get("Subnet", request.key) is not None:
+    elif request.operation == CREATE and reader.get(Subnet, request.key) is not None:
         yield Denial("metadata.name", f"subnet {request.key} has this name already", CONFLICT)
+
+
+def _own_port(row: ActualRow) -> bool:
+    """Ports towards subnets and other VPCs, and for BFD; not those towards other clusters."""
+    name, router = name_of(row), external_id(row, "lr")
+    return ours(row) and (name.startswith(router_port_name(router, "")) or name == bfd_port_name(router))
+
+
+def _own_load_balancer(row: ActualRow) -> bool:
+    return ours(row) and name_of(row).startswith("vpc-") and name_of(row).endswith("-load")
+
+
+def _port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    """Ports for BFD and peering follow the Vpc's spec; those towards subnets follow their subnet."""
+    router = external_id(row, "lr")
+    return (vpc_scope(router),) if name_of(row) == bfd_port_name(router) or row.columns.get("peer") else ()
+
+
+def _group_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    return (vpc_scope(bfd.port_of(row).removeprefix(bfd_port_name(""))),)
 
 
 INDEXES = (Index("vpc-namespaces", "Vpc", _namespaces),)
@@ -184,13 +212,22 @@ FEATURE = Feature(
     ),
     owns={
         "Logical_Router": ours,
-        "Logical_Router_Port": ownership.router_port,
+        "Logical_Router_Port": _own_port,
         "Logical_Router_Static_Route": ours,
-        "Logical_Router_Policy": ownership.plain_policy,
-        "Load_Balancer": ownership.vpc_load_balancer,
-        "HA_Chassis_Group": ownership.bfd_chassis,
-        "HA_Chassis": ownership.bfd_chassis,
-        "BFD": ownership.session,
+        "Logical_Router_Policy": only_marked,  # the policies of subnets and nodes say whose they are
+        "Load_Balancer": _own_load_balancer,
+        "HA_Chassis_Group": bfd.own_group,
+        "HA_Chassis": bfd.own_group,
+        "BFD": lambda row: only_marked(row, failover.MARKS),  # so do the sessions of egress gateways
+    },
+    scopes={
+        "Logical_Router": lambda row, _: (vpc_scope(name_of(row)),),
+        "Logical_Router_Port": _port_scopes,
+        "Logical_Router_Static_Route": lambda _, router: (vpc_scope(str(router)),),
+        "Logical_Router_Policy": lambda row, router: (vpc_scope(str(router)),) if only_marked(row) else (),
+        "Address_Set": lambda row, _: () if subnet_of(row) else (vpc_scope(external_id(row, "vpc")),),
+        "HA_Chassis_Group": _group_scopes,
+        "HA_Chassis": _group_scopes,
     },
     checks=(Check("Vpc", _check),),
 )

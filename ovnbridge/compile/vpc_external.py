@@ -12,22 +12,27 @@ from typing import Any
 
 import msgspec
 
-from ovnbridge.compile import failover
+from ovnbridge.compile import bfd, failover
 from ovnbridge.compile.chassis import EXTERNAL_GATEWAY, external_chassis, spread
 from ovnbridge.compile.lease import eip_lease, eip_owner
-from ovnbridge.compile.options import ROUTER_MAC, Options, options, router_mac
-from ovnbridge.compile.ownership import port_scope
-from ovnbridge.compile.rows import marked, router_port, uplink_port
+from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, router_mac
+from ovnbridge.compile.ownership import (
+    name_of,
+    port_scope,
+    router_port_of,
+)
+from ovnbridge.compile.rows import gateway_chassis, marked, router_port, uplink_port
 from ovnbridge.compile.subnet import subnet_view, subnets_of_vpc
+from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
-from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row
+from ovnbridge.engine.items import Fault, Hold, Item, Object, Row
 from ovnbridge.model import address
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import router_port_name, switch_router_port_name
-from ovnbridge.model.ovn import Ref, Value
+from ovnbridge.model.ovn import Key, Value
 from ovnbridge.model.resource import OVN_EIP
 
 
@@ -161,21 +166,13 @@ def _port(reader: Reader, router: str, name: str, found: Attachment, chassis_ord
     }
     yield router_port(name, router, router_mac(reader, name, found.mac), columns, members=("gateway_chassis",))
     yield uplink_port(switch_router_port_name(found.subnet, router), found.subnet, name)
-    for index, chassis in enumerate(chassis_order):
-        row = f"{name}-{chassis}"
-        yield Row(
-            "Gateway_Chassis",
-            row,
-            {"name": row, "chassis_name": chassis, "priority": 100 - index, "external_ids": {"lrp": name}},
-            parent=Ref("Logical_Router_Port", name),
-        )
-        yield Member("Logical_Router_Port", name, "gateway_chassis", Ref("Gateway_Chassis", row))
+    yield from gateway_chassis(name, chassis_order)
 
 
 def _remembered(reader: Reader, router: str, found: Attachment) -> failover.Session:
     """What is to be remembered of the BFD session with the external gateway."""
     known = reader.get(failover.SESSIONS, failover.session_key(router_port_name(router, found.subnet), found.gateway))
-    return failover.after(found.chassis, known if isinstance(known, failover.Session) else failover.Session())
+    return failover.after(found.chassis, known or failover.Session())
 
 
 def _session(reader: Reader, router: str, found: Attachment, opts: Options) -> Iterator[Item]:
@@ -205,9 +202,20 @@ def _eip_port(reader: Reader, name: str) -> Iterator[Item]:
         yield Hold(port_scope(name))
 
 
+def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    return () if external_id(row, "pod") else (port_scope(router_port_of(row) or name_of(row)),)
+
+
 FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
     units=(Unit("ovn-eip", "OvnEip", _eip_port),),
+    scopes={
+        "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
+        "Logical_Switch_Port": _switch_port_scopes,
+        "BFD": lambda row, _: (port_scope(str(row.columns.get("logical_port", ""))),),
+        "HA_Chassis_Group": lambda row, _: (port_scope(bfd.port_of(row)),),
+        "HA_Chassis": lambda row, _: (port_scope(bfd.port_of(row)),),
+    },
     leases=(LeaseRecord("OvnEip", eip_owner, eip_lease),),
 )

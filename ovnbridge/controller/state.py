@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.ownership import compiled_port, owns
+from ovnbridge.compile.pod import compiled_port
 from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.southbound import Southbound
 from ovnbridge.engine.desired import RowKey
@@ -243,11 +243,14 @@ class ControllerState:
         if key is not None and held(Ref(table, key)):
             return False
         parent = self.replica.key_of(*row.parent) if row.parent is not None else None
-        nat = table == "Logical_Router_Static_Route" and parent is not None and self._translated(parent, row)
-        return owns(FEATURES, table, row, held, parent or "", nat=nat)
+        if not FEATURES.own(table, row) or any(map(held, FEATURES.scopes(table, row, parent or ""))):
+            return False
+        return not (table == "Logical_Router_Static_Route" and parent is not None and self._of_nat(parent, row))
 
-    def _translated(self, router: Key, route: ActualRow) -> bool:
-        """Whether a router translates the address that a route is for."""
+    def _of_nat(self, router: Key, route: ActualRow) -> bool:
+        """Whether a route belongs to a NAT row: Kube-OVN adds one by source for a translated address (spec D.5)."""
+        if route.columns.get("policy") != "src-ip":
+            return False
         found = self.replica.find("Logical_Router", router)
         keys = (self.replica.key_of("NAT", uuid) for uuid in (found.columns.get("nat") or () if found else ()))
         return any(isinstance(key, tuple) and key[-1] == route.columns.get("ip_prefix") for key in keys)

@@ -72,8 +72,8 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
 
     `owns`: by NB table, which rows are the feature's own, to be deleted when nobody wants them. A row that no feature
     owns is foreign: it is never touched, and `plan` lists it.
-    `scopes`: by NB table, the scopes that such a row is in; it stays as long as one of them is held (`items.Hold`). The
-    second argument is the natural key of the row's parent.
+    `scopes`: by NB table, which of the feature's scopes a row is in, whoever owns the row. It stays as long as one of
+    them is held (`items.Hold`). The second argument is the natural key of the row's parent.
     """
 
     name: str

@@ -172,7 +172,7 @@ def warning(kind: str, key: str, reason: str, *faults: Fault) -> Event:
 class Hold(msgspec.Struct, frozen=True, gc=False):
     """Rows of this scope that nobody desires stay, while the object that says what they should be cannot be compiled.
 
-    A bad edit must not tear down what runs. What a scope is, and which rows are in it, `compile/ownership.py` says.
+    A bad edit must not tear down what runs. Features say which rows are in a scope (`Feature.scopes`).
     One row whose key is known is held by its `Ref`.
     """
 

@@ -11,7 +11,6 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.ownership import _scopes
 from ovnbridge.engine.diff import Change, Delete, Mutate
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.world import World
@@ -133,7 +132,7 @@ def scopes(cluster: Cluster, key: Any) -> tuple[str | Ref, ...]:
     row = cluster.memory.find(table, name)
     assert row is not None
     parent = cluster.memory.replica.key_of(*row.parent) if row.parent is not None else ""
-    return (Ref(table, name), *_scopes(table, row, parent or ""))
+    return (Ref(table, name), *FEATURES.scopes(table, row, parent or ""))
 
 
 def engine_of(objects: list[Json], options: Options) -> Engine:

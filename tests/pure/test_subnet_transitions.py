@@ -16,8 +16,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ovnbridge.compile.ippool import pool_scope
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.ownership import acl_scope, pool_scope
+from ovnbridge.compile.ownership import acl_scope
 from ovnbridge.model.crd.subnet import SubnetSpec
 from ovnbridge.model.crd.underlay import ProviderNetworkSpec, VlanSpec
 from tests.support.cluster import Cluster, Json, key_of, merged, namespace, node, pod, subnet, underlay, vpc
