@@ -117,11 +117,6 @@ class Engine:
                 stale = True
         return stale
 
-    @property
-    def backlog(self) -> int:
-        """Units waiting to be evaluated, and questions waiting to be asked again."""
-        return len(self._urgent) + len(self._normal) + len(self._suspects) + sum(map(len, self._crowds))
-
     def units_for(self, table: str, key: str) -> list[UnitKey]:
         """Units that are run for one World value."""
         return [UnitKey(unit.name, key) for unit in self._by_table.get(table, ()) if unit.name not in self._asleep]

@@ -59,7 +59,6 @@ class Database:
         name: str,
         remotes: Sequence[str],
         columns: Mapping[str, Sequence[str]],
-        conditions: Mapping[str, Any] | None = None,
         leader_only: bool = True,
         tls: TlsFiles | None = None,
         probe_interval: float = 60.0,
@@ -82,8 +81,6 @@ class Database:
         self._remotes = [Remote.parse(remote) for remote in remotes]
         self._texts = list(remotes)
         self._wanted = {table: tuple(names) for table, names in columns.items()}
-        self._conditions = dict(conditions or {})
-        self._reflected = self._conditions  # the conditions that `rows` is known to reflect
         self._leader_only = leader_only
         self._tls = tls
         self._probe_interval = probe_interval
@@ -123,30 +120,6 @@ class Database:
     def on_state(self, listener: StateListener) -> None:
         """Call `listener(state, remote, reason)` at every change of the connection's state."""
         self._state_listeners.append(listener)
-
-    async def change_conditions(self, conditions: Mapping[str, Any]) -> None:
-        """Replicate other rows from now on (ovsdb-server(7), 4.1.15): table → list of OVSDB conditions, one of which
-        must hold; tables that are not named have none. Returns when `rows` holds what is wanted, or at once while there
-        is no connection: the next one asks for it. Raises RequestError, and keeps the conditions, if they are refused.
-        """
-        before, wanted = self._conditions, dict(conditions)
-        self._conditions = wanted
-        if (session := self._session) is None:
-            return
-        changed = {
-            table: [{"where": wanted.get(table, [True])}]
-            for table in self._columns
-            if wanted.get(table, [True]) != before.get(table, [True])
-        }
-        monitor = [self.name, "rows"]
-        try:
-            await session.send("monitor_cond_change", [monitor, monitor, changed])
-        except SessionLost:
-            return
-        except RequestError:
-            self._conditions = before
-            raise
-        self._reflected = wanted
 
     def on_exchange(self, listener: Callable[[float, str], None]) -> None:
         """Call `listener(seconds, error)` after each transaction; the error is "" for one that was committed."""
@@ -247,12 +220,10 @@ class Database:
             raise SessionLost(f"handshake took more than {self._connect_timeout:g} s") from None
         self._prepare(schema)
         self._session = session
-        wanted = {table: [self._request(table, names)] for table, names in self._columns.items()}
-        reflected = self._conditions
+        wanted = {table: [{"columns": names}] for table, names in self._columns.items()}
         await session.send(
             "monitor_cond_since", [self.name, [self.name, "rows"], wanted, self._transaction], self._loaded
         )
-        self._reflected = reflected
         while True:
             await self._server_changed.wait()
             self._server_changed.clear()
@@ -302,14 +273,14 @@ class Database:
         return _schema(await session.send("get_schema", [self.name]))
 
     def _prepare(self, schema: DatabaseSchema) -> None:
-        """Choose the columns that this server knows. Where they, the schema or the conditions are not those that `rows`
-        was made with, the last transaction id is worthless."""
+        """Choose the columns that this server knows. Where they or the schema are not those that `rows` was made with,
+        the last transaction id is worthless."""
         self._columns = {
             table: tuple(name for name in names if schema.has_column(table, name))
             for table, names in self._wanted.items()
             if schema.has_table(table)
         }
-        if self._tables is None or self._tables.columns != self._columns or self._reflected != self._conditions:
+        if self._tables is None or self._tables.columns != self._columns:
             self._transaction = _NO_TRANSACTION
         if self.schema != schema:
             if self.schema is not None:
@@ -317,12 +288,6 @@ class Database:
             self._transaction = _NO_TRANSACTION
             self.schema = schema
         self._tables = Tables(schema, self._columns)
-
-    def _request(self, table: str, names: tuple[str, ...]) -> dict[str, Any]:
-        request: dict[str, Any] = {"columns": names}
-        if table in self._conditions:
-            request["where"] = self._conditions[table]
-        return request
 
     # -- what the server says
 

@@ -1,6 +1,6 @@
 """The self-check in a running process: slices, counters, logs, repair; and rows that are not what is desired.
 
-`SelfCheck` belongs to a `Reactor` (`Reactor.self_check`, `Reactor.check_periodically`). It never holds the loop for
+`SelfCheck` belongs to a `Reactor` (`Reactor.self_check`). It never holds the loop for
 longer than a slice, rests between slices, and compares only what is settled, so that it can run at any time.
 """
 

@@ -311,12 +311,6 @@ class Reactor:
         """
         return await self.checks.run()
 
-    async def check_periodically(self, interval: float) -> None:
-        """`self_check` every `interval` seconds, until cancelled; the first one after that time."""
-        while True:
-            await asyncio.sleep(interval)
-            await self.self_check()
-
     def under_way(self, row: RowKey) -> bool:
         """Whether a row is being written or waits for it."""
         return row in self._whole or row in self._partial or (self._rows is not None and self._rows.busy(*row))

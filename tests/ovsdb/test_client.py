@@ -95,16 +95,6 @@ async def test_values_defaults_and_gating(nb: Server) -> None:
         assert not db.schema.has_table("No_Such_Table")
 
 
-async def test_a_condition_limits_the_rows(nb: Server) -> None:
-    nbctl(nb, "ls-add", "a", "--", "ls-add", "b")
-    db = database(nb.remote, conditions={"Logical_Switch": [["name", "==", "b"]]})
-    async with running(db.run()):
-        await db.synced.wait()
-        assert names(db) == ["b"]
-        nbctl(nb, "ls-add", "c", "--", "set", "logical_switch", "a", "name=b")
-        await eventually(lambda: names(db) == ["b", "b"])
-
-
 async def test_a_large_set_changes_by_its_delta(nb: Server) -> None:
     db = database(nb.remote)
     async with running(db.run()):
