@@ -1,5 +1,5 @@
 """The kernel of a node as tables: links, routes, ip rules, what our one nftables table holds, other firewalls' chains,
-rate limits, where senders of datagrams may be led to, and the ports that answer load balancers outside.
+sysctls, rate limits, where senders of datagrams may be led to, and the ports that answer load balancers outside.
 
 The same declarations as for OVN's tables (`model/ovn.py`), so that units, differ and `explain` treat both alike. The
 rows are made by the functions in `node/compile/rows.py`, read and written by `node/nftables.py` and `node/routing.py`.
@@ -23,6 +23,7 @@ RULE: Final = "Rule"
 HOST_CHAIN: Final = "HostChain"
 UDP_SERVICE: Final = "UdpService"
 LOCAL_ADDRESS: Final = "LocalAddress"
+SYSCTL: Final = "Sysctl"
 HEALTH_PORT: Final = "HealthPort"
 
 _TABLES: Final = (
@@ -47,8 +48,15 @@ _TABLES: Final = (
     TableFacts(name=UDP_SERVICE, key=("address", "port"), columns=("backends",), rank=70),
     TableFacts(name=LOCAL_ADDRESS, key=("address",), columns=(), rank=80),
     TableFacts(name=HEALTH_PORT, key=("port",), columns=("service", "endpoints"), rank=90),
-    TableFacts(name=QDISC, key=("name",), columns=("netns", "limited"), inserted=False, rank=100),
+    TableFacts(
+        name=QDISC,
+        key=("name",),
+        columns=("netns", "limited", "ingress_rate", "egress_rate"),
+        inserted=False,
+        rank=100,
+    ),
     TableFacts(name=STATIC_MAC, key=("bridge", "vlan", "mac"), columns=("port",), rank=110),
+    TableFacts(name=SYSCTL, key=("name",), columns=("value",), inserted=False, rank=120),
 )
 
 KERNEL: Final[Mapping[str, TableFacts]] = {table.name: table for table in _TABLES}

@@ -33,6 +33,7 @@ from ovnbridge.node.pod_link import read_link
 
 MONITOR_GROUPS: Final = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x40000
 """Links, and IPv4 and IPv6 addresses, routes and rules."""
+_SOL_NETLINK, _LISTEN_ALL_NSID = 270, 8
 _SCOPE_LINK: Final = 253
 _UNICAST: Final = 1
 _RTA_OIF: Final = 4
@@ -75,11 +76,14 @@ def _of_main_table(payload: bytes) -> bool:
 
 @contextlib.contextmanager
 def watching(
-    concerns: Callable[[bytes], bool], changed: Callable[[], None], groups: int = MONITOR_GROUPS
+    concerns: Callable[[bytes], bool], changed: Callable[[], None], groups: int = MONITOR_GROUPS, *, pods: bool = False
 ) -> Iterator[None]:
     """Meanwhile `changed` is called when the kernel notifies something that `concerns` the caller, or when
-    notifications were lost."""
+    notifications were lost. `pods`: also of the namespaces that hold the other ends of this one's veth pairs."""
     with Netlink(groups=groups) as monitor:
+        if pods:
+            with contextlib.suppress(PermissionError):  # without CAP_NET_BROADCAST only this one is heard
+                monitor.socket.setsockopt(_SOL_NETLINK, _LISTEN_ALL_NSID, 1)
         monitor.socket.setblocking(False)
 
         def read() -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ovnbridge.engine.diff import Change, Delete, Insert, Mutate
+from ovnbridge.engine.diff import Change, Delete, Mutate
 from ovnbridge.engine.feature import Features
 from ovnbridge.model.kernel import HEALTH_PORT
 from ovnbridge.node import host_kernel
@@ -69,10 +69,3 @@ def _chosen(switch: LocalSwitch) -> Encapsulation:
     port = switch.interface(NODE_INTERFACE) or {}
     ip = switch.external_ids().get("ovn-encap-ip-default", "")
     return Encapsulation(interface="", ip=ip, mtu=port.get("mtu_request") or 0)
-
-
-def described(change: Change) -> str:
-    """A change in a few words: `+ Route 254 10.16.0.0/16`."""
-    sign = "+" if isinstance(change, Insert) else "-" if isinstance(change, Delete) else "~"
-    key = change.key if isinstance(change.key, str) else " ".join(map(str, change.key))
-    return f"{sign} {change.table} {key}"

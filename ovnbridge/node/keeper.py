@@ -11,9 +11,9 @@ from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
-from ovnbridge.engine.diff import Change, Differ, Owns
+from ovnbridge.engine.diff import ActualRow, Change, Differ, Owns
 from ovnbridge.model.kernel import KERNEL
-from ovnbridge.model.ovn import Atom
+from ovnbridge.model.ovn import Atom, Key
 from ovnbridge.node.kernel_tables import KernelTables, Rows
 from ovnbridge.observe.log import logger
 
@@ -105,6 +105,10 @@ class Keeper:
         """What would be written now, everything read anew (`plan`)."""
         self.rows.rows = await self.facility.read(self._desired)
         return [change for key in self._all() for change in self._differ.diff(*key)]
+
+    def find(self, table: str, key: Key) -> ActualRow | None:
+        """A row as it was last read or written."""
+        return self.rows.find(table, key)
 
     def _all(self) -> dict[RowKey, None]:
         """Desired rows and existing ones, by rank."""

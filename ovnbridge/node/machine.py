@@ -1,8 +1,8 @@
 """The node's engine: World → units of `node/compile` → desired rows → keepers of Open vSwitch and the kernel.
 
 The World is filled by `cluster` (Kubernetes), `host` (this machine) and `ports` (what CNI requests have made).
-Notifications of nftables wake the comparison here, those of routes and rules come through `host`, which listens to them
-anyway.
+Notifications of nftables and sysctls wake the comparison here. Those of routes and rules come through `host`, which
+listens to them anyway.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import ActualRow, Change
 from ovnbridge.engine.engine import Engine, Query
 from ovnbridge.model.kernel import LINK, NFTABLES
+from ovnbridge.node import host_kernel, sysctls
 from ovnbridge.node.announcer import Announcer
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile.options import HOST_ADDRESSES, OPTIONS, NodeOptions
@@ -76,10 +77,10 @@ class Machine:
         self.macs = Keeper(StaticMacs(switch), desired, self._owns, always_read=True)
         self.qdiscs = Qdiscs(kernel)
         self.limits = Keeper(self.qdiscs, desired, self._owns, always_read=True)
+        self.settings = Keeper(sysctls.Sysctls(), desired, self._owns, always_read=True)
         self.links: set[str] = set()
         """Names of the links that units have spoken of; `host` listens for them."""
         self._cluster = cluster
-        self._options = options
         self._running = False
         self._wake = asyncio.Event()
         self._surveyed = asyncio.Event()
@@ -89,7 +90,17 @@ class Machine:
     @property
     def kernel_keepers(self) -> tuple[Keeper, ...]:
         """Those of the kernel's facilities."""
-        return self.rules, self.routes, self.firewall, self.senders, self.addresses, self.health, self.limits, self.macs
+        return (
+            self.rules,
+            self.routes,
+            self.firewall,
+            self.senders,
+            self.addresses,
+            self.health,
+            self.limits,
+            self.macs,
+            self.settings,
+        )
 
     @property
     def keepers(self) -> tuple[SwitchKeeper | Keeper, ...]:
@@ -132,7 +143,10 @@ class Machine:
         self._running = True
         await self._settle()
         self.switch.touch([("Mirror", key) for key in self.switch.replica.keys("Mirror")])  # wanted in an earlier life
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor:
+        with (
+            socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
+            host_kernel.watching(sysctls.of_all_links, self.settings.look, sysctls.NOTIFICATIONS),
+        ):
             monitor.bind((0, _NFTABLES_GROUP))
             monitor.setblocking(False)
             loop = asyncio.get_running_loop()
@@ -169,29 +183,30 @@ class Machine:
         return self.engine.ask(Query(question, arguments))  # type: ignore[no-any-return]
 
     async def report(self) -> dict[str, Any]:
-        """Every row that is wanted or differs: what it is, which unit wants it, and what would be written to it now."""
-        changes: dict[RowKey, list[str]] = {}
+        """Every row that is wanted or differs, for `plan`, `explain` and `doctor` (`operations/node_report.py`)."""
+        changes: dict[RowKey, list[Change]] = {}
         for change in await self.compare():
-            changes.setdefault((change.table, change.key), []).append(type(change).__name__.lower())
-        desired = self.engine.desired
-        keys = dict.fromkeys((*desired.row_keys(), *changes))
-        rows = [
-            {
-                "table": table,
-                "key": key,
-                "wanted_by": [f"{unit.unit} {unit.key}".strip() for unit in desired.units_of_row(table, key)],
-                "columns": dict(row.columns) if (row := desired.row(table, key)) is not None else {},
-                "elements": len(desired.members(table, key).get("elements", ())),
-                "to_write": changes.get((table, key), []),
-            }
-            for table, key in sorted(keys, key=str)
-        ]
-        refused = {" ".join(map(str, key)): why for keeper in self.keepers for key, why in keeper.problems.items()}
-        return {"rows": msgspec.to_builtins(rows), "refused": refused}
+            changes.setdefault((change.table, change.key), []).append(change)
+        keys = sorted({*self.engine.desired.row_keys(), *changes}, key=str)
+        rows = [self._reported(key, changes.get(key, ())) for key in keys]
+        return {"node": self.node_name, "rows": msgspec.to_builtins(rows)}
 
-    async def options(self) -> dict[str, Any]:
-        """The flags that units read: `doctor` runs them with the same."""
-        return msgspec.structs.asdict(self._options)
+    def _reported(self, at: RowKey, changes: Iterable[Change]) -> dict[str, Any]:
+        desired, keeper = self.engine.desired, next(keeper for keeper in self.keepers if at[0] in keeper.tables)
+        wanted, actual, units = desired.row(*at), keeper.find(*at), desired.units_of_row(*at)
+        members = {column: sorted(values, key=str) for column, values in desired.members(*at).items()}
+        kinds = {kind.resource.kind for kind in self._cluster.features.kinds}
+        read = {cell for unit in units for cell in self.engine.causes(unit) if cell.space in kinds}
+        return {
+            "table": at[0],
+            "key": at[1],
+            "desired": {**wanted.columns, **members} if wanted is not None else None,
+            "actual": dict(actual.columns) if actual is not None else None,
+            "wanted_by": [f"{unit.unit} {unit.key}".strip() for unit in units],
+            "because": sorted(f"{cell.space} {cell.key}" for cell in read if self.world.get(cell.space, cell.key)),
+            "changes": [type(change).__name__.lower() for change in changes],
+            "refused": keeper.problems.get(at, ""),
+        }
 
     async def _settle(self) -> None:
         self._wake.clear()

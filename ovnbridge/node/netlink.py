@@ -81,13 +81,16 @@ class NetlinkError(OSError):
 
 
 class Netlink:
-    """One NETLINK_ROUTE socket of the network namespace that the thread is in when it is made."""
+    """One NETLINK_ROUTE socket of the network namespace that the thread is in when it is made.
 
-    def __init__(self, *, groups: int = 0) -> None:
+    `groups`: the notifications that it receives. Its requests count up from `sequence`.
+    """
+
+    def __init__(self, *, groups: int = 0, sequence: int = 0) -> None:
         self.socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
         self.socket.bind((0, groups))
-        self._sequence = 0
+        self._sequence = sequence
 
     def __enter__(self) -> Netlink:
         return self

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
-from ovnbridge.engine.diff import Change, Differ, Owns
+from ovnbridge.engine.diff import ActualRow, Change, Differ, Owns
 from ovnbridge.engine.feature import Features
 from ovnbridge.engine.world import World
 from ovnbridge.model.ovn import OPEN_VSWITCH, Key
@@ -69,6 +69,10 @@ class SwitchKeeper:
         """What would be written now."""
         keys = [key for key in self._desired.row_keys() if key[0] in self.tables]
         return [change for key in keys for change in self._differ.diff(*key)]
+
+    def find(self, table: str, key: Key) -> ActualRow | None:
+        """A row as the database has it."""
+        return self.replica.find(table, key)
 
     def look(self) -> None:
         """Compare the wanted rows that have changed in the database; units know of it by now."""

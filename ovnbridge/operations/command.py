@@ -14,7 +14,7 @@ from typing import Any, NoReturn
 from ovnbridge.controller import SB_COLUMNS, ControllerState
 from ovnbridge.model.text import printable
 from ovnbridge.observe.log import configure
-from ovnbridge.operations import archive, doctor, node_rules, policy_command, status, sysdump, trace, uninstall
+from ovnbridge.operations import archive, doctor, node_report, policy_command, status, sysdump, trace, uninstall
 from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.explain import (
     explain_object,
@@ -43,10 +43,11 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     """Add all commands of this package."""
     plan = subparsers.add_parser(
         "plan",
-        help="what the controller would write; exit status 2 when that is not nothing",
+        help="what the controller, or with --node a node's agent, would write; exit status 2 when that is not nothing",
         description=FLAGS_TOO,
     )
     _add_inputs(plan)
+    node_report.add_arguments(plan)
     plan.set_defaults(run=_runner(_plan))
     explain = subparsers.add_parser(
         "explain",
@@ -58,6 +59,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         "name", metavar="NAME", help="a row's natural key or parts of it, with | between; an object's name"
     )
     _add_inputs(explain)
+    node_report.add_arguments(explain)
     explain.set_defaults(run=_runner(_explain))
     seen = subparsers.add_parser(
         "status",
@@ -80,7 +82,6 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     _add_inputs(path)
     path.set_defaults(run=_runner(_trace))
     doctor.add_command(subparsers, _add_inputs, _runner, _state)
-    node_rules.add_command(subparsers, _runner)
     policy_command.add_command(subparsers, _add_inputs, _runner, _compiled)
     sysdump.add_command(subparsers, _runner, _sources)
     uninstall.add_command(subparsers)
@@ -194,7 +195,26 @@ async def _compiled(values: argparse.Namespace) -> ControllerState:
     return state
 
 
+async def _node_rows(values: argparse.Namespace) -> list[node_report.NodeRow]:
+    if values.from_dir is not None:
+        raise InputError("--node asks a running agent, and cannot read files")
+    _settings(values)  # refuses unknown arguments
+    return await node_report.node_rows(values.agent_port, values.node)
+
+
+async def _plan_node(values: argparse.Namespace) -> int:
+    rows = await _node_rows(values)
+    differing = [row for row in rows if row.changes]
+    if values.output == "json":
+        sys.stdout.buffer.write(as_json({"operations": differing, "summary": {"rows": len(rows)}}))
+    else:
+        print(as_text(node_report.plan_lines(rows)))
+    return _DIFFERENT if differing else 0
+
+
 async def _plan(values: argparse.Namespace) -> int:
+    if values.node is not None:
+        return await _plan_node(values)
     state, notes, settings = await _state(values)
     report = PlanReport(state, await dry_run(state, compile_options(settings)), notes)
     if values.output == "json":
@@ -207,6 +227,18 @@ async def _plan(values: argparse.Namespace) -> int:
 
 
 async def _explain(values: argparse.Namespace) -> int:
+    if values.node is not None:
+        found = node_report.explained(await _node_rows(values), values.what, values.name)
+    else:
+        found = await _explained(values)
+    if values.output == "json":
+        sys.stdout.buffer.write(as_json(found))
+    else:
+        print("\n\n".join(as_text(_text(entry)) for entry in found))
+    return 0
+
+
+async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
     state, notes, settings = await _state(values)
     await dry_run(state, compile_options(settings))
     kind, table = find_kind(values.what), find_table(values.what)
@@ -216,16 +248,12 @@ async def _explain(values: argparse.Namespace) -> int:
             raise InputError(said)
         print(f"ovnbridge: {said}", file=sys.stderr)
     if table is not None:
-        found = [explain_row(state, row) for row in rows_named(state, table, values.name)]
-    elif kind is not None:
-        found = [explain_object(state, kind, object_key(state, kind, values.name))]
-    else:
-        raise unknown(state, values.what)
-    if values.output == "json":
-        sys.stdout.buffer.write(as_json(found))
-    else:
-        print("\n\n".join(as_text(_text(entry)) for entry in found))
-    return 0
+        return [explain_row(state, row) for row in rows_named(state, table, values.name)]
+    if kind is not None:
+        return [explain_object(state, kind, object_key(state, kind, values.name))]
+    if state.unread_table(values.what) is None and (table := node_report.node_table(values.what)):
+        raise InputError(f"{table} is a table of nodes: add --node NAME")
+    raise unknown(state, values.what)
 
 
 async def _status(values: argparse.Namespace) -> int:
@@ -265,13 +293,15 @@ def _text(entry: Mapping[str, Any], indent: str = "") -> list[str]:
     """An explanation for people; entries of a list begin with a dash."""
     lines = []
     for name, value in entry.items():
-        if name == "key" and isinstance(value, list):
+        if name == "key" and isinstance(value, list | tuple):
             value = key_text(value)
+        elif name == "rules" and isinstance(value, str):  # of a chain
+            value = value.splitlines()
         if not value and value is not False and value != 0:
             lines.append(f"{indent}{name}: none")
         elif isinstance(value, dict):
             lines += [f"{indent}{name}:", *_text(value, indent + "  ")]
-        elif isinstance(value, list):
+        elif isinstance(value, list | tuple):
             lines.append(f"{indent}{name}:")
             for part in value:
                 first, *more = _text(part) if isinstance(part, dict) else [str(part)]

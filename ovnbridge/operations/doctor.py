@@ -33,6 +33,7 @@ from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding
 from ovnbridge.operations.foreign import foreign_entries
 from ovnbridge.operations.inputs import FLAGS_TOO, InputError, Malformed, Notes
 from ovnbridge.operations.live import SECONDS, Unreadable, loaded, open_connection
+from ovnbridge.operations.node_report import AGENT_PORT
 from ovnbridge.operations.words import as_json, as_text, change_text, key_text, not_examined, write_text
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles
@@ -42,7 +43,6 @@ from ovnbridge.roles.ovn import northbound_remotes, southbound_remotes, tls_file
 _FINDINGS: Final = 2
 _SEVERITIES: Final = ("error", "warning", "note")
 _CONTROLLER_PORT: Final = 10660
-_AGENT_PORT: Final = 10665
 _SB_COLUMNS: Final = {**SB_COLUMNS, "Port_Binding": ("logical_port", "chassis", "up", "type")}
 
 Read: TypeAlias = Callable[
@@ -71,7 +71,7 @@ def add_command(
     parser.add_argument("--node", nargs="?", const=socket.gethostname().lower(), default="", metavar="NAME",
                         help="look at this machine too, which is the node NAME (its host name by default)")  # fmt: skip
     parser.add_argument("--ovs", default="unix:/run/openvswitch/db.sock", help="database of the local Open vSwitch")
-    parser.add_argument("--agent-port", type=int, default=_AGENT_PORT, help="port of the node's agent; 0: not asked")
+    parser.add_argument("--agent-port", type=int, default=AGENT_PORT, help="port of the node's agent; 0: not asked")
     parser.add_argument("--fix", action="store_true", help="ask the controller that leads to compare everything")
     parser.add_argument("--controller", default="", metavar="URL", help="where that is; found by its lease when absent")
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any, Final
 
 from ovnbridge.compile.chassis import CHASSIS
@@ -67,14 +67,19 @@ def unknown(state: ControllerState, name: str) -> InputError:
 
 
 def rows_named(state: ControllerState, table: str, name: str) -> list[RowKey]:
-    """Rows of a table, desired or existing, by their natural key; raises InputError with suggestions for none.
+    """Rows of a table, desired or existing, that `name` finds (`matching`)."""
+    keys = {key for found, key in state.engine.desired.row_keys() if found == table}
+    keys.update(key for found, key in state.engine.desired.member_keys() if found == table)
+    keys.update(state.replica_of(table).keys(table))
+    return [(table, key) for key in matching(table, keys, name)]
+
+
+def matching(table: str, keys: Collection[Key], name: str) -> list[Key]:
+    """The natural keys that a person means by `name`; raises InputError with suggestions for none.
 
     The key may be written as it is printed (`ovn-cluster | 30000 | ip4.dst == 192.0.2.1`). Otherwise every part
     between bars must be, or else be in, some part of the key: `31000`, `ovn-cluster | 10.16.0.0/16`.
     """
-    keys = {key for found, key in state.engine.desired.row_keys() if found == table}
-    keys.update(key for found, key in state.engine.desired.member_keys() if found == table)
-    keys.update(state.replica_of(table).keys(table))
     wanted = [part.strip() for part in name.split("|") if part.strip()]
     tests = (
         lambda key: key_text(key) == name or not key,
@@ -84,7 +89,7 @@ def rows_named(state: ControllerState, table: str, name: str) -> list[RowKey]:
     for test in tests:
         found = sorted(filter(test, keys), key=str)
         if found:
-            return [(table, key) for key in found]
+            return found
     raise InputError(f"no {table} {name!r} is there or wanted{_did_you_mean(name, map(key_text, keys))}")
 
 

@@ -10,10 +10,11 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.model.kube import Node
+from ovnbridge.model.ovn import Key
 from ovnbridge.node import host_kernel, netns
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.host_kernel import HostState
-from ovnbridge.node.inspection import described, differences
+from ovnbridge.node.inspection import differences
 from ovnbridge.node.names import NODE_INTERFACE, pod_of
 from ovnbridge.node.netlink import Netlink
 from ovnbridge.node.nftables import NftError
@@ -24,7 +25,7 @@ from ovnbridge.operations.doctor_node import NodeFacts, Port
 from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.inputs import InputError
 from ovnbridge.operations.live import SECONDS, Unreadable, loaded
-from ovnbridge.operations.node_rules import ask_agent
+from ovnbridge.operations.node_report import ask_agent, change_line, node_rows
 from ovnbridge.ovsdb.client import Database
 
 _AGENT_SECONDS: Final = 2.0
@@ -69,20 +70,15 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
         bridges=frozenset(row["name"] for row in database.rows["Bridge"].values()),
         ports=ports,
         attached=frozenset(requests),
-        kernel=await _kernel(cluster, await _options(cluster, node, ids, agent_port), database),
+        kernel=await _kernel(cluster, _guessed_options(cluster, node, ids), database, agent_port),
         mtu_request=requests.get(NODE_INTERFACE, 0),
         links=await asyncio.to_thread(_with_links, host, ports),
         controller=await _controller_status(),
     )
 
 
-async def _options(cluster: Facts, node: Node, ids: Mapping[str, str], agent_port: int) -> NodeOptions:
-    """The agent's flags as it tells them; without an agent, as far as the controller's and Open vSwitch tell them."""
-    if agent_port:
-        with suppress(InputError):
-            return msgspec.json.decode(
-                await ask_agent(agent_port, "POST", "/options", _AGENT_SECONDS), type=NodeOptions
-            )
+def _guessed_options(cluster: Facts, node: Node, ids: Mapping[str, str]) -> NodeOptions:
+    """The agent's flags, as far as the controller's flags and Open vSwitch tell them."""
     given = cluster.options
     return NodeOptions(
         node_name=node.metadata.name,
@@ -93,13 +89,21 @@ async def _options(cluster: Facts, node: Node, ids: Mapping[str, str], agent_por
     )
 
 
-async def _kernel(cluster: Facts, options: NodeOptions, database: Database) -> tuple[str, ...]:
-    """What the node's agent would change in Open vSwitch and in the kernel, a sentence each."""
+async def _kernel(cluster: Facts, options: NodeOptions, database: Database, agent_port: int) -> tuple[str, ...]:
+    """What the agent would change in Open vSwitch and the kernel. It is asked; if it is away, its units run here."""
+    if agent_port:
+        with suppress(InputError):
+            rows = await node_rows(agent_port, seconds=SECONDS)
+            return tuple(_would(row.changes[-1], row.table, row.key) for row in rows if row.changes)
     try:
         changes = await differences(cluster.objects, options, database)
     except (OSError, NftError) as error:
         return (f"the kernel's rules cannot be read: {error}",)
-    return tuple(f"the agent would write {described(change)}" for change in changes)
+    return tuple(_would(type(change).__name__.lower(), change.table, change.key) for change in changes)
+
+
+def _would(verb: str, table: str, key: Key) -> str:
+    return f"the agent would {change_line(verb, table, key)}"
 
 
 def _with_links(host: HostState, ports: tuple[Port, ...]) -> dict[str, HostLink]:

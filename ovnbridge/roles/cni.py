@@ -90,8 +90,7 @@ class CniRole:
         shared.health.live("cni", agent.alive)
         shared.health.ready("cni", agent.not_ready)
         shared.health.before_scrape(lambda: traffic.publish(agent.machine, shared.health.metrics))
-        shared.health.action("kernel", agent.machine.report, refusal="ask on the node itself: ovnbridge node")
-        shared.health.action("options", agent.machine.options, refusal="ask on the node itself")
+        shared.health.action("rows", agent.machine.report, refusal="ask on the node itself: ovnbridge plan --node")
         if settings.enable_metrics and settings.pprof_port:
             await serve(settings, shared, settings.pprof_port, pod_ips)
 

@@ -37,7 +37,7 @@ async def serve(settings: argparse.Namespace, shared: Shared, port: int, pod_ips
     local = os.environ.get("ENABLE_BIND_LOCAL_IP", "").lower() == "true"
     if settings.secure_serving:
         shared.health.secure(await _context(settings), Guard(await shared.connection()))
-    # Loopback too: actions are for callers there (`ovnbridge node`, `doctor --fix`).
+    # Loopback too: actions are for callers there (`plan --node`, `doctor --fix`).
     for address in dict.fromkeys((*pod_ips, "127.0.0.1")) if local and pod_ips else ("0.0.0.0",):
         await shared.health.listen(address, port)
 

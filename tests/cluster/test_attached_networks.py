@@ -15,6 +15,7 @@ import pytest_asyncio
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
+from tests.support import manifests
 from tests.support.attachments import ATTACHMENTS
 from tests.support.manifests import apply
 from tests.support.waiting import until
@@ -46,8 +47,7 @@ fi 3>&1 >&2
 
 def pod(name: str, node: str, **notes: str) -> Json:
     notes = {"k8s.v1.cni.cncf.io/networks": "storage"} | {k.replace("__", "/"): v for k, v in notes.items()}
-    spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": notes}, "spec": spec}
+    return manifests.pod(name, node, notes)
 
 
 async def define(lab: Lab) -> None:

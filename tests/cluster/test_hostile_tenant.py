@@ -18,8 +18,9 @@ from ovnbridge_lab.client import ApiError
 from test_restart_and_drift import leading
 
 from ovnbridge.model.resource import POD
+from tests.support import manifests
 from tests.support.army import NETWORKS, NOTES, STRINGS
-from tests.support.manifests import apply
+from tests.support.manifests import apply, ovn
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -41,13 +42,8 @@ async def secure() -> AsyncIterator[Cluster]:
 
 
 def pod(name: str, space: str, node: str, **notes: str) -> dict[str, Any]:
-    meta = {"name": name, "namespace": space, "annotations": notes}
-    spec = {"nodeName": node, "containers": [{"name": "c", "image": "busybox", "command": ["sleep", "infinity"]}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec}
-
-
-def ovn(**notes: str) -> dict[str, str]:
-    return {f"ovn.kubernetes.io/{name}": value for name, value in notes.items()}
+    container = {"image": "busybox", "command": ["sleep", "infinity"]}
+    return manifests.pod(name, node, notes, namespace=space, container=container)
 
 
 async def said(cluster: Cluster, name: str, space: str, reason: str) -> str:

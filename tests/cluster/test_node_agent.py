@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import sys
 from collections.abc import AsyncIterator
@@ -12,6 +13,7 @@ import pytest_asyncio
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
+from tests.support import manifests
 from tests.support.manifests import apply
 from tests.support.waiting import until
 
@@ -92,21 +94,22 @@ async def on_node1(lab: Lab, *arguments: str) -> str:
     return done.stdout + done.stderr
 
 
+async def slow_pod(lab: Lab) -> None:
+    await apply(lab, manifests.pod("slow", "node1", manifests.ovn(egress_rate="10")))
+    await lab.kubectl("wait", "--for=condition=Ready", "pod/slow")
+
+
 async def test_what_is_lost_while_the_agent_is_away_is_told_and_comes_back(lab: Lab) -> None:
     """The agent speaks TLS, is bound to its node's address as in the chart, and has flags that add rules."""
-    meta = {"name": "slow", "annotations": {"ovn.kubernetes.io/egress_rate": "10"}}
-    spec = {"nodeName": "node1", "containers": [{"name": "c", "image": "x"}]}
-    await apply(lab, {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec})
-    await lab.kubectl("wait", "--for=condition=Ready", "pod/slow")
+    await slow_pod(lab)
     assert "0 errors" in await on_node1(lab, "doctor", "--node", "node1")
-    assert "Link ovn0: as wanted; wanted by node-port" in await on_node1(lab, "node")
 
     await lab.component("cni-node1").stop()
     await lab.exec("slow", "tc", "qdisc", "del", "dev", "eth0", "root")
     await lab.node_exec("node1", "ip", "link", "set", "ovn0", "txqueuelen", "5")
     said = await on_node1(lab, "doctor", "--node", "node1")
-    assert "would write ~ Qdisc" in said
-    assert "would write ~ Link ovn0" in said
+    assert "would update Qdisc" in said
+    assert "would update Link ovn0" in said
     await lab.component("cni-node1").start()
 
     async def back() -> bool:
@@ -114,3 +117,46 @@ async def test_what_is_lost_while_the_agent_is_away_is_told_and_comes_back(lab: 
         return "qlen 1000" in link.stdout and "rate 10Mbit" in (await lab.exec("slow", "tc", "qdisc")).stdout
 
     await until(back, what="the limit and the link as they were")
+
+
+@pytest.mark.parametrize("edit", ["del dev eth0 root", "change dev eth0 root tbf rate 1gbit burst 1m limit 1m"])
+async def test_a_pod_that_lifts_its_limit_gets_it_back(lab: Lab, edit: str) -> None:
+    await slow_pod(lab)
+
+    async def limited() -> bool:
+        return "rate 10Mbit" in (await lab.exec("slow", "tc", "qdisc")).stdout
+
+    await until(limited, what="the limit at first")
+    await lab.exec("slow", "tc", "qdisc", *edit.split())
+    await until(limited, timeout=5, what="the limit again")
+
+
+async def test_plan_and_explain_tell_about_a_node(lab: Lab) -> None:
+    async def nothing_to_write() -> bool:
+        return (await on_node1(lab, "plan", "--node")).startswith("Node: 0 to write, ")
+
+    await until(nothing_to_write, what="an empty plan")
+    (route,) = json.loads(await on_node1(lab, "explain", "route", "10.16.0.0/16", "--node", "--output=json"))
+    assert route["desired"]["gateway"] == route["actual"]["gateway"] == "100.64.0.1"
+    assert "Subnet ovn-default" in route["because"]
+    assert "iface-id: node-node1" in await on_node1(lab, "explain", "Interface", "ovn0", "--node", "node1")
+    assert "masquerade" in await on_node1(lab, "explain", "NftChain", "translate", "--node")
+    assert "this machine is node node1" in await on_node1(lab, "plan", "--node", "node2")
+    assert "tables: Bridge, " in await on_node1(lab, "explain", "Logical_Switch", "join", "--node")
+
+    # Nobody but this process may change the table: the agent's accept is refused, and stays in the plan.
+    table = "table inet firewalld { flags owner; chain filter_FORWARD { type filter hook forward priority 10; }; }"
+    prefix = await lab.remote.in_machine("node1")
+    owner = await asyncio.create_subprocess_exec(*prefix, "nft", "-i", stdin=asyncio.subprocess.PIPE)
+    assert owner.stdin is not None
+    owner.stdin.write(f"{table}\n".encode())
+
+    async def refused() -> bool:
+        said = await on_node1(lab, "plan", "--node")
+        return said.startswith("update HostChain inet | firewalld | filter_FORWARD; wanted by forwarding\n  refused: ")
+
+    try:
+        await until(refused, what="a refused row in the plan")
+    finally:
+        owner.stdin.close()
+        await owner.wait()

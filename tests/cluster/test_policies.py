@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from cluster_harness import Cluster
 
+from tests.support import manifests
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -67,16 +68,11 @@ WEB = "10.16.7.7"
 
 
 def pod(name: str, app: str, node: str, **notes: str) -> dict[str, Any]:
-    told = {f"ovn.kubernetes.io/{key}": value for key, value in notes.items()}
-    container = {"name": "c", "image": "x", "command": ["/usr/bin/python3", "-m", "http.server", "8080"]}
+    container = {"command": ["/usr/bin/python3", "-m", "http.server", "8080"]}
     container |= {"ports": [{"name": "http", "containerPort": 8080}]}
     container |= {"readinessProbe": {"httpGet": {"path": "/", "port": 8080}, "periodSeconds": 1}}
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "namespace": "shop", "labels": {"app": app}, "annotations": told},
-        "spec": {"nodeName": node, "terminationGracePeriodSeconds": 0, "containers": [container]},
-    }
+    made = {"namespace": "shop", "labels": {"app": app}, "container": container, "terminationGracePeriodSeconds": 0}
+    return manifests.pod(name, node, manifests.ovn(**notes), **made)
 
 
 def policy(selector: Any, peer: Any, log: bool = False) -> str:

@@ -21,6 +21,7 @@ from ovnbridge_lab import Lab
 from ovnbridge_lab.informer import Informer
 
 from ovnbridge.model.resource import POD
+from tests.support import manifests
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -30,16 +31,7 @@ CROWD = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name"
 
 
 def pod(number: int) -> dict[str, Any]:
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": f"p{number}", "namespace": "crowd"},
-        "spec": {
-            "nodeName": f"node{number % 3 + 1}",
-            "terminationGracePeriodSeconds": 0,
-            "containers": [{"name": "c", "image": "x"}],
-        },
-    }
+    return manifests.pod(f"p{number}", f"node{number % 3 + 1}", namespace="crowd", terminationGracePeriodSeconds=0)
 
 
 async def create(cluster: Cluster, numbers: range) -> None:

@@ -12,6 +12,7 @@ import pytest_asyncio
 from cluster_harness import Cluster
 from ovnbridge_lab import Lab, Network
 
+from tests.support import manifests
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -59,9 +60,8 @@ ELSEWHERE = {
 
 def pod(name: str, node: str, *command: str, **labels: str) -> dict[str, Any]:
     address = {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}
-    container = {"name": "c", "image": "python", "command": list(command), "env": [address]}
-    meta = {"name": name, "labels": labels}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": {"nodeName": node, "containers": [container]}}
+    container = {"image": "python", "command": list(command), "env": [address]}
+    return manifests.pod(name, node, labels=labels, container=container)
 
 
 def server(name: str, node: str, **labels: str) -> dict[str, Any]:

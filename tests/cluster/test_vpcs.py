@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from cluster_harness import Cluster
 
+from tests.support import manifests
 from tests.support.manifests import apply
 from tests.support.waiting import until
 
@@ -32,19 +33,8 @@ def subnet(name: str, **spec: Any) -> Json:
 def pod(key: str, node: int, **notes: str) -> Json:
     """`key` is `namespace/name`; the pod answers HTTP on port 80 with its name."""
     space, _, name = key.partition("/")
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {
-            "name": name,
-            "namespace": space,
-            "annotations": {f"{NOTE}/{note}": value for note, value in notes.items()},
-        },
-        "spec": {
-            "nodeName": f"node{node}",
-            "containers": [{"name": "c", "image": "x", "ports": [{"containerPort": 80}]}],
-        },
-    }
+    container = {"ports": [{"containerPort": 80}]}
+    return manifests.pod(name, f"node{node}", manifests.ovn(**notes), namespace=space, container=container)
 
 
 async def bound(cluster: Cluster, *names: str) -> None:

@@ -19,7 +19,7 @@ from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Lab, Network
 from test_gateway_switch import tell
 
-from tests.support.manifests import apply
+from tests.support.manifests import apply, ovn, pod
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -62,23 +62,16 @@ SUBNETS: dict[str, dict[str, Any]] = {
         "policyRoutingTableID": 1001,
     },
 }
-PODS = {
-    **{name: (name, "") for name in SUBNETS},
-    "choosy": ("choosy", "10.65.0.2,fd00:10:65::2"),
-    "choosy-forward": ("choosy", "10.65.0.9,fd00:10:65::9"),
-}
+PODS = (
+    *(pod(name, "node1", subnet=name) for name in SUBNETS if name != "choosy"),
+    pod("choosy", "node1", ovn(ip_address="10.65.0.2,fd00:10:65::2"), subnet="choosy"),
+    pod("choosy-forward", "node1", ovn(ip_address="10.65.0.9,fd00:10:65::9"), subnet="choosy"),
+)
 
 
 def subnet(name: str, **changes: Any) -> dict[str, Any]:
     spec = {**SUBNETS[name], **changes}
     return {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": name}, "spec": spec}
-
-
-def pod(name: str, place: str, address: str = "") -> dict[str, Any]:
-    notes = {"ovn.kubernetes.io/logical_switch": place} | ({"ovn.kubernetes.io/ip_address": address} if address else {})
-    meta = {"name": name, "namespace": "default", "annotations": notes}
-    spec = {"nodeName": "node1", "containers": [{"name": "c", "image": "x"}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec}
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -93,7 +86,7 @@ async def out() -> AsyncIterator[Cluster]:
         cluster = Cluster(lab, counts_requests=False)
         await lab.node_exec("node3", "ip", "address", "add", f"{OWN[0]}/24", "dev", "br-phy")
         await apply(lab, *(subnet(name) for name in SUBNETS))
-        await apply(lab, *(pod(name, *place) for name, place in PODS.items()))
+        await apply(lab, *PODS)
         await lab.wait_pods("default")
         yield cluster
 
@@ -314,6 +307,8 @@ REPAIRS = {
         f"! nft list chain {OURS} outgoing | grep -w accept$",
     ),
     "all rules": ("nft flush ruleset", f"nft list chain {OURS} outgoing | grep exceptions6"),
+    "forwarding": ("sysctl -w net.ipv4.ip_forward=0", "sysctl -n net.ipv4.ip_forward | grep 1"),
+    "forwarding of IPv6": ("sysctl -w net.ipv6.conf.all.forwarding=0", "sysctl net.ipv6.conf.all.forwarding | grep 1"),
     "address of ovn0": ("ip address flush dev ovn0", "ip address show dev ovn0 | grep 100.64.0"),
     "ovn0 is down": ("ip link set ovn0 down", "ip route | grep 10.61.0.0/24"),
     "port of ovn0": (f"{VSCTL} del-port ovn0", "ip route | grep 10.61.0.0/24"),
@@ -324,6 +319,10 @@ REPAIRS = {
     ),
     "integration bridge": (f"{VSCTL} del-br br-int", f"{POD_PORT} | grep _h && ip route | grep 10.61.0.0/24"),
     "limit of a pod": (f"tc qdisc del dev $({POD_PORT}) root", f"tc qdisc show dev $({POD_PORT}) | grep tbf"),
+    "rate of a limit": (
+        f"tc qdisc change dev $({POD_PORT}) root tbf rate 1gbit burst 1m limit 1m",
+        f"tc qdisc show dev $({POD_PORT}) | grep 'rate 100Mbit'",
+    ),
     "queues of a pod": (f"{VSCTL} clear Port $({POD_PORT}) qos", f"{VSCTL} get Port $({POD_PORT}) qos | grep -e -"),
     "mirror": (f"{VSCTL} clear Bridge br-int mirrors", f"{VSCTL} get Mirror m0 output_port | grep -e -"),
     "port of the mirror": (f"{VSCTL} del-port mirror0", "ip link show up mirror0 | grep mirror0"),

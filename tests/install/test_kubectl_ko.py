@@ -87,6 +87,8 @@ async def test_what_is_in_ovn_and_open_vswitch(cluster: Lab) -> None:
         "doctor": "0 errors",
         "plan": "Kubernetes: 0 writes",
         "status --wait 60": "all is well",
+        "plan --node node2": "Node: 0 to write",
+        "explain route 10.16.0.0/16 --node=node1": "Subnet ovn-default",
         "env-check": "01-kube-ovn.conflist",
         "help": "KUBE_OVN_NS",
     }.items():

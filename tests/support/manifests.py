@@ -14,10 +14,23 @@ async def apply(lab: Lab, *objects: dict[str, Any]) -> None:
 
 
 def pod(
-    name: str, node: str, notes: Mapping[str, str] | None = None, *, namespace: str = "default", subnet: str = ""
+    name: str,
+    node: str,
+    notes: Mapping[str, str] | None = None,
+    *,
+    namespace: str = "default",
+    subnet: str = "",
+    labels: Mapping[str, str] | None = None,
+    container: Mapping[str, Any] | None = None,
+    **spec: Any,
 ) -> dict[str, Any]:
-    """A pod that does nothing. `notes` are its annotations."""
-    annotations = {**(notes or {}), **({"ovn.kubernetes.io/logical_switch": subnet} if subnet else {})}
-    meta = {"name": name, "namespace": namespace, "annotations": annotations}
-    spec = {"nodeName": node, "containers": [{"name": "c", "image": "x"}]}
+    """A pod that does nothing, unless `container` has a command. `notes` are its annotations."""
+    annotations = {**(notes or {}), **(ovn(logical_switch=subnet) if subnet else {})}
+    meta = {"name": name, "namespace": namespace, "annotations": annotations, "labels": {**(labels or {})}}
+    spec |= {"nodeName": node, "containers": [{"name": "c", "image": "x", **(container or {})}]}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec}
+
+
+def ovn(**notes: str) -> dict[str, str]:
+    """Annotations by their short names."""
+    return {f"ovn.kubernetes.io/{name}": value for name, value in notes.items()}

@@ -14,11 +14,13 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.resource import SUBNET
-from ovnbridge.node.compile.options import OPTIONS, options
-from ovnbridge.node.compile.rows import chain, host_chain
+from ovnbridge.model.kube import Node
+from ovnbridge.model.resource import NODE, SUBNET
+from ovnbridge.node.compile.options import OPTIONS, options, this_node
+from ovnbridge.node.compile.rows import chain, host_chain, sysctl
 from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, ranges
 from ovnbridge.node.names import NODE_INTERFACE
+from ovnbridge.node.plan import internal_ips
 
 LEAVING, ARRIVING = "leaving", "arriving"
 """Sets that count packets from and to each subnet."""
@@ -30,6 +32,7 @@ _FIREWALLS: Final = (
     ("legacy ip6", "filter", "INPUT", "FORWARD"),
     ("inet", "firewalld", "filter_INPUT", "filter_FORWARD"),
 )
+_SYSCTLS: Final = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
 _FROM, _TO = f'iifname "{NODE_INTERFACE}"', f'oifname "{NODE_INTERFACE}"'
 
 
@@ -45,6 +48,16 @@ def _forwarding(reader: Reader, _: str) -> Iterator[Item]:
     yield chain("passing", _rules(), hook="filter forward -150")
 
 
+def _sysctls(reader: Reader, _: str) -> Iterator[Item]:
+    """The node forwards the families of its own addresses (spec node A1).
+
+    On a hardened host each `sysctl --system` turns that off, and no pod would reach the outside any more.
+    """
+    node = this_node(reader)
+    if node is not None and options(reader).primary:
+        yield from (sysctl(_SYSCTLS[version], "1") for version in internal_ips(node))
+
+
 def _rules() -> Iterator[str]:
     for way in (_FROM, _TO):
         yield f"{way} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
@@ -53,4 +66,8 @@ def _rules() -> Iterator[str]:
         yield f"{_TO} {word} daddr @{ARRIVING}{ending}"
 
 
-FEATURE = Feature(name="forwarding", kinds=(Kind(SUBNET, Subnet),), units=(Unit("forwarding", OPTIONS, _forwarding),))
+FEATURE = Feature(
+    name="forwarding",
+    kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
+    units=(Unit("forwarding", OPTIONS, _forwarding), Unit("sysctls", OPTIONS, _sysctls)),
+)

@@ -24,6 +24,7 @@ from ovnbridge.model.kernel import (
     ROUTE,
     RULE,
     STATIC_MAC,
+    SYSCTL,
     UDP_SERVICE,
 )
 from ovnbridge.model.ovn import Columns, Ref, Value
@@ -169,9 +170,15 @@ def link(name: str, **columns: Value) -> Row:
     return Row(LINK, name, {"up": True, **columns})
 
 
-def qdisc(name: str, netns: str, limited: Iterable[str]) -> Row:
-    """A pod's interface, named by its host end, has token buckets for these of `ingress` and `egress`."""
-    return Row(QDISC, name, {"netns": netns, "limited": frozenset(limited)})
+def sysctl(name: str, value: str) -> Row:
+    """A setting of the kernel, where the kernel has it."""
+    return Row(SYSCTL, name, {"value": value})
+
+
+def qdisc(name: str, netns: str, limited: Iterable[str], rates: Mapping[str, int]) -> Row:
+    """A pod's interface has token buckets in these directions. `rates`: bytes a second, where they are fixed."""
+    columns = {f"{way}_rate": rate for way, rate in rates.items()}
+    return Row(QDISC, name, {"netns": netns, "limited": frozenset(limited), **columns})
 
 
 def static_mac(bridge: str, vlan: int, mac: str, port: str) -> Row:

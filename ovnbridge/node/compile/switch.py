@@ -21,9 +21,10 @@ from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.resource import NODE, POD, SUBNET
 from ovnbridge.node import plan
+from ovnbridge.node.compile import limits
 from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.provider_network import MAPPINGS, mappings
-from ovnbridge.node.compile.rows import bridge, link, port, qdisc, switch_settings
+from ovnbridge.node.compile.rows import bridge, link, port, switch_settings
 from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, pod_of, provider_of
 from ovnbridge.node.plan import Encapsulation
 
@@ -100,8 +101,7 @@ def _pod_port(reader: Reader, name: str) -> Iterator[Item]:
         yield Row(qos.table, qos.key, {"type": _HANDS_OFF})
     ids = {**wanted.ids, LIMITS: wanted.limits} if wanted.limits else wanted.ids
     yield from port(name, ids, {"qos": qos}, ingress_policing_rate=0)
-    if limited := [way for way in ("ingress", "egress") if f"{way}_rate" in wanted.limits]:
-        yield qdisc(name, ids.get("pod_netns", ""), limited)
+    yield from limits.buckets(name, ids.get("pod_netns", ""), wanted.limits)
 
 
 def _reached(reader: Reader, wanted: PodPort | None) -> PodPort | None:

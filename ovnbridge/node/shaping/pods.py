@@ -2,8 +2,8 @@
 
 Woken by changes of `cluster`; `cni/service` asks for each new interface before its pod starts. A pod without such
 annotations costs a look at its annotations' names. What is in force the node's engine notes on the pod's interface in
-Open vSwitch (`node/ports.py`), so that a restart of the agent changes nothing. The engine finds limits that the
-kernel has lost (`shaping/table.py`).
+Open vSwitch (`node/ports.py`), so that a restart of the agent changes nothing. The engine finds limits that
+somebody has removed or changed (`shaping/table.py`).
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Final
 from ovnbridge.model.kube import Pod
 from ovnbridge.node import host_kernel
 from ovnbridge.node.cluster import PODS, ClusterView
+from ovnbridge.node.compile import limits
 from ovnbridge.node.compile.switch import PodPort
 from ovnbridge.node.kernel import Kernel
 from ovnbridge.node.machine import Machine
@@ -102,7 +103,7 @@ class PodTraffic:
     async def _run(self) -> None:
         await asyncio.gather(self._switch.synced(), self._cluster.pods_synced.wait())
         self._dirty.update(self._cluster.pods)  # some have limits of Kube-OVN, or such as nobody asks for any more
-        with host_kernel.watching(queues.removed, self._keeper.look, queues.NOTIFICATIONS):
+        with host_kernel.watching(queues.changed_by_others, self._keeper.look, queues.NOTIFICATIONS, pods=True):
             while True:
                 self._wake.clear()
                 for key in tuple(self._dirty):
@@ -124,7 +125,7 @@ class PodTraffic:
             return
         async with self._lock:
             for name, port in self._ports.of(pod).items():
-                if not self._shared.known and wishes.SHARED in wishes.from_text(port.limits or ""):
+                if not self._shared.known and limits.SHARED in limits.from_text(port.limits or ""):
                     self._dirty.add(key)  # after a restart: what is in force stays until the pod's part is known
                     continue
                 try:
@@ -136,12 +137,12 @@ class PodTraffic:
                     self._dirty.add(key)
 
     async def _shape(self, pod: Pod, name: str, port: PodPort, *, tell: bool) -> None:
-        meta, before = pod.metadata, wishes.from_text(port.limits or "")
+        meta, before = pod.metadata, limits.from_text(port.limits or "")
         settings, problems = wishes.values(meta.all_annotations(), provider_of(port.ids), before)
         caps = self._shared.caps(name)
-        text, own = wishes.to_text(settings | wishes.shared(caps)), wishes.to_text(settings)
-        before.pop(wishes.SHARED, None)
-        changed = own != wishes.to_text(before)
+        text, own = limits.to_text(settings | limits.shared(caps)), limits.to_text(settings)
+        before.pop(limits.SHARED, None)
+        changed = own != limits.to_text(before)
         if caps or name in self._lost or text != (port.limits or ""):
             try:
                 await self._kernel.run(queues.shape, name, port.ids.get("pod_netns", ""), wishes.shape(settings, caps))

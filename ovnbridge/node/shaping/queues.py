@@ -31,6 +31,8 @@ _SPLITS: Final = 0x00100000
 ever: so it replaces the other with all that waits, which TCP sends again."""
 NOTIFICATIONS: Final = 0x8
 """The kernel's group for them."""
+_OWN, _MOST_REQUESTS = 0xB0000000, 16
+"""Sequence numbers of the requests of `shape`. The kernel repeats them in its notifications."""
 _LINK_AND_HANDLE: Final = struct.Struct("=iI")
 _TICKS: Final = 1_000_000_000 // 64
 """A second in the kernel's units."""
@@ -80,10 +82,10 @@ class CannotDisturb(Exception):
 
 def shape(host: str, path: str, wanted: Shape) -> None:
     """Make it so on both ends of a pair. Raises NamespaceGone, NetlinkError, CannotDisturb."""
-    with Netlink() as outside:
+    with Netlink(sequence=_OWN) as outside:
         link = _host_end(outside, host)
         _set(outside, link.index, [_bucket(link.index, wanted.ingress, link.mtu)] if wanted.ingress else [])
-        with netns.entered(path), Netlink() as inside:
+        with netns.entered(path), Netlink(sequence=_OWN) as inside:
             index = link.peer_index
             bucket = [_bucket(index, wanted.egress, link.mtu)] if wanted.egress else []
             if wanted.disturbance is None:
@@ -101,18 +103,23 @@ def shape(host: str, path: str, wanted: Shape) -> None:
                 raise CannotDisturb from None
 
 
-def limited(host: str, path: str) -> frozenset[str]:
-    """Which of `ingress` and `egress` have a token bucket of ours. Raises NamespaceGone, NetlinkError."""
+def rates(host: str, path: str) -> dict[str, int]:
+    """Bytes a second of our token buckets, by `ingress` and `egress`. Raises NamespaceGone, NetlinkError."""
     with Netlink() as outside:
         link = _host_end(outside, host)
         with netns.entered(path), Netlink() as inside:
             ends = {"ingress": (outside, link.index), "egress": (inside, link.peer_index)}
-            return frozenset(way for way, end in ends.items() if _has_bucket(*end))
+            return {way: _rate(bucket) for way, end in ends.items() for bucket in _buckets(*end)}
 
 
-def removed(data: bytes) -> bool:
-    """Whether these notifications tell that a token bucket of ours is gone."""
-    return any(kind == RTM_DELQDISC and _bucket_link(payload) for kind, _, _, payload in split(data))
+def changed_by_others(data: bytes) -> bool:
+    """Whether these notifications tell that somebody else changed or removed a queueing discipline of ours."""
+    return any(
+        kind in (RTM_NEWQDISC, RTM_DELQDISC)
+        and not _OWN < sequence < _OWN + _MOST_REQUESTS
+        and _link_and_handle(payload)[1] in (_BUCKET, _DISTURBANCE, _INNER_BUCKET)
+        for kind, _, sequence, payload in split(data)
+    )
 
 
 def _host_end(socket: Netlink, host: str) -> HostLink:
@@ -122,15 +129,20 @@ def _host_end(socket: Netlink, host: str) -> HostLink:
     return link
 
 
-def _has_bucket(socket: Netlink, index: int) -> bool:
+def _buckets(socket: Netlink, index: int) -> list[Any]:
+    wanted = ((index, _BUCKET), (index, _INNER_BUCKET))
     every = _message(RTM_GETQDISC, 0, 0, 0, 0, [])
-    return bool(socket.dump(every, reply=RTM_NEWQDISC, keep=lambda payload: _bucket_link(payload) == index))
+    return socket.dump(every, reply=RTM_NEWQDISC, keep=lambda payload: _link_and_handle(payload) in wanted)
 
 
-def _bucket_link(payload: bytes) -> int:
-    """The link's index if a message is about a token bucket of ours, else 0."""
+def _rate(bucket: Any) -> int:
+    """0 for another kind of discipline that somebody gave our handle."""
+    return int(bucket.get(("TCA_OPTIONS", "TCA_TBF_PARMS", "rate"))) if bucket.get("TCA_KIND") == "tbf" else 0
+
+
+def _link_and_handle(payload: bytes) -> tuple[int, int]:
     index, handle = _LINK_AND_HANDLE.unpack_from(payload, 4)
-    return int(index) if handle & ~_SPLITS in (_BUCKET, _INNER_BUCKET) else 0
+    return index, handle & ~_SPLITS
 
 
 def counters() -> tuple[float, dict[str, tuple[int, int]]]:

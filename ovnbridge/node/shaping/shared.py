@@ -15,11 +15,12 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.model.shared_rate import DEMANDS, DIRECTIONS, SHARES, Share, from_text, to_text
 from ovnbridge.node.cluster import NODES, ClusterView
+from ovnbridge.node.compile import limits
 from ovnbridge.node.kernel import Kernel
 from ovnbridge.node.names import provider_of
 from ovnbridge.node.ports import PodPorts
 from ovnbridge.node.reporter import Reporter
-from ovnbridge.node.shaping import queues, wishes
+from ovnbridge.node.shaping import queues
 from ovnbridge.node.shaping.division import Division, Member
 
 _SECONDS: Final = 1.0
@@ -123,8 +124,8 @@ class SharedRates:
             for name, port in self._ports.of(pod).items():
                 groups = tuple(group for group in _groups(pod, provider_of(port.ids)) if group in limited)
                 if groups:
-                    settings = wishes.from_text(port.limits or "")
-                    own = {way: rate for way in DIRECTIONS if (rate := wishes.own_rate(settings, way))}
+                    settings = limits.from_text(port.limits or "")
+                    own = {way: rate for way in DIRECTIONS if (rate := limits.own_rate(settings, way))}
                     found[name] = Member(groups, own)
                     self._owners[name] = key
         return found

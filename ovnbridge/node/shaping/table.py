@@ -1,4 +1,4 @@
-"""Rate limits of pods as rows: whether the kernel has the token buckets that `shaping/pods` has set."""
+"""Rate limits of pods as rows: the token buckets that the kernel has, and their rates."""
 
 from __future__ import annotations
 
@@ -30,8 +30,9 @@ class Qdiscs:
         rows: Rows = {}
         for name, wanted in wanted_rows(desired, QDISC).items():
             with suppress(NamespaceGone):
-                limited = await self._kernel.run(queues.limited, str(name), wanted["netns"])
-                rows[QDISC, name] = {"netns": wanted["netns"], "limited": limited}
+                rates = await self._kernel.run(queues.rates, str(name), wanted["netns"])
+                columns = {f"{way}_rate": rate for way, rate in rates.items()}
+                rows[QDISC, name] = {"netns": wanted["netns"], "limited": frozenset(rates), **columns}
         return rows
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:

@@ -11,11 +11,10 @@ from typing import Final
 
 from ovnbridge.model.names import annotation
 from ovnbridge.model.shared_rate import MEGABIT
+from ovnbridge.node.compile.limits import own_rate
 from ovnbridge.node.compile.mirror import tunnel
 from ovnbridge.node.shaping.queues import Disturbance, Rate, Shape
 
-SHARED: Final = "shared"
-"""Among the settings that are noted: which rates are parts of a limit that other pods share."""
 _LARGEST: Final[Mapping[str, int]] = {
     "ingress_rate": 34_000,
     "egress_rate": 34_000,
@@ -79,23 +78,3 @@ def shape(settings: Mapping[str, str], caps: Mapping[str, int]) -> Shape:
     )
     disturbs = disturbance.latency or disturbance.jitter or disturbance.loss
     return Shape(rate("ingress"), rate("egress"), disturbance if disturbs else None)
-
-
-def own_rate(settings: Mapping[str, str], direction: str) -> int:
-    """The interface's own limit in bytes a second, 0 for none."""
-    return int(settings.get(f"{direction}_rate", 0)) * MEGABIT
-
-
-def shared(caps: Mapping[str, int]) -> dict[str, str]:
-    """What is noted of `caps`: not how much it is, which changes all the time."""
-    return {SHARED: ",".join(sorted(f"{direction}_rate" for direction in caps))} if caps else {}
-
-
-def to_text(settings: Mapping[str, str]) -> str:
-    """Settings as they are noted on the interface."""
-    return " ".join(f"{name}={text}" for name, text in sorted(settings.items()))
-
-
-def from_text(text: str) -> dict[str, str]:
-    """The reverse of `to_text`."""
-    return dict(part.split("=", 1) for part in text.split() if "=" in part)
