@@ -124,7 +124,7 @@ async def _serve(roles: Sequence[Role], settings: dict[str, argparse.Namespace],
         task.cancel()
     _, hanging = await asyncio.wait(tasks, timeout=_END_SECONDS)
     if hanging:
-        log.error("roles that do not end are abandoned", roles=",".join(sorted(t.get_name() for t in hanging)))
+        log.error("roles did not stop in time", roles=",".join(sorted(t.get_name() for t in hanging)))
         logging.shutdown()
         os._exit(status or 1)
     with contextlib.suppress(TimeoutError):

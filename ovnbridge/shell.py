@@ -1,4 +1,4 @@
-"""What a shell expects of a command: Ctrl-C and a reader that has gone (`| head`) end it at once and without a word.
+"""Ends a command silently on Ctrl-C or a closed pipe (`| head`), as a shell expects.
 
 `ovnbridge` and `python -m ovnbridge_lab` start here. It imports next to nothing, so that this holds while the rest is
 being loaded too.

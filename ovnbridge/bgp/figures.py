@@ -1,4 +1,4 @@
-"""Kube-OVN's metrics of the speaker (spec node C5), from what FRR says of its sessions when a page is asked for."""
+"""Kube-OVN's speaker metrics (spec node C5), read from FRR at each scrape."""
 
 from __future__ import annotations
 

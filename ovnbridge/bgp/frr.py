@@ -147,7 +147,7 @@ class Engine:
             await self._bgpd.configure(lines)
             for peer, hop in hops.items():
                 if self._hops.get(peer) != hop:
-                    log.info("next hop told", neighbour=peer, v4=hop.v4, v6=hop.v6)
+                    log.info("next hop set", neighbour=peer, v4=hop.v4, v6=hop.v6)
             self._hops = hops
 
     async def _pause(self, changed: asyncio.Event) -> None:

@@ -1,4 +1,4 @@
-"""The address that a neighbour is told as next hop: it follows this host's route to the neighbour (spec node C3)."""
+"""Chooses the next hop announced to a neighbour, from this host's route to that neighbour (spec node C3)."""
 
 from __future__ import annotations
 

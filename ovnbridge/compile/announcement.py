@@ -1,4 +1,4 @@
-"""What the annotation `ovn.kubernetes.io/bgp` asks for (spec node C2), and an event on objects where it cannot be read.
+"""Parses the annotation `ovn.kubernetes.io/bgp` (spec node C2), and warns on objects where it is invalid.
 
 The speakers announce (`ovnbridge/bgp`), one on each of some nodes; the controller tells an object's owner, once.
 """

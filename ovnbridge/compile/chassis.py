@@ -1,5 +1,5 @@
-"""Which OVN chassis a node is: the annotation that the node agent writes (spec B.4); and SB's chassis: the mark of
-those that nodes name, and which others are left over (spec D.4, H.6).
+"""Maps nodes to OVN chassis by the agent's annotation (spec B.4). Marks these chassis in SB and deletes stale ones
+(spec D.4, H.6).
 
 A chassis row is made by the ovn-controller that it stands for. One that is left over must go: its tunnel address is
 taken as long as it is there, so that a machine that was installed anew could not register.

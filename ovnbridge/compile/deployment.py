@@ -1,4 +1,4 @@
-"""Deployments that the controller makes (`vpc_dns`, `service_pod`), each with a hash of what its pods are like."""
+"""Deployments that the controller creates (`vpc_dns`, `service_pod`), each with a hash of its pod template."""
 
 from __future__ import annotations
 

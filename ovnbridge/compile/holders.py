@@ -1,4 +1,4 @@
-"""Who holds an address: the question behind every "taken" (spec F.3, F.5)."""
+"""Finds the object that holds an address, for every check that an address is taken (spec F.3, F.5)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Switch ports that are no pod's: towards the physical network, and for addresses that move between pods (spec D.2)."""
+"""Localnet ports towards the physical network, and virtual ports for addresses that move between pods (spec D.2)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ports and addresses of policies' rules → parts of OVN matches, as few as say it all.
+"""Ports and addresses of policy rules → the fewest OVN match terms that cover them.
 
 Used by the modules of policies. `except` is taken out of its own block by arithmetic: what remains are plain CIDRs, for
 which OVN needs one flow each, where `!=` needs one for each bit, and two of them all combinations.

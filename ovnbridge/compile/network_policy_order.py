@@ -1,4 +1,4 @@
-"""In which order OVN asks those who decide about a packet (`docs/policies.md`): tiers and priorities of ACLs.
+"""Tiers and priorities of ACLs: the order in which OVN evaluates the kinds of policy (`docs/policies.md`).
 
 Used by all modules that yield ACLs. An OVN without tiers has one list of priorities; the same numbers give the same
 order there, except for what comes last (`LAST`), whose priorities its modules keep below all others.

@@ -1,4 +1,4 @@
-"""Addresses that running pods take for their network's own: borders of the CIDR that their subnet had before.
+"""The network and broadcast addresses of a subnet's previous CIDR, which running pods still treat as such.
 
 A pod's interface keeps its prefix for as long as the pod runs. In a /30 that became a /29, its fourth address is the
 broadcast address of the pods from before, and they cannot talk to whoever has it: it is not given by chance until they

@@ -1,5 +1,6 @@
-"""ProviderNetwork → its status, from what the nodes say, and what nodes' annotations ask of its spec (spec A.8, B.4,
-D.4, D.17)."""
+"""ProviderNetwork → its status from the nodes' reports, and spec changes that node annotations request (spec A.8, B.4,
+D.4, D.17).
+"""
 
 from __future__ import annotations
 

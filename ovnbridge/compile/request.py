@@ -1,4 +1,4 @@
-"""What a pod asks of the ledger for one of its networks: its annotations, checked and as a request (spec B.1, C.8)."""
+"""Validates a pod's annotations for one network and turns them into an address request (spec B.1, C.8)."""
 
 from __future__ import annotations
 

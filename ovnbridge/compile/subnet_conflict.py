@@ -1,4 +1,4 @@
-"""What other objects have against a subnet: overlapping CIDRs, nodes' addresses, namespaces, route tables (spec F.1,
+"""Conflicts of a subnet with other objects: overlapping CIDRs, node addresses, namespaces, route tables (spec F.1,
 "Runtime additional").
 
 Of two subnets that cannot both be, the newer one is refused. Overlaps are looked up, not searched for: of two prefixes

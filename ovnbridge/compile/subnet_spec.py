@@ -1,4 +1,4 @@
-"""A subnet's spec taken by itself: defaulting as it is written back (spec D.2.0), and what F.1 has against it.
+"""Defaults (spec D.2.0) and validation (spec F.1) of a subnet's spec, without regard to other objects.
 
 Functions of (name, spec, options), so that the admission webhook and `doctor` say the same as the controller. What two
 objects have against each other is in `subnet_conflict`.

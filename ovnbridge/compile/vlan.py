@@ -1,5 +1,4 @@
-"""Vlan: the gate that underlay subnets wait at, and what the object's status says of its use (spec A.7, D.2.0 "Vlan
-gate", D.1 point 9, D.17)."""
+"""Vlan → its status, and whether underlay subnets may use it yet (spec A.7, D.2.0 "Vlan gate", D.1 point 9, D.17)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Vpc → logical router, load balancers, and what hangs on them; status and deletion (spec A.2, D.5, D.9, F.6)."""
+"""Vpc → logical router with its ports, routes and load balancers; status and deletion (spec A.2, D.5, D.9, F.6)."""
 
 from __future__ import annotations
 

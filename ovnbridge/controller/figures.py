@@ -1,4 +1,4 @@
-"""Kube-OVN's metrics of subnets (spec E.8): what their objects, the ledger and OVN say when a page is asked for."""
+"""Kube-OVN's subnet metrics (spec E.8), computed at each scrape from the objects, the ledger and OVN."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""OVN SB, as far as something is wanted of it: nodes' chassis (spec D.4, H.6; `compile/chassis.py`).
+"""The controller's part of OVN SB: the nodes' chassis (spec D.4, H.6; `compile/chassis.py`).
 
 The other side of the same engine: rows of SB's tables are desired beside NB's, and compared with SB's here. Everything
 else works without it; what is wanted of SB waits until it is there.

@@ -123,7 +123,7 @@ class ControllerState:
         if self._facts.follow(changes):
             self.reactor.wake()
         if self._schema is not None and self._database.schema is not self._schema:
-            log.info("the database's schema changed: what it can hold is compared anew")
+            log.info("database schema changed: comparing all rows")
             self.describe_schema()
             whole.update(self.engine.desired.row_keys())
             self.reactor.wake()

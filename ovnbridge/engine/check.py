@@ -1,4 +1,4 @@
-"""The self-check: what the engine keeps against the World asked anew, question by question and unit by unit.
+"""The self-check: recomputes each query and unit from the World, and compares the result with the cached one.
 
 Driven in slices by `reactor/check.py`, which settles the engine before every one of them. Nothing that the engine has
 remembered is believed: neither answers, nor items, nor the merged view of them. What differs is put right at once, from

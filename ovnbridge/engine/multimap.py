@@ -1,4 +1,4 @@
-"""Mappings for what nearly always has one owner or one reader, and sometimes many.
+"""Multimaps that save memory when a key has one owner or one reader, which is the usual case.
 
 Used by `desired` (who wants it) and `engine` (who reads it). A dict for each of the millions of things that one unit
 wants or reads would be most of the controller's memory: a single one is kept as it is, several are kept in a dict.

@@ -1,4 +1,4 @@
-"""Who may read /metrics: a bearer token is shown to the API server, which says whose it is and what he may do.
+"""Authorizes readers of /metrics: the API server reviews the bearer token and its user's access.
 
 With `--secure-serving` (`roles/serving.py`) `observe/http.py` asks here. Spec: node B6 (TokenReview and
 SubjectAccessReview on /metrics). Answers are remembered for a short while: a scraper comes every few seconds.

@@ -1,4 +1,4 @@
-"""Which version of each object is the newest that we know: the pure half of a reflector.
+"""Tracks the newest known version of each object: the pure half of a reflector.
 
 Three sources report on the same objects, each in its own time: lists, watch events, and the replies to our own writes.
 All carry resourceVersions, which one server hands out in ascending order over all objects of a kind. So:

@@ -1,4 +1,4 @@
-"""Which object is written next: two lanes of keys, retries with their times, and a pause for all.
+"""The writer's queue: two priority lanes of keys, timed retries, and a pause for all writes.
 
 The bookkeeping of `writer`, without any I/O: an object is at any time queued in one lane, being written, waiting for
 a retry, or nowhere.

@@ -1,4 +1,4 @@
-"""What must be written to make one Kubernetes object as desired: pure, the `diff` of the Kubernetes side.
+"""Computes the writes that bring one Kubernetes object to its desired state. Pure.
 
 Called by `writer` with the desired items of an object and the object as the World has it; the writes come back in the
 order in which they must be sent. Equal means equal to what the struct keeps: nothing is written for its own sake.

@@ -331,7 +331,7 @@ class Writer:
 
     def _accept(self, kind: str, reply: bytes) -> None:
         if self._outage.failures:
-            log.info("writes go on")
+            log.info("writes resumed")
             self._outage.reset()
         self._observe(kind, reply)
 

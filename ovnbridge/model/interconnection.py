@@ -1,4 +1,4 @@
-"""How the interconnection's program and the controller speak with each other: an annotation of the default Vpc.
+"""The annotation of the default Vpc through which the ic-controller instructs the controller.
 
 Written by `roles/ic_controller`, read by `compile/interconnection`.
 """

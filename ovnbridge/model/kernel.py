@@ -1,5 +1,5 @@
-"""The kernel of a node as tables: links, routes, ip rules, what our one nftables table holds, other firewalls' chains,
-sysctls, rate limits, where senders of datagrams may be led to, and the ports that answer load balancers outside.
+"""The kernel of a node as tables: links, routes, ip rules, our nftables table, other firewalls' chains, sysctls, rate
+limits, UDP backends and health-check ports.
 
 The same declarations as for OVN's tables (`model/ovn.py`), so that units, differ and `explain` treat both alike. The
 rows are made by the functions in `node/compile/rows.py`, read and written by `node/nftables.py` and `node/routing.py`.

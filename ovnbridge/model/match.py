@@ -1,4 +1,4 @@
-"""OVN's match language: is an expression one that ovn-controller will understand, and which sets does it name.
+"""Parses OVN's match language: validates an expression and lists the address sets and port groups that it names.
 
 OVN's databases take any text as a match. Where ovn-controller cannot parse it, the rule does nothing, and only that
 program's log says so: an ACL that was to drop lets everything pass. So whoever takes matches from users asks `parse`

@@ -1,4 +1,4 @@
-"""One rate limit for all pods of a Namespace or Subnet together: how it is divided, and who tells whom what.
+"""One rate limit for all pods of a Namespace or Subnet: its division, and the Node annotations that carry it.
 
 The controller (`compile/shared_rate`) divides it among the nodes, each node's agent (`node/shaping/division`) its share
 among the interfaces of its pods. They speak through annotations of the Node, which both follow anyway. A pool is one

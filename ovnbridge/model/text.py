@@ -1,4 +1,4 @@
-"""The one function that every text for people passes: logs, events, conditions, and what commands print."""
+"""Escapes control characters in logs, events, conditions and command output."""
 
 from __future__ import annotations
 

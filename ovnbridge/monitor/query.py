@@ -1,4 +1,4 @@
-"""Rows of a database asked for once: what only a page of metrics needs is not kept in memory."""
+"""One-shot database queries, so that rows which only a scrape needs are not kept in memory."""
 
 from __future__ import annotations
 

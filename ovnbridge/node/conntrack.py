@@ -1,4 +1,4 @@
-"""Connections of UDP senders to backends that are gone: forgotten, so that the next datagram reaches a living one.
+"""Deletes conntrack entries that lead UDP senders to removed backends, so that the next datagram reaches a live one.
 
 A steady sender keeps its entry of connection tracking alive, and with it the way to a pod that no longer exists. Fed by
 `keeper` with `UdpService` rows (address and port of a Service, and its backends); reads and deletes entries through the

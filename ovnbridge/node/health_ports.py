@@ -1,4 +1,4 @@
-"""Answers load balancers outside that ask this node whether to send it connections, where kube-proxy does not.
+"""Serves the health checks of external load balancers on nodes without kube-proxy.
 
 `healthCheckNodePort` of a Service says whether the node has ready endpoints of it; port 10256 whether the node serves
 Services at all. Answers are kube-proxy's, in status, header and body. Fed by `keeper` with `HealthPort` rows.

@@ -188,7 +188,7 @@ class Host:
             return
         self._problem("tunnel", "")
         if chosen != self._encapsulation:
-            log.info("tunnel", interface=chosen.interface, ip=chosen.ip, mtu=chosen.mtu)
+            log.info("tunnel address chosen", interface=chosen.interface, ip=chosen.ip, mtu=chosen.mtu)
             self._encapsulation = chosen
             self._machine.tunnels_end(chosen)
             self._cluster.node_changed()
@@ -218,7 +218,7 @@ class Host:
             # A new node waits for its address: every day's business, and its readiness says so.
             (log.info if subject == "join" else log.warning)("host not as planned", subject=subject, problem=text)
         else:
-            log.info("host as planned again", subject=subject)
+            log.info("node problem resolved", subject=subject)
             del self._problems[subject]
 
 

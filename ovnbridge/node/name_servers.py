@@ -1,4 +1,4 @@
-"""Asks the address of each VpcDns that this node's pods serve whether it resolves names, from inside the pod.
+"""Checks from inside each VpcDns pod of this node that the VpcDns address resolves names.
 
 Only a pod of the VPC reaches the address: the question goes out of a server's own network namespace and comes back
 through the load balancer, as everybody's in that VPC. Which servers got an answer an annotation of the Node tells the

@@ -1,4 +1,4 @@
-"""The local Open vSwitch, as its replica shows it, and who waits for something to appear there.
+"""Reads the replica of the local Open vSwitch, and lets callers wait for rows to appear.
 
 Fed by the replica of the local database (`ovsdb/`, injected). `switch_keeper` writes.
 """

@@ -1,4 +1,4 @@
-"""Checks of the data path: does the gateway answer, has somebody else this address. Asynchronous, first answer wins.
+"""Data path checks: gateway reachability and duplicate address detection. The first answer ends a check.
 
 Used by `cni/service` for pods (neighbour resolution inside the sandbox, which also warms the pod's neighbour cache) and
 by `host` for `ovn0` (ICMP echo). Spec: node A6, B4.

@@ -1,4 +1,4 @@
-"""What the node role says to Kubernetes: pod events, where leases are used, Node annotations and its condition.
+"""The agent's writes to Kubernetes: pod events, where leases are used, Node annotations and the Node's condition.
 
 Called by `cni/service` and `host`; writes through the connection of `kube/`, injected. What is about a pod never delays
 it: it goes through a bounded queue, and is dropped when the API server does not keep up.
@@ -73,7 +73,7 @@ class Reporter:
         try:
             self._jobs.put_nowait(_Job(what, work))
         except asyncio.QueueFull:
-            log.warning("dropped", what=what)
+            log.warning("write to Kubernetes dropped: the queue is full", what=what)
 
     def lease_used_here(self, lease: IP) -> None:
         """Queue the correction of an IP object that names another node, as after a live migration (spec A4.4)."""

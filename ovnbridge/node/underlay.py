@@ -124,7 +124,7 @@ class Underlay:
         in_use = {name for uplink in wanted.values() if uplink.interface for name in (uplink.network, uplink.port)}
         done, complete = await self._kernel.run(uplink_link.restore, in_use)
         for told in done:
-            log.info("interface of the host as before", what=told)
+            log.info("host interface restored", what=told)
         well &= complete
         states = []
         for network, uplink in sorted(wanted.items()):
@@ -244,7 +244,7 @@ class Underlay:
         """Give the interface back what it had, then take the bridge away."""
         await self._put(network, msgspec.structs.replace(bridge, served=False))
         if told := await self._kernel.run(give_back, bridge):
-            log.info("provider network given up", network=network, what=told)
+            log.info("provider network removed", network=network, what=told)
         # Twice: after a kill only the bridge's row says that this is due, and the bridge answers ARP until it goes.
         await self._announce_port(bridge)
         await self._put(network, None)

@@ -1,4 +1,5 @@
-"""The physical interface of a provider network: whether it can be lent, its name, and VLAN interfaces on it. Blocking.
+"""The physical interface of a provider network: whether it can join the bridge, its name, its VLAN interfaces.
+Blocking.
 
 Called by `underlay`. What was changed for a network stands in the link's alias, so that whoever finds it undoes it:
 `provider-name:eth1` has had that name before, `provider-vlan:NETWORK` was made for that network.

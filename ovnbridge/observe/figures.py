@@ -1,4 +1,4 @@
-"""Figures: what a part of the process tells about itself when a /metrics page is asked for.
+"""Figures: metrics that a component computes at each scrape of /metrics.
 
 `kube/figures.py` and `ovsdb/figures.py` say what there is, as plain values; `expose` puts them on the page and knows
 nothing of either. What happens at a moment (a request that ended, a connection that was lost) is not asked for but

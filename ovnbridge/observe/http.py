@@ -125,7 +125,7 @@ class HealthServer:
         if rests and time.monotonic() < self._busy.get(name, 0.0):
             later = {"Retry-After": f"{rests:g}"}
             raise web.HTTPTooManyRequests(text=f"{name} was just done: wait {rests:g} s\n", headers=later)
-        log.info("asked for", action=name, by=request.remote)
+        log.info("action requested", action=name, by=request.remote)
         self._busy[name] = math.inf
         try:
             return web.json_response(await do())

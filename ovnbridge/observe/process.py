@@ -1,4 +1,4 @@
-"""What every process tells about itself, by the names that client libraries and Kube-OVN's dashboards use."""
+"""Process metrics, under the names that client libraries and Kube-OVN's dashboards use."""
 
 from __future__ import annotations
 

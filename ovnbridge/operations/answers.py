@@ -1,4 +1,4 @@
-"""What a person wants to know of an object first: a pod's address and subnet, and what stands in the way.
+"""The summary that `explain` prints first: a pod's address and subnet, and what blocks the object.
 
 `explain` puts this before the units and rows that say how it comes about. Read from a state that was run dry.
 """

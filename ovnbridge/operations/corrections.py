@@ -1,4 +1,4 @@
-"""Which changes of a takeover only put right what Kube-OVN leaves to chance, and what it says differently.
+"""Recognizes the takeover changes that only correct Kube-OVN's accidents, such as the order of a list.
 
 No traffic and no program depends on them; `plan` lists them apart as "corrected once". `docs/differences.md` has them
 too. They exist only in a database that no controller of ours has written yet.

@@ -1,4 +1,4 @@
-"""What in rows of ours is others': entries of maps that nothing here asks for, and that therefore stay.
+"""Finds other programs' entries in the map columns of our rows. The controller leaves them alone.
 
 A load balancer is ours, its VIPs are those of Services, which are not compiled yet; whoever reads a plan must see them.
 """

@@ -1,4 +1,4 @@
-"""What people name → ends of a connection, for `ovnbridge policy check`: pods, workloads, Services, nodes, addresses.
+"""Resolves the endpoints given to `ovnbridge policy check`: pods, workloads, Services, nodes, addresses.
 
 Policies see a connection to a Service behind load balancing: what is asked about is each pod that answers for it.
 """

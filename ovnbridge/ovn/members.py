@@ -1,4 +1,4 @@
-"""Whose databases these are: the addresses of raft members, from the environment or from the nodes' labels.
+"""Finds the addresses of the raft members, in the environment or by the nodes' labels.
 
 `NODE_IPS` or `OVN_DB_IPS` (Kube-OVN's variables) is a fixed list. `OVN_DB_NODES` is a label selector: members are the
 nodes that have it, asked for again while everything runs, so that replacing a node needs no new manifest.

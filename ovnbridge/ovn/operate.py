@@ -1,4 +1,4 @@
-"""What a person does with the databases, in a container of `ovn-central`: see, back up, restore, recover."""
+"""Operator commands for the databases, run in a container of `ovn-central`: status, backup, restore, recovery."""
 
 from __future__ import annotations
 

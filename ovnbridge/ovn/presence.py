@@ -1,4 +1,4 @@
-"""What a member outside of the cluster and its leader tell each other before the member joins.
+"""The handshake between the raft leader and a member that is about to join.
 
 Neither knows enough alone. The member knows that this is the only server at its address, and that all others which
 the cluster has there are gone for good; the leader knows who is in the list. So the member leaves a note with the

@@ -1,4 +1,4 @@
-"""What database servers say of their cluster: others over the network, this machine's by its control socket."""
+"""Reads the raft status of database servers: remote ones over the network, the local one by its control socket."""
 
 from __future__ import annotations
 

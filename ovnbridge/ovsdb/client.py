@@ -365,7 +365,7 @@ class Database:
 
     def _state(self, state: str, reason: str) -> None:
         fields = {"database": self.name, "remote": self.remote, "state": state, "reason": reason}
-        log.log(self._level(state, reason), "ovsdb_connection", **fields)
+        log.log(self._level(state, reason), "database connection", **fields)
         for listener in self._state_listeners:
             listener(state, self.remote, reason)
 

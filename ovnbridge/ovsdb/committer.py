@@ -336,11 +336,11 @@ class Committer:
             self._forget(transaction, since)
             self._refused(transaction, error)
         except NotConnected as error:
-            log.info("ovsdb_not_committed", keys=len(transaction.keys), reason=str(error))
+            log.info("transaction not committed", keys=len(transaction.keys), reason=str(error))
             self._forget(transaction, since)
             self._postpone(transaction)
         except OutcomeUnknown as error:
-            log.info("ovsdb_commit_unknown", keys=len(transaction.keys), reason=str(error))
+            log.info("transaction outcome unknown", keys=len(transaction.keys), reason=str(error))
             self._forget(transaction, since)
             self._lost(transaction, str(error))
         else:
@@ -385,7 +385,7 @@ class Committer:
             self._fence.check(self._fence_rows)
             self._postpone(transaction)  # not deposed: the row changed under the claim
         elif error.error in _SERVER_TROUBLE:
-            log.warning("ovsdb_commit_failed", keys=len(transaction.keys), reason=str(error))
+            log.warning("transaction failed", keys=len(transaction.keys), reason=str(error))
             self._postpone(transaction)
         elif len(transaction.keys) == 1:
             (key,) = transaction.keys
@@ -426,7 +426,7 @@ class Committer:
         self.stats.bad_rows += 1
         delay = self._deferred.hold(key, reason)
         fields = {"table": key[0], "key": key[1], "reason": reason, "retry_seconds": delay}
-        log.warning("ovsdb_row_refused", **fields)
+        log.warning("database refused a row", **fields)
         if self._on_error is not None:
             self._on_error(*key, reason)
 

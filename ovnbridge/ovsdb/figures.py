@@ -1,4 +1,4 @@
-"""What the OVSDB edge tells about itself, read when a /metrics page is asked for (`observe/figures.py`)."""
+"""Metrics of the OVSDB client, collected at each scrape (`observe/figures.py`)."""
 
 from __future__ import annotations
 

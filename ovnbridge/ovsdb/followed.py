@@ -1,4 +1,4 @@
-"""Rows of which compile units know something: what exists is told to the World, as facts about the cluster are.
+"""Copies facts about existing rows into the World, where compile units can read them.
 
 A unit does not read the database. Where a rule of the spec speaks of what is there (a session that a route may name,
 a UUID that a status shows, a MAC address that stands), the feature says which fact of a row it is (`feature.Fact`).

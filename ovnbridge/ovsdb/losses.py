@@ -1,4 +1,4 @@
-"""Keys whose transactions the connection did not survive.
+"""Tracks keys whose transaction was in flight when the connection broke.
 
 Kept for `committer.py`. A server that restarts takes whatever is in flight with it; a row that the server cannot even
 read does so each time it is sent. A transaction is therefore tried again as it is, and from the third loss on divided

@@ -1,4 +1,4 @@
-"""Which server we talk to: the `_Server` database's row about ours, and whether that server will do.
+"""Reads the `_Server` database, and decides whether the connected server is usable.
 
 Used by `client.py` between connecting and monitoring, and afterwards whenever the row changes: in a raft cluster only
 the leader is written to, and a server that fell out of the cluster or lags behind what we have seen is left.

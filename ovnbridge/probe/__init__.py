@@ -1,4 +1,4 @@
-"""The prober: is the network there, from this node and pod? `echo` and `answers` ask, `targets` says whom.
+"""The pinger's network probes. `echo` and `answers` send them, `targets` lists their destinations.
 
 Wired by `roles/pinger.py`. Spec: node part D.
 """

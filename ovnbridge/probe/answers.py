@@ -1,4 +1,4 @@
-"""Questions other than ICMP: names, TCP and UDP ports. `timed` gives an answer's time in ms, None for none.
+"""DNS, TCP and UDP probes. `timed` gives an answer's time in ms, or None without an answer.
 
 `python3 -m ovnbridge.probe.answers TCP-PORT UDP-PORT` answers them (`kubectl ko diagnose subnet`).
 """

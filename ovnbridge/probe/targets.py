@@ -1,4 +1,4 @@
-"""Whom a prober asks: nodes and the other probers' pods as the cluster has them, the rest as the flags say. Pure."""
+"""Lists the probes' targets: nodes and the other pingers' pods from the cluster, the rest from flags. Pure."""
 
 from __future__ import annotations
 

@@ -150,7 +150,7 @@ class SelfCheck:
     def _log_drift(self, row: RowKey, changes: Sequence[Any], number: int) -> None:
         if number <= LOGGED:
             table, key = row
-            log.warning("self-check: nobody noticed a change", table=table, key=key, changes=_short(list(changes)))
+            log.warning("self-check found drift", table=table, key=key, changes=_short(list(changes)))
 
     def _log_pass(self, found: Checked) -> None:
         wrong = found.differences.total() + found.drift.total()

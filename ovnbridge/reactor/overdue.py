@@ -1,4 +1,4 @@
-"""Pods that nobody will end: their termination should be over, and their node is lost (spec C.9, "Alive test").
+"""Finds terminating pods whose grace period is over and whose node is lost (spec C.9, "Alive test").
 
 The engine sees them as gone, so that whoever replaces them gets their address. On a node whose kubelet answers a pod is
 there until its object is gone, however long that takes: its containers run until then. Fed by the sources of pods and
@@ -100,7 +100,7 @@ class Overdue:
         gone = lost(node)
         if self._world.put("Pod", key, None if gone else pod):
             if gone:
-                log.warning("pod taken for gone with its node", pod=key, node=pod.spec.node_name)
+                log.warning("terminating pod of a lost node treated as deleted", pod=key, node=pod.spec.node_name)
             self._wake()
 
     async def run(self) -> None:

@@ -110,7 +110,7 @@ class DatabaseCertificates:
             try:
                 await self.ensure()
             except (ApiError, CertificateError) as error:
-                log.warning("database certificates not looked after", error=error)
+                log.warning("database certificates not checked or renewed", error=error)
 
     async def ensure(self) -> None:
         """Make what is missing or old; write the files. Raises ApiError, CertificateError."""
@@ -152,7 +152,7 @@ class DatabaseCertificates:
             for pod in (await self._connection.list(POD, self._namespace, params={"labelSelector": _READERS}))["items"]:
                 await self._connection.patch(POD, self._namespace, pod["metadata"]["name"], change)
         except ApiError as error:
-            log.warning("databases get their certificate later", error=error)
+            log.warning("database certificate postponed", error=error)
 
     def _write(self, data: dict[str, bytes]) -> None:
         for name, content in data.items():

@@ -139,11 +139,11 @@ class Interconnector:
         try:
             await self._connection.patch(VPC, "", self._settings.cluster_router, patch)
         except ApiError as error:
-            log.warning("interconnection not told", error=error)
+            log.warning("interconnection state not published", error=error)
             await asyncio.sleep(_RETRY_SECONDS)
             self._changed.set()
         else:
-            log.info("interconnection told", zone=found.zone, switches=sorted(found.switches))
+            log.info("interconnection state published", zone=found.zone, switches=sorted(found.switches))
 
     async def _program(self, asked: Configuration) -> None:
         """`ovn-ic`, started again when it ends."""

@@ -1,4 +1,4 @@
-"""Vouches for nodes towards each other, where what they send each other is encrypted (spec B16, E.11, H.8).
+"""The CA that signs the nodes' IPsec certificates (spec B16, E.11, H.8).
 
 The authority is in Kube-OVN's Secret `ovn-ipsec-ca` (`cacert`, `cakey`), which only the controller reads. Whom nodes
 trust is in the ConfigMap of the same name, the present authority first. When the Secret is replaced or deleted, the one
@@ -43,7 +43,7 @@ class TunnelAuthority:
             try:
                 await self.ensure()
             except (ApiError, CertificateError) as error:
-                log.warning("authority of encrypted tunnels not looked after", error=error)
+                log.warning("IPsec CA not checked or renewed", error=error)
             await asyncio.sleep(_LOOK_SECONDS)
 
     async def ensure(self) -> dict[str, bytes]:
@@ -53,7 +53,7 @@ class TunnelAuthority:
         told = await self._told()
         before = each(told["data"]["cacert"]) if told else []
         if not before or before[0] != present:
-            log.info("authority of encrypted tunnels", changed=bool(before))
+            log.info("IPsec CA written", changed=bool(before))
             await self._tell([present, *before[:1]], told)
         elif told and len(before) > 1:
             changed = datetime.fromisoformat(told["metadata"]["annotations"][_CHANGED])

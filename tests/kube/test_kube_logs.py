@@ -138,7 +138,7 @@ async def test_writes_that_wait_for_the_server(server: ApiServer, connection: Co
         writer.touch("Pod", "default/a")
         await asyncio.wait_for(writer.settled(), 20)
     assert writer.stats.throttled == 4
-    assert [line.split(" seconds=")[0] for line in lines] == ["writes paused", "writes go on"]
+    assert [line.split(" seconds=")[0] for line in lines] == ["writes paused", "writes resumed"]
 
 
 async def test_a_request_that_is_refused_is_an_answer(server: ApiServer, connection: Connection, lines: Lines) -> None:

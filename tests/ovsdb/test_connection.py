@@ -26,7 +26,7 @@ Message = dict[str, Any]
 
 def told(caplog: pytest.LogCaptureFixture, level: int = logging.INFO) -> list[tuple[str, str]]:
     """State and reason of every line about a connection that is at least so loud."""
-    lines = [r for r in caplog.records if r.message == "ovsdb_connection" and r.levelno >= level]
+    lines = [r for r in caplog.records if r.message == "database connection" and r.levelno >= level]
     return [(line.state, line.reason) for line in lines]  # type: ignore[attr-defined]
 
 

@@ -1,4 +1,4 @@
-"""What the CEL rules of several kinds are made of: expressions for addresses, and the limits that bound a rule's cost.
+"""Building blocks of the CRDs' CEL rules: address expressions, and the limits that bound a rule's cost.
 
 The API server estimates what a rule costs on the largest object that the schema allows, and refuses a CRD with a rule
 that could be slow. So a text that rules look into has a greatest length, and a list whose items have rules a greatest

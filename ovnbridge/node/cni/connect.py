@@ -1,4 +1,4 @@
-"""Connects a decided pod interface: veth and OVS port side by side, then OVN's word, then the gateway's answer.
+"""Connects a pod's interface: creates the veth pair and the OVS port, then waits for `ovn-installed` and the gateway.
 
 Called by `service` for ADD. The link is configured in a worker thread while the port travels through OVS to
 ovn-controller; ADD goes on when both are done. On any failure what was made here is removed again. Spec: node A5, A6.

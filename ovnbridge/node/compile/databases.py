@@ -1,4 +1,4 @@
-"""OVN's databases are for nodes: pods do not reach their ports on any node, whether these speak TLS or clear text.
+"""Drops pods' connections to the ports of OVN's databases on any node, with or without TLS.
 
 What pods send to a node comes out of its `ovn0`: at the node that is meant, or, for addresses of a node that OVN does
 not know, at the pod's own.

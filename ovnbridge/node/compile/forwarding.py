@@ -1,4 +1,4 @@
-"""What passes this node on its way to and from pods: let through by the host's firewall, counted, with a fitting MSS.
+"""Traffic that this node forwards for pods: accepts in the host's firewall, counters, MSS clamp, sysctls.
 
 An accept in a table of ours does not overrule a drop in another one (a packet passes when every table lets it pass). So
 the accept must stand in the chains of those who drop by default: Docker and ufw (iptables' FORWARD and INPUT) and

@@ -1,4 +1,4 @@
-"""What the agent's flags and this machine say, as the node's units read it."""
+"""World values of the node's units: the agent's flags and facts about this machine."""
 
 from __future__ import annotations
 

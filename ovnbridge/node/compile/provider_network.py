@@ -1,4 +1,4 @@
-"""ProviderNetwork, Vlan and this Node → the physical interfaces that this node lends to OVN (spec B10).
+"""ProviderNetwork, Vlan and this Node → the physical interfaces that join provider bridges (spec B10).
 
 `node/underlay.py` brings each network's bridge into use in steps, since the host's own traffic may pass there. How far
 it has got it says with a `ProviderBridge`, of which the rows are made here.

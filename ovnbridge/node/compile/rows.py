@@ -1,5 +1,4 @@
-"""The rows that node units speak of, with their keys: nftables sets, maps and chains, routes, ip rules, and bridges
-and ports of the local Open vSwitch.
+"""Constructors of the node's rows: nftables sets, maps and chains, routes, ip rules, and OVS bridges and ports.
 
 Everything of nftables is in one table of ours, of family inet. What units yield in one evaluation becomes one atomic
 transaction; one changed element becomes one `add element` or `delete element`.

@@ -1,4 +1,4 @@
-"""What the rules ask about subnets: those of the default VPC whose traffic leaves through nodes (spec B7, B8)."""
+"""Queries about the default VPC's subnets, whose traffic leaves through nodes (spec B7, B8)."""
 
 from __future__ import annotations
 
