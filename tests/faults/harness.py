@@ -395,6 +395,13 @@ class Harness(Trouble):
             for table, rows in found.items()
         }
 
+    async def snapshot_when(self, expected: dict[str, list[str]]) -> dict[str, list[str]]:
+        """The snapshot once it is `expected`, or when time is up: `settle` does not wait for routes and policies."""
+        patience = Patience()
+        while (found := await self.snapshot()) != expected and not patience.over():
+            await asyncio.sleep(0.02)
+        return found
+
     # -- settling --------------------------------------------------------------------------------------------------
 
     async def settle(self) -> None:

@@ -38,7 +38,7 @@ async def _compare_with_rebuilt(harness: Harness) -> None:
         await harness.run([*(("put", "vpcs", f"v{number}", {}) for number in (1, 2, 3)), ("settle",)])
     before = await harness.snapshot()
     await harness.run([("empty_nb",), ("settle",)])
-    assert await harness.snapshot() == before
+    assert await harness.snapshot_when(before) == before
 
 
 @pytest.mark.parametrize(("kills", "everything", "usual"), [(12, True, 12)])
@@ -70,6 +70,6 @@ async def test_emptied_database_is_rebuilt() -> None:
         before, leases = await harness.snapshot(), harness.leases()
         pid = harness.controller_pid
         await harness.run([("empty_nb",), ("settle",)])
-        assert await harness.snapshot() == before
+        assert await harness.snapshot_when(before) == before
         assert harness.leases() == leases
         assert harness.controller_pid == pid
