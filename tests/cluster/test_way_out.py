@@ -248,7 +248,9 @@ async def test_a_redirected_connection_is_answered_the_way_it_came(out: Cluster,
 
 @FAMILIES
 async def test_a_local_node_port_keeps_the_address_of_another_node(out: Cluster, family: int) -> None:
-    """The same with a Service, which OVN translates."""
+    """The same with a Service, which OVN translates. The client's node has the rule that portmap adds for hostPorts."""
+    portmap = "type nat hook postrouting priority 100; meta mark & 0x2000 != 0 masquerade;"
+    await out.lab.node_exec("node2", "nft", f"table inet portmap {{ chain c {{ {portmap} }}; }}")
     ports = [{"port": ECHO_PORT, "nodePort": 30080}]
     spec = {"type": "NodePort", "externalTrafficPolicy": "Local", "ipFamilyPolicy": "RequireDualStack"}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "echo"}}

@@ -30,10 +30,12 @@ _BALANCED: Final = "balanced"
 """Sets of the subnets whose pods OVN's load balancers serve."""
 PORT: Final = "meta l4proto . th dport"
 """Protocol and port that a packet is for, as keys of sets and maps have them."""
-_THROUGH_OVN: Final = 0x2000
-"""Packets with this bit go to OVN instead of straight to the other node, as do answers of connections that have it."""
+_THROUGH_OVN: Final = 0x1000
+"""Packet mark: it goes to OVN instead of straight to the other node. The portmap plug-in masquerades mark 0x2000."""
+_FROM_OVN: Final = 0x2000
+"""Connection mark: another node's request came through OVN, and the answers go back that way."""
 _SHOWN: Final = 0x1000
-"""Packets with this bit keep their source address, although kube-proxy asks to hide it."""
+"""Connection mark: it keeps its source address, although kube-proxy asks to hide it."""
 _TABLE: Final = 1079
 """Number of the route table that leads there, and priority of its rule."""
 _EVERYTHING: Final = {"4": "0.0.0.0/0", "6": "::/0"}
@@ -48,11 +50,11 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     yield from interval_sets(_BALANCED, [found.cidr for found in reader.query(ranges) if found.balanced])
     node = this_node(reader)
     yield chain("node-ports-asked", _asked(plan.internal_ips(node) if node else {}), hook="route output -150")
-    shown = f"meta mark & {_SHOWN:#x} != 0 meta mark set meta mark & {ALL_BITS ^ (_SHOWN | MASQUERADE_MARK):#x}"
+    shown = f"ct mark & {_SHOWN:#x} != 0 meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x}"
     yield chain("node-ports-shown", [shown], hook="filter postrouting -150")
     yield chain("node-ports-unserved", _unserved(), hook="filter prerouting -110")
     from_ovn = f'iifname "{NODE_INTERFACE}" ct state new'
-    marked = f"ct mark set ct mark | {_THROUGH_OVN:#x}"
+    marked = f"ct mark set ct mark | {_FROM_OVN:#x}"
     comers = [f"{from_ovn} {word} saddr @nodes{ending} {marked}" for ending, word in FAMILIES]
     yield chain("node-ports-comers", comers, hook="filter prerouting -150")
     port = plan.node_port(node) if node is not None else None
@@ -66,12 +68,12 @@ def _asked(own: Mapping[int, str]) -> Iterator[str]:
     """What this node's processes ask: other nodes through OVN, this one with the address that OVN leads back to it."""
     through_ovn = f"meta mark set meta mark | {_THROUGH_OVN:#x}"
     # A process here may be the endpoint that another node was led to: OVN must see the answer.
-    yield f"ct direction reply ct mark & {_THROUGH_OVN:#x} != 0 {through_ovn}"
+    yield f"ct direction reply ct mark & {_FROM_OVN:#x} != 0 {through_ovn}"
     for ending, word in FAMILIES:
         yield f"{word} daddr @nodes{ending} {PORT} @{_PORTS} {through_ovn}"
         if address := own.get(int(ending)):
             here = f"{word} saddr {address} fib daddr type local"
-            yield f"{here} {PORT} @{_PORTS} meta mark set meta mark | {_SHOWN:#x}"
+            yield f"{here} {PORT} @{_PORTS} ct mark set ct mark | {_SHOWN:#x}"
 
 
 def _unserved() -> Iterator[str]:
