@@ -247,7 +247,7 @@ def running(command: Sequence[str], directory: Path) -> Iterator[Callable[[], st
     try:
         yield lambda: "" if process.poll() is None else f"status {process.returncode}: {log.read_text()}"
     finally:
-        process.kill()
+        process.terminate()  # a killed speaker would leave its bgpd behind
         process.wait()
 
 
