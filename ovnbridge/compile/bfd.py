@@ -8,10 +8,7 @@ from typing import Final
 from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.node import node_names
 from ovnbridge.compile.options import external_id, ours, router_mac
-from ovnbridge.compile.ownership import (
-    name_of,
-    port_scope,
-)
+from ovnbridge.compile.ownership import name_of, port_scope
 from ovnbridge.compile.rows import marked, router_port
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnet import node_ready

@@ -9,13 +9,7 @@ import msgspec
 from ovnbridge.compile import dhcp, localnet, multicast, subnet_acl, subnet_conflict
 from ovnbridge.compile import subnet as subnets
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
-from ovnbridge.compile.ownership import (
-    acl_scope,
-    marked_with,
-    name_of,
-    subnet_of,
-    vpc_scope,
-)
+from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
 from ovnbridge.compile.service import further_load_balancers, node_load_balancers
 from ovnbridge.compile.subnet import SubnetView, checked, closing, clusters_own, leaving

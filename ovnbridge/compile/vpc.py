@@ -7,12 +7,7 @@ from typing import Any
 
 from ovnbridge.compile import bfd, failover, vpc_external, vpc_lb, vpc_peering, vpc_routes
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
-from ovnbridge.compile.ownership import (
-    name_of,
-    only_marked,
-    subnet_of,
-    vpc_scope,
-)
+from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
 from ovnbridge.compile.rows import address_set, logical_router
 from ovnbridge.compile.subnet import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.subnet_spec import described

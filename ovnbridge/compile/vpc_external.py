@@ -16,11 +16,7 @@ from ovnbridge.compile import bfd, failover
 from ovnbridge.compile.chassis import EXTERNAL_GATEWAY, external_chassis, spread
 from ovnbridge.compile.lease import eip_lease, eip_owner
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, router_mac
-from ovnbridge.compile.ownership import (
-    name_of,
-    port_scope,
-    router_port_of,
-)
+from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
 from ovnbridge.compile.rows import gateway_chassis, marked, router_port, uplink_port
 from ovnbridge.compile.subnet import subnet_view, subnets_of_vpc
 from ovnbridge.engine.diff import ActualRow
