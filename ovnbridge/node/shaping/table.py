@@ -9,6 +9,7 @@ from typing import Final
 from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import QDISC
+from ovnbridge.node.compile.rows import qdisc
 from ovnbridge.node.kernel import Kernel
 from ovnbridge.node.kernel_tables import Rows, wanted_rows
 from ovnbridge.node.netns import NamespaceGone
@@ -31,8 +32,7 @@ class Qdiscs:
         for name, wanted in wanted_rows(desired, QDISC).items():
             with suppress(NamespaceGone):
                 rates = await self._kernel.run(queues.rates, str(name), wanted["netns"])
-                columns = {f"{way}_rate": rate for way, rate in rates.items()}
-                rows[QDISC, name] = {"netns": wanted["netns"], "limited": frozenset(rates), **columns}
+                rows[QDISC, name] = dict(qdisc(str(name), wanted["netns"], rates, rates).columns)
         return rows
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
