@@ -33,12 +33,12 @@ help:
 system:
 	@tools/system-packages
 
-$(VENV)/.installed: requirements-dev.lock pyproject.toml lab/pyproject.toml
+$(VENV)/.installed: requirements-dev.lock pyproject.toml setup.py
 	@echo "== virtual environment: installing pinned Python packages into $(VENV)"
 	@$(PYTHON) -m venv $(VENV)
 	@$(BIN)/pip install --quiet --disable-pip-version-check --require-hashes -r requirements-dev.lock
 	@rm -rf ovnbridge.egg-info  # one of an older version would hide the commands that have come since
-	@$(BIN)/pip install --quiet --disable-pip-version-check --no-index --no-deps --no-build-isolation -e . -e lab
+	@$(BIN)/pip install --quiet --disable-pip-version-check --no-index --no-deps --no-build-isolation -e .
 	@touch $@
 
 $(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile)

@@ -1,6 +1,7 @@
 """What pyproject.toml cannot say: the package also holds the CNI plug-in, compiled here, and the CRDs of manifests/.
 
 `node/install.py` and the lab look for them in the package when there is no source tree around it.
+The lab is included if the folder lab/ exists. The container image is built from a copy without that folder.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import sys
 import sysconfig
 from pathlib import Path
 
-from setuptools import Distribution, setup
+from setuptools import Distribution, find_packages, setup
 from setuptools.command.bdist_wheel import bdist_wheel
 from setuptools.command.build_py import build_py
 
@@ -57,4 +58,16 @@ class Package(Distribution):
         return LINUX
 
 
-setup(distclass=Package, cmdclass={"build_py": BuildPackage, "bdist_wheel": Wheel})
+DIRECTORIES = {"ovnbridge": "ovnbridge", "ovnbridge_lab": "lab/ovnbridge_lab"}
+PRESENT = {name: directory for name, directory in DIRECTORIES.items() if (ROOT / directory).is_dir()}
+
+setup(
+    distclass=Package,
+    cmdclass={"build_py": BuildPackage, "bdist_wheel": Wheel},
+    package_dir=PRESENT,
+    packages=[
+        package
+        for name, directory in PRESENT.items()
+        for package in find_packages((ROOT / directory).parent, include=[name, f"{name}.*"])
+    ],
+)

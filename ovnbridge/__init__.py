@@ -1,3 +1,7 @@
 """ovnbridge joins Kubernetes to OVN; see docs/architecture.md for the flow."""
 
+from ovnbridge import _moved
+
 __version__ = "0.1.0"
+
+_moved.install()

@@ -1,7 +1,7 @@
 """The one executable: `ovnbridge --role=…` runs roles, `ovnbridge COMMAND` everything else.
 
 Roles are found through the entry-point group `ovnbridge.roles`; several, comma separated, share one event loop.
-Commands are found through the group `ovnbridge.commands`, the lab's among them when it is installed.
+Commands are found through the group `ovnbridge.commands`, the lab's among them. The container image has no lab.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import signal
 import sys
 from collections.abc import Sequence
 from importlib.metadata import EntryPoint, entry_points
+from importlib.util import find_spec
 
 from ovnbridge import __version__
 from ovnbridge.observe.log import configure, logger
@@ -26,6 +27,11 @@ log = logger(__name__)
 _END_SECONDS = 4.0
 """Time that roles are given to end; with what the elector needs to let go of its lease it is less than a lease's life
 after its last renewal."""
+
+_NO_LAB = (
+    "ovnbridge: this build does not include the lab (the container image leaves it out). "
+    "Install ovnbridge with pip on a Linux host and run `ovnbridge lab` there."
+)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -41,8 +47,14 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--version", action="version", version=f"ovnbridge {__version__}")
     parser.add_argument("--role", metavar="NAME[,NAME…]", help=f"roles to run: {', '.join(sorted(_roles()))}")
     commands = parser.add_subparsers(dest="command", metavar="COMMAND")
-    for point in sorted(entry_points(group="ovnbridge.commands"), key=lambda point: point.name):
-        point.load()(commands)
+    points = {point.name: point for point in entry_points(group="ovnbridge.commands")}
+    if find_spec("ovnbridge_lab") is None:
+        points.pop("lab", None)
+        if arguments[:1] == ["lab"]:
+            print(_NO_LAB, file=sys.stderr)
+            return 2
+    for name in sorted(points):
+        points[name].load()(commands)
     values, rest = parser.parse_known_args(arguments)
     if rest and values.command not in {"plan", "explain", "doctor", "policy", "status", "trace", "sysdump"}:
         parser.error(f"unrecognized arguments: {' '.join(rest)}")

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import importlib.util
+import os
+import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from types import ModuleType
 
@@ -63,3 +66,54 @@ def test_locks_hold_hashes_and_no_addresses() -> None:
     versions = [{line.split()[0] for line in lock.splitlines() if "==" in line} for lock in (runtime, development)]
     assert versions[0] <= versions[1]
     assert "pytest" not in runtime
+
+
+def run_without_checkout(site: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run Python with `site` and the locked packages. -S skips the .pth files of the editable installation."""
+    environment = {"PYTHONPATH": f"{site}:{Path(pytest.__file__).parents[1]}"}
+    command = [sys.executable, "-S", *arguments]
+    return subprocess.run(command, cwd=site, env=environment, capture_output=True, text=True, check=False)
+
+
+def test_build_without_the_lab_has_clean_help_and_explains_the_missing_command(installed: Path) -> None:
+    assert not (installed / "ovnbridge_lab").exists()
+    usage = run_without_checkout(installed, "-m", "ovnbridge", "--help")
+    assert (usage.returncode, usage.stderr) == (0, "")
+    assert "doctor" in usage.stdout
+    assert "lab" not in usage.stdout.split()
+    lab = run_without_checkout(installed, "-m", "ovnbridge", "lab", "up")
+    assert lab.returncode == 2
+    assert "does not include the lab" in lab.stderr
+
+
+def test_old_import_path_of_the_lab_gives_the_same_modules() -> None:
+    program = (
+        "import ovnbridge.lab.nodes.fleet, ovnbridge_lab.nodes.fleet\n"
+        "from ovnbridge.lab import Lab\n"
+        "from ovnbridge.lab.errors import LabError\n"
+        "assert ovnbridge.lab.nodes.fleet is ovnbridge_lab.nodes.fleet\n"
+        "assert (Lab, LabError) == (ovnbridge_lab.Lab, ovnbridge_lab.LabError)\n"
+        "assert ovnbridge.lab.errors.__spec__.name == 'ovnbridge_lab.errors'\n"
+    )
+    subprocess.run([sys.executable, "-c", program], check=True)
+    usage = subprocess.run([sys.executable, "-m", "ovnbridge.lab", "--help"], capture_output=True, check=True)
+    assert b"bring a lab up" in usage.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_lab_runs_an_example_after_pip_install_from_git() -> None:
+    """Installs the last commit, with dependencies from the package index. Nodes of the lab have their own /tmp."""
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as work:
+        os.chmod(work, 0o755)
+        example = shutil.copy(ROOT / "examples" / "first-light.yaml", work)
+        for command in (
+            [sys.executable, "-m", "venv", "venv"],
+            ["venv/bin/pip", "install", "--quiet", f"git+{ROOT.as_uri()}"],
+            ["venv/bin/ovnbridge", "lab", "run", "--name", f"pip{os.getpid()}", "--nodes", "2", example],
+        ):
+            done = subprocess.run(command, cwd=work, env=environment, capture_output=True, text=True, check=False)
+            assert done.returncode == 0, done.stdout + done.stderr
+        data = {path.name for path in Path(work).glob("venv/lib/*/site-packages/ovnbridge_lab/**/*")}
+        assert {"openapi.json.gz", "dns.yaml"} <= data
