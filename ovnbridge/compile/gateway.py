@@ -1,7 +1,8 @@
 """How a default-VPC subnet's traffic leaves the logical network (spec D.2.3, D.2.4).
 
 Distributed: one port group and policy per node and subnet, so that each pod leaves through its own node. Centralized:
-one policy towards the active gateway node's join address, or all of them with ECMP.
+one policy towards the active gateway node's join address, or all of them with ECMP. Above that policy, one policy for
+each ECMP gateway selects the gateway by the source address (`ecmp.py`).
 
 With `--gateway-groups=node` the distributed subnets share one group and policy per node, so that the rows grow with
 nodes + subnets and not with their product; which pods are in is the same.
@@ -14,6 +15,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from ovnbridge.compile import ecmp
 from ovnbridge.compile.node import NodeView, node_names, node_view
 from ovnbridge.compile.options import PER_NODE, PER_SUBNET, external_id, options
 from ovnbridge.compile.ownership import marked_with, subnet_of
@@ -43,6 +45,8 @@ from ovnbridge.model.resource import NODE, SUBNET
 
 _WAY_OUT: Final = 29000
 """Priority of the policies by which subnets leave."""
+_ONE_GATEWAY: Final = _WAY_OUT + 1
+"""Priority of the policies that keep each pod of an ECMP subnet on one gateway."""
 _NEXT_HOPS: Final = "GatewayNextHops"
 """World table: next hops that the policies of centralized subnets have in NB. Key: router and match."""
 
@@ -106,6 +110,8 @@ def _centralized(reader: Reader, view: SubnetView) -> Iterator[Item]:
         row = router_policy(view.vpc, _WAY_OUT, match, "reroute", hops.values(), {"subnet": view.name, **hops})
         # What was read is not written back: that would undo a transaction that is still on its way.
         yield replace(row, initial=("nexthops", "external_ids")) if last == row.columns["nexthops"] else row
+        if len(hops) > 1:
+            yield from ecmp.policies(view.vpc, _ONE_GATEWAY, match, hops.values(), {"subnet": view.name}, cidr)
 
 
 def _standing(reader: Reader, name: str) -> tuple[str, ...]:

@@ -7,9 +7,11 @@ source. Policies of subnets and nodes are other units'.
 from __future__ import annotations
 
 import uuid
+from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final
 
+from ovnbridge.compile import ecmp
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import router_policy, static_route
 from ovnbridge.compile.subnet import SubnetView, subnet_view
@@ -125,8 +127,10 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
     if router != opts.cluster_router and not opts.vpc_source_routes and not broken:
         # While a route is broken, what it was before stays: a second default route would take half of its packets.
         wanted |= dict.fromkeys(_last_resorts(subnets, wanted), _PLAIN)
+    paths = Counter(key[:3] for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
-        yield static_route(router, prefix, nexthop, policy=policy, table=table, ids=None, **columns)
+        hashed = ecmp.route_columns(reader, nexthop, paths[table, policy, prefix])
+        yield static_route(router, prefix, nexthop, policy=policy, table=table, ids=None, **columns, **hashed)
 
 
 def _default_routes(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[tuple[str, str, str, str]]:
@@ -179,4 +183,9 @@ def policy_routes(vpc: Vpc) -> Iterator[Item]:
     for route in vpc.spec.policy_routes:
         if policy_problem(route):
             continue
-        yield router_policy(router, route.priority, route.match, route.action, _hops(route))
+        hops = set(_hops(route))
+        # OVN ignores a policy with next hops of both families. A comment would swallow what is appended to the match.
+        if len(hops) > 1 and len(set(map(host_family, hops))) == 1 and "//" not in route.match:
+            yield from ecmp.policies(router, route.priority, route.match, hops)
+        else:
+            yield router_policy(router, route.priority, route.match, route.action, hops)

@@ -237,6 +237,7 @@ _NB: Final = (
             "route_table",
             "output_port",
             "bfd",
+            "selection_fields",
             "options",
             "external_ids",
         ),

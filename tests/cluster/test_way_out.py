@@ -133,11 +133,11 @@ async def test_translated(out: Cluster, name: str, url: str, addresses: list[str
 
 
 @FAMILIES
-async def test_connections_are_spread_over_gateway_nodes(out: Cluster, family: int) -> None:
-    async def both() -> bool:
-        return await all_seen(out, "several", URLS[family]) == {NODES[2][family], NODES[3][family]}
+async def test_all_connections_of_a_pod_use_one_ecmp_gateway(out: Cluster, family: int) -> None:
+    async def one() -> bool:
+        return await all_seen(out, "several", URLS[family]) in ({NODES[2][family]}, {NODES[3][family]})
 
-    await until(both, what="seen as node2 and as node3")
+    await until(one, what="seen as node2 alone or as node3 alone")
 
 
 @FAMILIES

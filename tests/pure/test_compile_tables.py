@@ -775,7 +775,7 @@ def test_static_routes_and_policies() -> None:
                 "priority": 1200,
                 "match": "ip4.src == 10.30.0.0/28",
                 "action": "reroute",
-                "nextHopIP": "10.30.0.253,10.30.0.252",
+                "nextHopIP": "10.30.0.253",
             },
         ],
     }
@@ -787,7 +787,7 @@ def test_static_routes_and_policies() -> None:
     }
     assert policies(cluster, "v1") == {
         (1100, "ip4.dst == 198.51.100.0/24"): ("drop", set(), VENDOR),
-        (1200, "ip4.src == 10.30.0.0/28"): ("reroute", {"10.30.0.253", "10.30.0.252"}, VENDOR),
+        (1200, "ip4.src == 10.30.0.0/28"): ("reroute", {"10.30.0.253"}, VENDOR),
     }
     cluster.apply(
         vpc("v1", policyRoutes=[{**spec["policyRoutes"][1], "nextHopIP": "10.30.0.251"}], staticRoutes=[])

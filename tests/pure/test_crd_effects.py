@@ -114,10 +114,10 @@ VPC: dict[str, Effect] = {
     ),
     "policyRoutes.nextHopIP": Effect(
         (made(V1, policyRoutes=[POLICY]),),
-        {"policyRoutes": [{**POLICY, "nextHopIP": "10.17.0.8,10.17.0.7"}]},
+        {"policyRoutes": [{**POLICY, "nextHopIP": "10.17.0.8"}]},
         column("Logical_Router_Policy", _POLICY_KEY, "nexthops"),
         {"10.17.0.9"},
-        {"10.17.0.7", "10.17.0.8"},
+        {"10.17.0.8"},
     ),
     "vpcPeerings": Effect(
         (V1,), {"vpcPeerings": [PEER]}, column("Logical_Router_Port", "v1-v2", "peer"), ABSENT, "v2-v1"

@@ -214,19 +214,6 @@ def test_ways_out_of_a_dual_stack_cluster(ovn: Ovn, form: str) -> None:
     assert ovn.trace("b.app", "fd01::11").reaches("node-n-1"), "to a node: through that node"
 
 
-def test_all_gateway_nodes_share_the_load(ovn: Ovn) -> None:
-    """The choice is the hash of the packet: of many connections, each gateway has some."""
-    spec = {"gatewayType": "centralized", "gatewayNode": "n-1,n-2", "enableEcmp": True}
-    cluster_of(ovn, subnet("s1", **S1, **spec), at("a", "s1", "10.17.0.11"))
-    policy = next(f for f in ovn.flows("ovn-cluster") if "10.17.0.0/24" in f["match"] and "select(" in f["actions"])
-    assert "select(1, 2)" in policy["actions"]
-    hops = {
-        hop for f in ovn.flows("ovn-cluster") for hop in ("100.64.0.2", "100.64.0.3") if f"= {hop};" in f["actions"]
-    }
-    assert hops == {"100.64.0.2", "100.64.0.3"}
-    assert ovn.trace("a.app", OUTSIDE).ports in {("node-n-1",), ("node-n-2",)}
-
-
 def test_equal_routes_share_the_load(ovn: Ovn) -> None:
     routes = [
         {"cidr": "198.51.100.0/24", "nextHopIP": hop, "ecmpMode": "ecmp_symmetric_reply"}

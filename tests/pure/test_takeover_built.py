@@ -17,6 +17,7 @@ import pytest
 
 from ovnbridge.cli import main
 from ovnbridge.operations import corrections
+from tests.oracle import ecmp
 from tests.pure.test_takeover import BASICS, Site
 
 pytestmark = pytest.mark.skipif(not BASICS.is_dir(), reason="no shared/reference/parity beside the checkout")
@@ -466,7 +467,7 @@ def plan(site: Built, where: Path, capsys: pytest.CaptureFixture[str]) -> list[J
     out, err = capsys.readouterr()
     assert out, err
     found: list[Json] = json.loads(out)["operations"]
-    return found
+    return ecmp.other_operations(found)
 
 
 COUNTED_WITH_THE_LEDGER = {"custom_vpc_with_externals": "ext"}

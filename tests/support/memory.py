@@ -172,6 +172,7 @@ _SCHEMA: dict[str, tuple[dict[str, Any], bool]] = {
             "route_table": _S,
             "output_port": _SO,
             "bfd": _ref("BFD", "weak", **_OPTIONAL),
+            "selection_fields": _SS,
             "options": _SM,
             "external_ids": _SM,
         },
