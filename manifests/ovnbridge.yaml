@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (ed58853cc498a639) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (68f0f4a1ff747ec8) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6561,7 +6561,7 @@ kind: Service
 metadata:
   name: kube-ovn-cni
   namespace: kube-system
-  labels: {app: kube-ovn-cni}
+  labels: {"app":"kube-ovn-cni"}
 spec:
   selector: {app: kube-ovn-cni}
   ports: [{name: metrics, port: 10665}]
@@ -6571,7 +6571,7 @@ kind: Service
 metadata:
   name: kube-ovn-controller
   namespace: kube-system
-  labels: {app: kube-ovn-controller}
+  labels: {"app":"kube-ovn-controller"}
 spec:
   selector: {app: kube-ovn-controller}
   ports: [{name: metrics, port: 10660}]
@@ -6602,7 +6602,7 @@ kind: Service
 metadata:
   name: kube-ovn-monitor
   namespace: kube-system
-  labels: {app: kube-ovn-monitor}
+  labels: {"app":"kube-ovn-monitor"}
 spec:
   selector: {app: ovn-central}
   ports: [{name: metrics, port: 10661}]
@@ -6612,7 +6612,7 @@ kind: Service
 metadata:
   name: kube-ovn-pinger
   namespace: kube-system
-  labels: {app: kube-ovn-pinger}
+  labels: {"app":"kube-ovn-pinger"}
 spec:
   selector: {app: kube-ovn-pinger}
   ports: [{name: metrics, port: 8080}]
@@ -6624,7 +6624,7 @@ metadata:
   namespace: kube-system
 spec:
   selector: {app: kube-ovn-webhook}
-  ports: [{port: 443, targetPort: 8443}]
+  ports: [{port: 443, targetPort: 10664}]
 ---
 # Installs the CNI plug-ins at its start, and the network configuration when pods can be served: only then is a node Ready.
 apiVersion: apps/v1
@@ -6632,15 +6632,16 @@ kind: DaemonSet
 metadata:
   name: kube-ovn-cni
   namespace: kube-system
-  labels: {app: kube-ovn-cni}
+  labels: {"app":"kube-ovn-cni"}
 spec:
   updateStrategy: {rollingUpdate: {maxUnavailable: 10%}}
   selector: {matchLabels: {app: kube-ovn-cni}}
   template:
     metadata:
-      labels: {app: kube-ovn-cni}
+      labels: {"app":"kube-ovn-cni"}
     spec:
       tolerations: [{operator: Exists}]
+      securityContext: {seLinuxOptions: {type: spc_t}}
       hostNetwork: true
       enableServiceLinks: true
       hostPID: true  # some container runtimes name a pod's network by the process that has it
@@ -6649,7 +6650,7 @@ spec:
       serviceAccountName: kube-ovn-cni
       containers:
         - name: cni
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=cni]
           args:
@@ -6669,6 +6670,7 @@ spec:
             - --kube-proxy-replacement=false
             - --non-primary-cni-mode=false
             - --secure-serving=false
+            - --enable-metrics=true
           securityContext: {privileged: true}  # other pods' network namespaces, the kernel's settings
           env:
             - name: POD_NAME
@@ -6683,14 +6685,14 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}            
           resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: namespaces, mountPath: /run/netns, mountPropagation: HostToContainer}
             - {name: plug-ins, mountPath: /host/opt/cni/bin}
             - {name: configuration, mountPath: /host/etc/cni/net.d}
-            - {name: keys, mountPath: /etc/ovs_ipsec_keys}
+            - {name: xtables-lock, mountPath: /run/xtables.lock}  # iptables-legacy shares this lock with kube-proxy
           readinessProbe: {httpGet: {path: /readyz, port: 10665, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}
           livenessProbe:
             httpGet: {path: /livez, port: 10665, scheme: HTTP}
@@ -6703,33 +6705,38 @@ spec:
         - {name: namespaces, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
         - {name: plug-ins, hostPath: {path: /opt/cni/bin, type: DirectoryOrCreate}}
         - {name: configuration, hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}}
-        - {name: keys, hostPath: {path: /etc/origin/ovs_ipsec_keys, type: DirectoryOrCreate}}
+        - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: ovn-central
   namespace: kube-system
-  labels: {app: ovn-central}
+  labels: {"app":"ovn-central"}
 spec:
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   minReadySeconds: 10
   selector: {matchLabels: {app: ovn-central}}
   template:
     metadata:
-      labels: {app: ovn-central}
+      labels: {"app":"ovn-central"}
     spec:
       tolerations: [{operator: Exists}]
+      securityContext: {seLinuxOptions: {type: spc_t}}
       hostNetwork: true
       enableServiceLinks: true
+      nodeSelector: {"kubernetes.io/os":"linux"}
       priorityClassName: system-cluster-critical
-      nodeSelector:
-        node-role.kubernetes.io/control-plane: ""
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions: [{key: "node-role.kubernetes.io/control-plane", operator: Exists}]
       serviceAccountName: ovn-ovs
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [chown, -R, "65534:65534", /etc/ovn]
           securityContext:
@@ -6739,7 +6746,7 @@ spec:
           volumeMounts: [{name: databases, mountPath: /etc/ovn}]
       containers:
         - name: nb
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, db, nb]
           securityContext:
@@ -6761,9 +6768,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
-            - {name: OVN_NORTHD_N_THREADS, value: "1"}
+            - {name: OVN_NORTHD_N_THREADS, value: "1"}            
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
@@ -6771,21 +6778,21 @@ spec:
             - {name: databases, mountPath: /etc/ovn}            
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
-            exec: {command: [ovs-appctl, -T, "5", -t, /run/ovn/ovnnb_db.ctl, version]}
+            exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnnb_db.ctl, version]}
             initialDelaySeconds: 60
             periodSeconds: 30
-            timeoutSeconds: 10
+            timeoutSeconds: 50
             failureThreshold: 4
           readinessProbe:
             exec:
               command:
                 - sh
                 - -c
-                - "ovs-appctl -T 5 -t /run/ovn/ovnnb_db.ctl cluster/status OVN_Northbound | grep -q '^Status: cluster member'"
+                - "ovs-appctl -T 45 -t /run/ovn/ovnnb_db.ctl cluster/status OVN_Northbound | grep -q '^Status: cluster member'"
             periodSeconds: 5
-            timeoutSeconds: 10
+            timeoutSeconds: 50
         - name: northd
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, northd]
           securityContext:
@@ -6807,9 +6814,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
-            - {name: OVN_NORTHD_N_THREADS, value: "1"}
+            - {name: OVN_NORTHD_N_THREADS, value: "1"}            
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
@@ -6817,13 +6824,13 @@ spec:
             - {name: databases, mountPath: /etc/ovn}            
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
-            exec: {command: [ovs-appctl, -T, "5", -t, /run/ovn/ovn-northd.ctl, version]}
+            exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovn-northd.ctl, version]}
             initialDelaySeconds: 60
             periodSeconds: 30
-            timeoutSeconds: 10
+            timeoutSeconds: 50
             failureThreshold: 4
         - name: relay
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, relay]
           securityContext:
@@ -6845,9 +6852,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
-            - {name: OVN_NORTHD_N_THREADS, value: "1"}
+            - {name: OVN_NORTHD_N_THREADS, value: "1"}            
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
@@ -6855,13 +6862,13 @@ spec:
             - {name: databases, mountPath: /etc/ovn}            
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
-            exec: {command: [ovs-appctl, -T, "5", -t, /run/ovn/ovnsb_relay.ctl, version]}
+            exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnsb_relay.ctl, version]}
             initialDelaySeconds: 60
             periodSeconds: 30
-            timeoutSeconds: 10
+            timeoutSeconds: 50
             failureThreshold: 4
         - name: sb
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, db, sb]
           securityContext:
@@ -6883,9 +6890,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
-            - {name: OVN_NORTHD_N_THREADS, value: "1"}
+            - {name: OVN_NORTHD_N_THREADS, value: "1"}            
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
@@ -6893,23 +6900,26 @@ spec:
             - {name: databases, mountPath: /etc/ovn}            
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
-            exec: {command: [ovs-appctl, -T, "5", -t, /run/ovn/ovnsb_db.ctl, version]}
+            exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnsb_db.ctl, version]}
             initialDelaySeconds: 60
             periodSeconds: 30
-            timeoutSeconds: 10
+            timeoutSeconds: 50
             failureThreshold: 4
           readinessProbe:
             exec:
               command:
                 - sh
                 - -c
-                - "ovs-appctl -T 5 -t /run/ovn/ovnsb_db.ctl cluster/status OVN_Southbound | grep -q '^Status: cluster member'"
+                - "ovs-appctl -T 45 -t /run/ovn/ovnsb_db.ctl cluster/status OVN_Southbound | grep -q '^Status: cluster member'"
             periodSeconds: 5
-            timeoutSeconds: 10
+            timeoutSeconds: 50
         - name: monitor
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
-          command: [ovnbridge, --role=monitor, --secure-serving=false]
+          command: [ovnbridge, --role=monitor]
+          args:
+            - --secure-serving=false
+            - --enable-metrics=true
           securityContext:
             runAsUser: 65534
             runAsGroup: 65534
@@ -6929,7 +6939,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}            
           resources: {"limits":{"memory":"200Mi"},"requests":{"cpu":"50m","memory":"50Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
@@ -6956,6 +6966,7 @@ spec:
       labels: {app: ovs}
     spec:
       tolerations: [{operator: Exists}]
+      securityContext: {seLinuxOptions: {type: spc_t}}
       hostNetwork: true
       enableServiceLinks: true
       priorityClassName: system-node-critical
@@ -6964,7 +6975,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: controller
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, controller]
           securityContext: {privileged: true}
@@ -6981,7 +6992,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NODE_CERTIFICATE, value: "true"}
             - {name: TUNNEL_TYPE, value: geneve}
             - {name: HW_OFFLOAD, value: "false"}
@@ -6996,7 +7007,7 @@ spec:
           readinessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 1}
           livenessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 4}
         - name: switch
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch]
           securityContext: {privileged: true}
@@ -7013,7 +7024,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NODE_CERTIFICATE, value: "true"}
             - {name: TUNNEL_TYPE, value: geneve}
             - {name: HW_OFFLOAD, value: "false"}
@@ -7028,7 +7039,7 @@ spec:
           readinessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 1}
           livenessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 4}
         - name: switch-db
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch-db]
           securityContext: {allowPrivilegeEscalation: false}
@@ -7045,7 +7056,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NODE_CERTIFICATE, value: "true"}
             - {name: TUNNEL_TYPE, value: geneve}
             - {name: HW_OFFLOAD, value: "false"}
@@ -7069,24 +7080,26 @@ kind: DaemonSet
 metadata:
   name: kube-ovn-pinger
   namespace: kube-system
-  labels: {app: kube-ovn-pinger}
+  labels: {"app":"kube-ovn-pinger"}
 spec:
   updateStrategy: {rollingUpdate: {maxUnavailable: 30%}}
   selector: {matchLabels: {app: kube-ovn-pinger}}
   template:
     metadata:
-      labels: {app: kube-ovn-pinger}
+      labels: {"app":"kube-ovn-pinger"}
     spec:
       tolerations: [{operator: Exists}]
+      securityContext: {seLinuxOptions: {type: spc_t}}      
       nodeSelector: {kubernetes.io/os: linux}
       serviceAccountName: kube-ovn-pinger
       containers:
         - name: pinger
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=pinger]
           args:
             - --secure-serving=false
+            - --enable-metrics=true
             - --database.vswitch.socket.remote=unix:/run/openvswitch/db.sock
             - --system.run.dir=/run/openvswitch
             - --service.ovncontroller.file.pid.path=/run/openvswitch/ovn-controller.pid
@@ -7108,9 +7121,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
             - name: HOST_IP
-              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}            
           resources: {"limits":{"memory":"400Mi"},"requests":{"cpu":"50m","memory":"50Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
@@ -7125,32 +7137,37 @@ kind: Deployment
 metadata:
   name: kube-ovn-controller
   namespace: kube-system
-  labels: {app: kube-ovn-controller}
+  labels: {"app":"kube-ovn-controller"}
 spec:
   replicas: 1
-  strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}  # its port is the node's
+  strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
   selector: {matchLabels: {app: kube-ovn-controller}}
   template:
     metadata:
-      labels: {app: kube-ovn-controller}
+      labels: {"app":"kube-ovn-controller"}
     spec:
       tolerations:
         - {operator: Exists, effect: NoSchedule}
+        - {key: CriticalAddonsOnly, operator: Exists}
+        - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+        - {key: node-role.kubernetes.io/etcd, operator: Exists}
         - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 300}
         - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 20}
       hostNetwork: true
       enableServiceLinks: true
       priorityClassName: system-cluster-critical
-      nodeSelector:
-        node-role.kubernetes.io/control-plane: ""
       serviceAccountName: ovn
       affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions: [{key: "node-role.kubernetes.io/control-plane", operator: Exists}]
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - {labelSelector: {matchLabels: {app: kube-ovn-controller}}, topologyKey: kubernetes.io/hostname}
       containers:
         - name: controller
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=controller]
           args:
@@ -7180,7 +7197,6 @@ spec:
             - --enable-ecmp=false
             - --enable-lb-svc=false
             - --keep-vm-ip=true
-            - --enable-metrics=true
             - --enable-anp=false
             - --enable-dns-name-resolver=false
             - --enable-live-migration-optimize=true
@@ -7191,8 +7207,9 @@ spec:
             - --non-primary-cni-mode=false
             - --tenancy=strict
             - --port-security=true
-            - --image=docker.io/ovnbridge/ovnbridge:0.1.0
+            - --image=localhost/ovnbridge/ovnbridge:0.1.0
             - --secure-serving=false
+            - --enable-metrics=true
             - --vpc-source-routes=false  # OVN as its project publishes it needs none
           securityContext:
             runAsUser: 65534
@@ -7213,7 +7230,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}            
           resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"200m","memory":"200Mi"}}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
@@ -7234,28 +7251,34 @@ kind: Deployment
 metadata:
   name: kube-ovn-webhook
   namespace: kube-system
-  labels: {app: kube-ovn-webhook}
+  labels: {"app":"kube-ovn-webhook"}
 spec:
   replicas: 1
   strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}  # its port is the node's
   selector: {matchLabels: {app: kube-ovn-webhook}}
   template:
     metadata:
-      labels: {app: kube-ovn-webhook}
+      labels: {"app":"kube-ovn-webhook"}
     spec:
       tolerations:
         - {operator: Exists, effect: NoSchedule}
+        - {key: CriticalAddonsOnly, operator: Exists}
+        - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+        - {key: node-role.kubernetes.io/etcd, operator: Exists}
         - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 300}
         - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 20}
       hostNetwork: true
       enableServiceLinks: true
       priorityClassName: system-cluster-critical
-      nodeSelector:
-        node-role.kubernetes.io/control-plane: ""
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions: [{key: "node-role.kubernetes.io/control-plane", operator: Exists}]
       serviceAccountName: kube-ovn-webhook
       containers:
         - name: webhook
-          image: docker.io/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=webhook]
           args:
@@ -7269,6 +7292,7 @@ spec:
             - --enable-dns-name-resolver=false
             - --tenancy=strict
             - --port-security=true
+            - --port=10664
             - --health-probe-port=10663
             - --secure-serving=false
           securityContext:
@@ -7290,7 +7314,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane="}
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}            
           resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"200m","memory":"200Mi"}}
           volumeMounts: [{name: tmp, mountPath: /tmp}]
           readinessProbe: {httpGet: {path: /readyz, port: 10663, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}

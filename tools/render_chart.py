@@ -1,6 +1,6 @@
-"""Writes `manifests/ovnbridge.yaml`: the chart with its default values, for `kubectl apply`. See `make manifests`.
+"""Renders the chart's default values to the manifests that `kubectl apply` takes. See `make manifests`.
 
-The file names the contents that it was made of, so that a test sees without helm whether it is up to date.
+The first line of each file has a digest of the chart, so a test can check without helm that the file is up to date.
 """
 
 from __future__ import annotations
@@ -9,12 +9,23 @@ import hashlib
 import re
 import subprocess
 import sys
+from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).parent.parent
 CHART: Final = ROOT / "charts" / "ovnbridge"
-TARGET: Final = ROOT / "manifests" / "ovnbridge.yaml"
+MANIFESTS: Final = ROOT / "manifests"
+RBAC: Final = """\
+# The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
+# whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
+"""
+WEBHOOK: Final = """\
+# The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
+# Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
+# listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
+"""
+RBAC_KINDS: Final = ("ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding")
 
 
 def header() -> str:
@@ -34,21 +45,43 @@ def render(*arguments: str | Path) -> str:
     return re.sub(r"^(# Source: .*| *)\n", "", text, flags=re.MULTILINE)
 
 
+def select(templates: Iterable[str], kinds: Collection[str], *arguments: str) -> str:
+    """Render the objects of some kinds from some templates."""
+    text = render(*(f"--show-only=templates/{name}.yaml" for name in templates), *arguments)
+    documents = re.split(r"^---\n", text, flags=re.MULTILINE)
+    return "".join(f"---\n{one}" for one in documents if any(f"\nkind: {kind}\n" in one for kind in kinds))
+
+
+FILES: Final[dict[str, Callable[[], str]]] = {
+    "ovnbridge.yaml": render,
+    "rbac.yaml": lambda: RBAC + select(("controller", "cni"), RBAC_KINDS),
+    "webhook.yaml": lambda: (
+        WEBHOOK
+        + select(
+            ("webhook",), (*RBAC_KINDS, "Service", "ValidatingWebhookConfiguration"), "--set=ovnbridge.webhookPort=8443"
+        )
+    ),
+}
+
+
 def main() -> int:
-    """Write the file; or say whether it is up to date: by its first line (--check), or with helm (--compare)."""
-    if "--check" in sys.argv:
-        with TARGET.open() as file:
-            fresh = file.readline() == header()
-        print("" if fresh else f"{TARGET} is not up to date: run `make manifests`", file=sys.stderr)
-        return 0 if fresh else 1
+    """Write the files, or check that they are up to date: by their first line (--check), or with helm (--compare)."""
+    first = header()
     try:
-        if "--compare" in sys.argv:
-            return 0 if TARGET.read_text() == header() + render() else 1
-        TARGET.write_text(header() + render())
+        if "--check" in sys.argv:
+            stale = [name for name in FILES if not (MANIFESTS / name).read_text().startswith(first)]
+        elif "--compare" in sys.argv:
+            stale = [name for name, make in FILES.items() if (MANIFESTS / name).read_text() != first + make()]
+        else:
+            stale = []
+            for name, make in FILES.items():
+                (MANIFESTS / name).write_text(first + make())
     except subprocess.CalledProcessError as error:
         print(error.stderr, file=sys.stderr)
         return 1
-    return 0
+    for name in stale:
+        print(f"{MANIFESTS / name} is not up to date: run `make manifests`", file=sys.stderr)
+    return 1 if stale else 0
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 apiVersion: v2
 name: ovnbridge
-description: A cluster's network on OVN, with everything that it needs; takes the values of Kube-OVN's chart
+description: A Kubernetes network on OVN. Accepts the values of Kube-OVN's v1 and v2 charts.
 type: application
 version: 0.1.0
 appVersion: 0.1.0
-kubeVersion: ">=1.29.0-0"
+kubeVersion: ">=1.30.0-0"

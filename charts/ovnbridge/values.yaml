@@ -1,9 +1,9 @@
-# Keys and their meaning are those of Kube-OVN's chart; what only ovnbridge has is under `ovnbridge`. Keys of Kube-OVN's that
-# have no meaning here are accepted; values.schema.json lists them, and refuses all others.
+# The keys are those of Kube-OVN's v1 chart. Settings that only ovnbridge has are under `ovnbridge`. The chart also accepts
+# the other keys of Kube-OVN's v1 and v2 charts: see docs/chart-values.md. It rejects unknown keys.
 global:
   registry:
-    address: docker.io/ovnbridge
-    imagePullSecrets: []
+    address: localhost/ovnbridge  # the name that `make image` gives; no registry serves it
+    imagePullSecrets: []  # names of Secrets, or objects with a `name`
   images:
     kubeovn:  # the one image, for all roles
       repository: ovnbridge
@@ -12,8 +12,8 @@ global:
 image:
   pullPolicy: IfNotPresent
 
-# Where OVN's databases run, and ovnbridge's controller: on the nodes with this label. They are found by it, so a new
-# control-plane node becomes a member by itself, and one that is deleted is removed.
+# The nodes with this label run OVN's databases and the controller. `key` and `key=` match any value. A node joins the Raft
+# clusters when it gets the label, and leaves them when it is deleted.
 MASTER_NODES_LABEL: node-role.kubernetes.io/control-plane=
 # Their addresses, comma separated, when they are not to be found by the label.
 MASTER_NODES: ""
@@ -95,6 +95,9 @@ OVN_DIR: /etc/origin/ovn
 OVN_IPSEC_KEY_DIR: /etc/origin/ovs_ipsec_keys
 
 ovnbridge:
+  image: ""  # a complete image reference; overrides the image keys under `global`
+  # Additional tolerations of the controller, the webhook and the other Deployments. The DaemonSets tolerate all taints.
+  tolerations: []
   # One works, the others are ready to take over at once; each needs a node with MASTER_NODES_LABEL. 0: as many as there
   # are such nodes when Helm installs, at most 3; with `helm template` and kubectl, one.
   controllers: 0
@@ -107,12 +110,13 @@ ovnbridge:
   # whose tenants may rely on it. docs/security.md says what that is.
   tenancy: strict
   portSecurity: true  # a pod sends from its own addresses only
-  nodeRestriction: true  # a node's agent writes to its own Node only; needs Kubernetes 1.30
+  nodeRestriction: true  # a node's agent writes to its own Node only
   # Serve Services on nodes too, in place of kube-proxy. Then nodes need another way to the API server: its address, without
   # a Service. Ask for it where there is no kube-proxy yet when this is installed.
   kubeProxyReplacement: false
   apiServer: {host: "", port: 6443}
   webhook: true  # says what is wrong with an object before it is stored
+  webhookPort: 10664  # a port of the node that runs the webhook
   monitor: true  # metrics of OVN's databases and of northd, beside them, at port 10661
   pinger: true  # on each node: what the network is like from there, at port 8080
   # Flags of the BGP speaker, which then runs on the nodes with the label ovn.kubernetes.io/bgp=true; none: no speaker.

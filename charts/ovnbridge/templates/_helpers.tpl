@@ -1,7 +1,7 @@
-{{/* What several templates say. */}}
+{{/* Fragments that several templates share. */}}
 
 {{- define "image" -}}
-{{ .Values.global.registry.address }}/{{ .Values.global.images.kubeovn.repository }}:{{ .Values.global.images.kubeovn.tag | default .Chart.AppVersion }}
+{{ .Values.derived.image }}
 {{- end }}
 
 {{/* The CIDRs that count. */}}
@@ -9,32 +9,50 @@
 {{ get .Values .Values.networking.NET_STACK | toJson }}
 {{- end }}
 
-{{/* The label of the nodes that carry the control plane, as a nodeSelector. */}}
-{{- define "masters" -}}
-{{- $parts := splitn "=" 2 .Values.MASTER_NODES_LABEL -}}
-{{ $parts._0 }}: {{ $parts._1 | default "" | quote }}
-{{- end }}
-
-{{/* Every pod here runs before there is a network. Those of a node run there whatever is wrong with it. */}}
+{{/* A pod of a DaemonSet. It runs on its node whatever taints the node has. */}}
 {{- define "of node" -}}
 tolerations: [{operator: Exists}]
+{{ include "host files" . }}
 {{ include "pod" . }}
 {{- end }}
 
-{{/* The others move to another node when theirs is lost, but wait for its network. */}}
+{{/*
+A pod of a Deployment. It tolerates the taints of control-plane nodes, including the NoExecute taints that k3s, RKE2 and
+Rancher use. It moves to another node when its node fails.
+*/}}
 {{- define "movable" -}}
 tolerations:
   - {operator: Exists, effect: NoSchedule}
+  - {key: CriticalAddonsOnly, operator: Exists}
+  - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+  - {key: node-role.kubernetes.io/etcd, operator: Exists}
   - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 300}
   - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 20}
+  {{- range .Values.ovnbridge.tolerations }}
+  - {{ toJson . }}
+  {{- end }}
 {{ include "pod" . }}
 {{- end }}
 
+{{/* A pod that mounts a hostPath. The runtime does not relabel those, and SELinux denies container_t access to them. */}}
+{{- define "host files" -}}
+securityContext: {seLinuxOptions: {type: spc_t}}
+{{- end }}
+
+{{/* A pod that starts before the pod network exists. */}}
 {{- define "pod" -}}
 hostNetwork: true
 enableServiceLinks: true
+{{- include "pull secrets" . }}
+{{- end }}
+
+{{/* Kube-OVN's values list names, and a PodSpec lists objects. The chart accepts both. */}}
+{{- define "pull secrets" -}}
 {{- with .Values.global.registry.imagePullSecrets }}
-imagePullSecrets: {{ toJson . }}
+imagePullSecrets:
+  {{- range . }}
+  - {{ kindIs "string" . | ternary (dict "name" .) . | toJson }}
+  {{- end }}
 {{- end }}
 {{- end }}
 
@@ -58,8 +76,8 @@ securityContext:
 {{ ternary "HTTPS" "HTTP" (eq (toString .Values.func.SECURE_SERVING) "true") }}
 {{- end }}
 
-{{/* Who and where a pod is, and where OVN is: see ovnbridge/ovn/members.py and ovnbridge/roles/ovn.py. */}}
-{{- define "environment" -}}
+{{/* The environment of any container: its pod, its node, and how it serves. */}}
+{{- define "environment.pod" -}}
 - name: POD_NAME
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 - name: POD_NAMESPACE
@@ -72,6 +90,14 @@ securityContext:
   valueFrom: {fieldRef: {fieldPath: status.podIPs}}
 - {name: ENABLE_BIND_LOCAL_IP, value: {{ .Values.func.ENABLE_BIND_LOCAL_IP | quote }}}
 - {name: ENABLE_SSL, value: {{ .Values.networking.ENABLE_SSL | quote }}}
+{{- end }}
+
+{{/*
+The environment of a container in the host network. It adds the addresses of the API server and of OVN's databases: see
+ovnbridge/ovn/members.py and ovnbridge/roles/ovn.py. In a label selector, `key=` matches only the empty value.
+*/}}
+{{- define "environment" -}}
+{{ include "environment.pod" . }}
 {{- with .Values.ovnbridge.apiServer }}
 {{- if .host }}
 - {name: KUBERNETES_SERVICE_HOST, value: {{ .host | quote }}}
@@ -83,7 +109,7 @@ securityContext:
 {{- if .Values.MASTER_NODES }}
 - {name: OVN_DB_IPS, value: {{ .Values.MASTER_NODES | quote }}}
 {{- else if eq .Values.ovnbridge.databases "cluster" }}
-- {name: OVN_DB_NODES, value: {{ .Values.MASTER_NODES_LABEL | quote }}}
+- {name: OVN_DB_NODES, value: {{ .Values.MASTER_NODES_LABEL | trimSuffix "=" | quote }}}
 {{- end }}
 {{- end }}
 
@@ -113,20 +139,23 @@ securityContext:
 {{- end }}
 {{- end }}
 
-{{/* An account, and what it may do everywhere; a list of account, role and rules. */}}
+{{/* A ServiceAccount with a ClusterRole. Arguments: the root context, the account, the role, its rules, the component's section. */}}
 {{- define "account" -}}
 {{- $account := index . 1 -}}
 {{- $role := index . 2 -}}
+{{- $metadata := include "metadata" (list (first .) (last .)) -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $account }}
+  {{- $metadata | nindent 2 }}
   namespace: {{ (index . 0).Release.Namespace }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $role }}
+  {{- $metadata | nindent 2 }}
 rules:
 {{ index . 3 | trim | indent 2 }}
 ---
@@ -134,6 +163,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ $account }}
+  {{- $metadata | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -144,14 +174,16 @@ subjects:
     namespace: {{ (index . 0).Release.Namespace }}
 {{- end }}
 
-{{/* The same for one namespace: its objects that have a name. */}}
+{{/* A Role for that account in the release's namespace. The arguments are the same. */}}
 {{- define "namespaced" -}}
 {{- $account := index . 1 -}}
 {{- $role := index . 2 -}}
+{{- $metadata := include "metadata" (list (first .) (last .)) -}}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $role }}
+  {{- $metadata | nindent 2 }}
   namespace: {{ (index . 0).Release.Namespace }}
 rules:
 {{ index . 3 | trim | indent 2 }}
@@ -160,6 +192,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $role }}
+  {{- $metadata | nindent 2 }}
   namespace: {{ (index . 0).Release.Namespace }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io

@@ -1,17 +1,20 @@
+{{- include "values" . -}}
+{{- $port := include "port" (list . "agent" 10665) -}}
+{{- $ipsec := eq (toString .Values.func.ENABLE_OVN_IPSEC) "true" -}}
 {{- $stack := include "stack" . | fromJson -}}
-{{ include "account" (list . "kube-ovn-cni" "system:kube-ovn-cni" (.Files.Get "files/cni-rules.yaml")) }}
+{{ include "account" (list . "kube-ovn-cni" "system:kube-ovn-cni" (.Files.Get "files/cni-rules.yaml") "agent") }}
 ---
-{{ include "namespaced" (list . "kube-ovn-cni" "kube-ovn-cni-config" (.Files.Get "files/cni-namespace-rules.yaml")) }}
+{{ include "namespaced" (list . "kube-ovn-cni" "kube-ovn-cni-config" (.Files.Get "files/cni-namespace-rules.yaml") "agent") }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: kube-ovn-cni
   namespace: {{ .Release.Namespace }}
-  labels: {app: kube-ovn-cni}
+  {{- include "metadata" (list $ "agent" "kube-ovn-cni") | nindent 2 }}
 spec:
   selector: {app: kube-ovn-cni}
-  ports: [{name: metrics, port: 10665}]
+  ports: [{name: metrics, port: {{ $port }}}]
 ---
 # Installs the CNI plug-ins at its start, and the network configuration when pods can be served: only then is a node Ready.
 apiVersion: apps/v1
@@ -19,13 +22,13 @@ kind: DaemonSet
 metadata:
   name: kube-ovn-cni
   namespace: {{ .Release.Namespace }}
-  labels: {app: kube-ovn-cni}
+  {{- include "metadata" (list $ "agent" "kube-ovn-cni") | nindent 2 }}
 spec:
   updateStrategy: {rollingUpdate: {maxUnavailable: 10%}}
   selector: {matchLabels: {app: kube-ovn-cni}}
   template:
     metadata:
-      labels: {app: kube-ovn-cni}
+      {{- include "metadata.pod" (list $ (list "agent") "kube-ovn-cni") | nindent 6 }}
     spec:
       {{- include "of node" . | nindent 6 }}
       hostPID: true  # some container runtimes name a pod's network by the process that has it
@@ -52,20 +55,24 @@ spec:
             - --enable-ovn-ipsec={{ .Values.func.ENABLE_OVN_IPSEC }}
             - --kube-proxy-replacement={{ .Values.ovnbridge.kubeProxyReplacement }}
             - --non-primary-cni-mode={{ .Values.cni_conf.NON_PRIMARY_CNI }}
-            - --secure-serving={{ .Values.func.SECURE_SERVING }}
+            {{- include "flags" (list . "cni") | nindent 12 }}
           securityContext: {privileged: true}  # other pods' network namespaces, the kernel's settings
           env:
             {{- include "environment" . | nindent 12 }}
-          resources: {{ get .Values "kube-ovn-cni" | toJson }}
+            {{- include "extraEnv" (list $ "agent") | indent 12 }}
+          resources: {{ include "resources" (list $ "kube-ovn-cni") }}
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: namespaces, mountPath: /run/netns, mountPropagation: HostToContainer}
             - {name: plug-ins, mountPath: /host/opt/cni/bin}
             - {name: configuration, mountPath: /host/etc/cni/net.d}
+            - {name: xtables-lock, mountPath: /run/xtables.lock}  # iptables-legacy shares this lock with kube-proxy
+            {{- if $ipsec }}
             - {name: keys, mountPath: /etc/ovs_ipsec_keys}
-          readinessProbe: {httpGet: {path: /readyz, port: 10665, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
+            {{- end }}
+          readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
           livenessProbe:
-            httpGet: {path: /livez, port: 10665, scheme: {{ include "scheme" $ }}}
+            httpGet: {path: /livez, port: {{ $port }}, scheme: {{ include "scheme" $ }}}
             initialDelaySeconds: 60
             periodSeconds: 10
             timeoutSeconds: 10
@@ -75,4 +82,7 @@ spec:
         - {name: namespaces, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
         - {name: plug-ins, hostPath: {path: {{ .Values.cni_conf.CNI_BIN_DIR }}, type: DirectoryOrCreate}}
         - {name: configuration, hostPath: {path: {{ .Values.cni_conf.CNI_CONF_DIR }}, type: DirectoryOrCreate}}
+        - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
+        {{- if $ipsec }}
         - {name: keys, hostPath: {path: {{ .Values.OVN_IPSEC_KEY_DIR }}, type: DirectoryOrCreate}}
+        {{- end }}

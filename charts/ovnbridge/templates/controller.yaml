@@ -1,45 +1,41 @@
+{{- include "values" . -}}
+{{- $port := include "port" (list . "controller" 10660) -}}
 {{- $stack := include "stack" . | fromJson -}}
-{{- $masters := 0 -}}
-{{- range (lookup "v1" "Node" "" "").items -}}
-  {{- $label := splitn "=" 2 $.Values.MASTER_NODES_LABEL -}}
-  {{- if eq (get (.metadata.labels | default dict) $label._0 | toString) ($label._1 | default "") -}}
-    {{- $masters = add1 $masters -}}
-  {{- end -}}
-{{- end -}}
-{{ include "account" (list . "ovn" "system:ovn" (.Files.Get "files/controller-rules.yaml")) }}
+{{ include "account" (list . "ovn" "system:ovn" (.Files.Get "files/controller-rules.yaml") "controller") }}
 ---
-{{ include "namespaced" (list . "ovn" "ovn-leases" (.Files.Get "files/controller-namespace-rules.yaml")) }}
+{{ include "namespaced" (list . "ovn" "ovn-leases" (.Files.Get "files/controller-namespace-rules.yaml") "controller") }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: kube-ovn-controller
   namespace: {{ .Release.Namespace }}
-  labels: {app: kube-ovn-controller}
+  {{- include "metadata" (list $ "controller" "kube-ovn-controller") | nindent 2 }}
 spec:
   selector: {app: kube-ovn-controller}
-  ports: [{name: metrics, port: 10660}]
+  ports: [{name: metrics, port: {{ $port }}}]
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: kube-ovn-controller
   namespace: {{ .Release.Namespace }}
-  labels: {app: kube-ovn-controller}
+  {{- include "metadata" (list $ "controller" "kube-ovn-controller") | nindent 2 }}
 spec:
-  replicas: {{ .Values.ovnbridge.controllers | int | default (min 3 (max 1 $masters)) }}
-  strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}  # its port is the node's
+  replicas: {{ .Values.derived.controllers }}
+  {{- /* A new pod needs the host port of the old one. A rollout needs only one available replica, so it also finishes while
+         other replicas are Pending. */}}
+  strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: {{ max 1 (sub .Values.derived.controllers 1) }}}}
   selector: {matchLabels: {app: kube-ovn-controller}}
   template:
     metadata:
-      labels: {app: kube-ovn-controller}
+      {{- include "metadata.pod" (list $ (list "controller") "kube-ovn-controller") | nindent 6 }}
     spec:
       {{- include "movable" . | nindent 6 }}
       priorityClassName: system-cluster-critical
-      nodeSelector:
-        {{- include "masters" . | nindent 8 }}
       serviceAccountName: ovn
       affinity:
+        {{- include "masters" (list . "controller") | nindent 8 }}
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - {labelSelector: {matchLabels: {app: kube-ovn-controller}}, topologyKey: kubernetes.io/hostname}
@@ -74,7 +70,6 @@ spec:
             - --enable-ecmp={{ .Values.networking.ENABLE_ECMP }}
             - --enable-lb-svc={{ .Values.func.ENABLE_LB_SVC }}
             - --keep-vm-ip={{ .Values.func.ENABLE_KEEP_VM_IP }}
-            - --enable-metrics={{ .Values.networking.ENABLE_METRICS }}
             - --enable-anp={{ .Values.func.ENABLE_ANP }}
             - --enable-dns-name-resolver={{ .Values.func.ENABLE_DNS_NAME_RESOLVER }}
             - --enable-live-migration-optimize={{ .Values.func.ENABLE_LIVE_MIGRATION_OPTIMIZE }}
@@ -86,18 +81,22 @@ spec:
             - --tenancy={{ .Values.ovnbridge.tenancy }}
             - --port-security={{ .Values.ovnbridge.portSecurity }}
             - --image={{ include "image" . }}
-            - --secure-serving={{ .Values.func.SECURE_SERVING }}
+            {{- include "flags" (list . "controller") | nindent 12 }}
             - --vpc-source-routes=false  # OVN as its project publishes it needs none
           {{- include "unprivileged" . | nindent 10 }}
           env:
             {{- include "environment" . | nindent 12 }}
-          resources: {{ get .Values "kube-ovn-controller" | toJson }}
+            {{- with include "values.text" .Values.networking.KUBE_OVN_TLS_ROTATION_INTERVAL }}
+            - {name: KUBE_OVN_TLS_ROTATION_INTERVAL, value: {{ quote . }}}
+            {{- end }}
+            {{- include "extraEnv" (list $ "controller") | indent 12 }}
+          resources: {{ include "resources" (list $ "kube-ovn-controller") }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: tls, mountPath: /var/run/tls}  # it makes the certificates itself
-          readinessProbe: {httpGet: {path: /readyz, port: 10660, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
+          readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
           livenessProbe:
-            httpGet: {path: /livez, port: 10660, scheme: {{ include "scheme" $ }}}
+            httpGet: {path: /livez, port: {{ $port }}, scheme: {{ include "scheme" $ }}}
             initialDelaySeconds: 60
             periodSeconds: 10
             timeoutSeconds: 10

@@ -1,23 +1,24 @@
 {{- /* Joins this cluster with others, as the ConfigMap ovn-ic-config says. */ -}}
+{{- include "values" . -}}
 {{- if eq (toString .Values.func.ENABLE_IC) "true" }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: ovn-ic-controller
   namespace: {{ .Release.Namespace }}
-  labels: {app: ovn-ic-controller}
+  {{- include "metadata" (list $ "ic" "ovn-ic-controller") | nindent 2 }}
 spec:
   replicas: 1
   strategy: {type: Recreate}
   selector: {matchLabels: {app: ovn-ic-controller}}
   template:
     metadata:
-      labels: {app: ovn-ic-controller}
+      {{- include "metadata.pod" (list $ (list "ic") "ovn-ic-controller") | nindent 6 }}
     spec:
       {{- include "movable" . | nindent 6 }}
       priorityClassName: system-cluster-critical
-      nodeSelector:
-        {{- include "masters" . | nindent 8 }}
+      affinity:
+        {{- include "masters" (list . "ic") | nindent 8 }}
       serviceAccountName: ovn
       containers:
         - name: ovn-ic-controller
@@ -27,6 +28,7 @@ spec:
           {{- include "unprivileged" . | nindent 10 }}
           env:
             {{- include "environment" . | nindent 12 }}
+            {{- include "extraEnv" (list $ "ic") | indent 12 }}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}

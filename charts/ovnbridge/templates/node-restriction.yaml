@@ -1,6 +1,6 @@
 {{- /* RBAC knows kinds, not nodes: the agents' account may patch Nodes, so any agent could patch every Node. The API server
        tells here on which node the pod runs whose token is used (since Kubernetes 1.30), as NodeRestriction does for kubelets. */ -}}
-{{- if and .Values.ovnbridge.nodeRestriction (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}
+{{- if .Values.ovnbridge.nodeRestriction }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -1,5 +1,6 @@
 {{- /* strongSwan on each node, where tunnels are encrypted; the agent tells it what to do. An update restarts it only where
        somebody deletes the pod: until it is back, the node is cut off from others. */ -}}
+{{- include "values" . -}}
 {{- if eq (toString .Values.func.ENABLE_OVN_IPSEC) "true" }}
 {{- if eq .Values.ovnbridge.datapath "netdev" }}
 {{- fail "func.ENABLE_OVN_IPSEC needs ovnbridge.datapath: system, since the kernel encrypts" }}
@@ -10,17 +11,17 @@ kind: DaemonSet
 metadata:
   name: ovs-ipsec
   namespace: {{ .Release.Namespace }}
-  labels: {app: ovs-ipsec}
+  {{- include "metadata" (list $ "ovsOvn" "ovs-ipsec") | nindent 2 }}
 spec:
   updateStrategy: {type: OnDelete}
   selector: {matchLabels: {app: ovs-ipsec}}
   template:
     metadata:
-      labels: {app: ovs-ipsec}
+      {{- include "metadata.pod" (list $ (list "ovsOvn") "ovs-ipsec") | nindent 6 }}
     spec:
       {{- include "of node" . | nindent 6 }}
       priorityClassName: system-node-critical
-      nodeSelector: {kubernetes.io/os: linux}
+      {{- include "nodeSelector" (.Values.ovsOvn).nodeSelector | nindent 6 }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 10
       containers:
@@ -31,7 +32,7 @@ spec:
           env:
             - {name: STRONGSWAN_CONF, value: /kube-ovn/strongswan.conf}
             - {name: SWANCTL_DIR, value: /etc/ovs_ipsec_keys}
-          resources: {{ get .Values "ovs-ovn" | toJson }}
+          resources: {{ include "resources" (list $ "ovs-ovn") }}
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: keys, mountPath: /etc/ovs_ipsec_keys, readOnly: true}

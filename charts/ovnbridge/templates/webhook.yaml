@@ -1,40 +1,43 @@
 {{- /* The admission webhook says at once what the controller would say later, on an event. It makes its certificate itself,
        keeps it in the Secret kube-ovn-webhook-serving-cert and fills in caBundle here. When it is away, objects are stored
        all the same. */ -}}
-{{- if .Values.ovnbridge.webhook }}
+{{- include "values" . -}}
+{{- if eq (toString .Values.ovnbridge.webhook) "true" }}
+{{- $port := .Values.ovnbridge.webhookPort | default .Values.derived.defaults.ovnbridge.webhookPort | int }}
 {{- $stack := include "stack" . | fromJson }}
 {{- $namespace := .Release.Namespace }}
-{{ include "account" (list . "kube-ovn-webhook" "system:kube-ovn-webhook" (.Files.Get "files/webhook-rules.yaml")) }}
+{{ include "account" (list . "kube-ovn-webhook" "system:kube-ovn-webhook" (.Files.Get "files/webhook-rules.yaml") "validatingWebhook") }}
 ---
-{{ include "namespaced" (list . "kube-ovn-webhook" "kube-ovn-webhook" (.Files.Get "files/webhook-secret-rules.yaml")) }}
+{{ include "namespaced" (list . "kube-ovn-webhook" "kube-ovn-webhook" (.Files.Get "files/webhook-secret-rules.yaml") "validatingWebhook") }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: kube-ovn-webhook
   namespace: {{ $namespace }}
+  {{- include "metadata" (list . "validatingWebhook") | nindent 2 }}
 spec:
   selector: {app: kube-ovn-webhook}
-  ports: [{port: 443, targetPort: 8443}]
+  ports: [{port: 443, targetPort: {{ $port }}}]
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: kube-ovn-webhook
   namespace: {{ $namespace }}
-  labels: {app: kube-ovn-webhook}
+  {{- include "metadata" (list $ "validatingWebhook" "kube-ovn-webhook") | nindent 2 }}
 spec:
   replicas: 1
   strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}  # its port is the node's
   selector: {matchLabels: {app: kube-ovn-webhook}}
   template:
     metadata:
-      labels: {app: kube-ovn-webhook}
+      {{- include "metadata.pod" (list $ (list "validatingWebhook") "kube-ovn-webhook") | nindent 6 }}
     spec:
       {{- include "movable" . | nindent 6 }}
       priorityClassName: system-cluster-critical
-      nodeSelector:
-        {{- include "masters" . | nindent 8 }}
+      affinity:
+        {{- include "masters" (list . "validatingWebhook") | nindent 8 }}
       serviceAccountName: kube-ovn-webhook
       containers:
         - name: webhook
@@ -51,12 +54,14 @@ spec:
             - --enable-dns-name-resolver={{ .Values.func.ENABLE_DNS_NAME_RESOLVER }}
             - --tenancy={{ .Values.ovnbridge.tenancy }}
             - --port-security={{ .Values.ovnbridge.portSecurity }}
+            - --port={{ $port }}
             - --health-probe-port=10663
-            - --secure-serving={{ .Values.func.SECURE_SERVING }}
+            {{- include "flags" (list . "webhook") | nindent 12 }}
           {{- include "unprivileged" . | nindent 10 }}
           env:
             {{- include "environment" . | nindent 12 }}
-          resources: {{ get .Values "kube-ovn-controller" | toJson }}
+            {{- include "extraEnv" (list $ "validatingWebhook") | indent 12 }}
+          resources: {{ include "resources" (list $ "kube-ovn-controller") }}
           volumeMounts: [{name: tmp, mountPath: /tmp}]
           readinessProbe: {httpGet: {path: /readyz, port: 10663, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
       volumes: [{name: tmp, emptyDir: {}}]
@@ -65,6 +70,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
   name: kube-ovn-webhook
+  {{- include "metadata" (list . "validatingWebhook") | nindent 2 }}
 webhooks:
   - name: pod-ip-validating.kube-ovn.io
     rules:

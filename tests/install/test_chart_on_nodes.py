@@ -1,0 +1,128 @@
+"""`helm install --wait` and `helm upgrade` on real nodes that are set up as k3s, RKE2 and Talos set them up."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+from ovnbridge_lab import Lab
+from test_kubectl_ko import IMAGE
+
+from tests.support.chart import CHART, HELM
+
+pytestmark = [
+    pytest.mark.real_nodes,
+    pytest.mark.slow,
+    pytest.mark.asyncio,
+    pytest.mark.timeout(900),
+    pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
+]
+ROLE = "node-role.kubernetes.io"
+NODES = ("node1", "node2")
+SERVICES = "10.96.0.0/12"  # of the lab's API server, in place of the distribution's
+# Talos mounts /etc read-only and keeps /etc/cni writable. In a lab node, /etc/cni/net.d is a mount of its own.
+READ_ONLY_ETC = "mount -n --rbind /etc /etc && mount -n -o remount,bind,ro /etc && ! mkdir /etc/origin"
+
+
+@asynccontextmanager
+async def bare_nodes(name: str) -> AsyncIterator[Lab]:
+    """Start a control-plane node and a worker that have the image and no pod network."""
+    async with Lab(name, nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
+        await lab.load_images(IMAGE)
+        await lab.kubectl("label", "node", "node1", "kube-ovn/role-")
+        yield lab
+
+
+async def helm(lab: Lab, command: str, example: str, *arguments: str) -> str:
+    """Install or upgrade the release with an example file, and return helm's output."""
+    process = await asyncio.create_subprocess_exec(
+        *(HELM, command, "ovnbridge", CHART, "-n", "kube-system", "--kubeconfig", lab.kubeconfig),
+        *("-f", CHART / "examples" / f"{example}.yaml", "-f", CHART / "examples" / "no-kernel-module.yaml"),
+        *(f"--set=ipv4.SVC_CIDR={SERVICES}", "--wait", "--timeout=300s", *arguments),
+        stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
+    )  # fmt: skip
+    output = (await process.communicate())[0].decode()
+    assert process.returncode == 0, output + await lab.kubectl("get", "pods", "-A", "-o", "wide")
+    return output
+
+
+async def get(lab: Lab, *words: str) -> Any:
+    return json.loads(await lab.kubectl("get", *words, "-o", "json"))
+
+
+async def rolled_out(lab: Lab) -> None:
+    """Wait for every replica. `helm --wait` accepts as many unready pods as a rolling update may have."""
+    for name in (await lab.kubectl("-n", "kube-system", "get", "deploy,ds", "-o", "name")).split():
+        if (await get(lab, "-n", "kube-system", name))["spec"].get("updateStrategy", {}).get("type") != "OnDelete":
+            await lab.kubectl("-n", "kube-system", "rollout", "status", name, "--timeout=240s", timeout=250)
+
+
+async def pods_reach_each_other(lab: Lab, prefix: str, subnet: str) -> None:
+    """Start a pod on each node, and ping each from the other."""
+    names = [f"{prefix}-{node}" for node in NODES]
+    for name, node in zip(names, NODES, strict=True):
+        overrides = json.dumps({"spec": {"nodeName": node, "tolerations": [{"operator": "Exists"}]}})
+        await lab.kubectl(
+            "run", name, "--image=busybox:1.37", f"--overrides={overrides}", "--command", "--", "sleep", "900"
+        )
+    await lab.kubectl("wait", "--for=condition=Ready", "pod", *names, "--timeout=180s", timeout=190)
+    for source, target in (names, reversed(names)):
+        address = (await get(lab, "pod", target))["status"]["podIP"]
+        assert address.startswith(subnet)
+        await lab.kubectl("exec", source, "--", "ping", "-c", "1", "-w", "20", address)
+
+
+async def controllers(lab: Lab) -> list[str]:
+    """Return the names of the controller's pods that are not being deleted."""
+    pods = (await get(lab, "-n", "kube-system", "pod", "-l", "app=kube-ovn-controller"))["items"]
+    return [pod["metadata"]["name"] for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+
+
+@pytest.mark.parametrize(
+    ("example", "roles", "taints"),
+    [
+        ("k3s", ["control-plane", "master"], ["CriticalAddonsOnly=true:NoExecute"]),
+        (
+            "rke2",
+            ["control-plane", "etcd", "master"],
+            ["CriticalAddonsOnly=true:NoExecute", f"{ROLE}/control-plane:NoSchedule", f"{ROLE}/etcd:NoExecute"],
+        ),
+    ],
+    ids=["k3s", "rke2"],
+)
+async def test_labels_with_a_value_and_no_execute_taints(example: str, roles: list[str], taints: list[str]) -> None:
+    async with bare_nodes(f"chart-{example}") as lab:
+        await lab.kubectl("label", "--overwrite", "node", "node1", *(f"{ROLE}/{role}=true" for role in roles))
+        await lab.kubectl("taint", "node", "node1", *taints)
+        assert "WARNING" not in (await helm(lab, "install", example)).partition("NOTES:")[2]
+        await rolled_out(lab)
+        await pods_reach_each_other(lab, "first", "10.42.")
+
+
+async def test_a_read_only_etc() -> None:
+    async with bare_nodes("chart-talos") as lab:
+        await lab.kubectl("taint", "node", "node1", f"{ROLE}/control-plane:NoSchedule")
+        for node in NODES:
+            await lab.node_exec(node, "sh", "-c", READ_ONLY_ETC)
+        await helm(lab, "install", "talos")
+        await rolled_out(lab)
+        await pods_reach_each_other(lab, "first", "10.244.")
+
+
+async def test_an_upgrade_replaces_the_controller_of_a_release_with_too_many_replicas() -> None:
+    """Release 0.1.0 counted the worker as a control-plane node, which left a second controller Pending."""
+    async with bare_nodes("chart-kubeadm") as lab:
+        await lab.kubectl("taint", "node", "node1", f"{ROLE}/control-plane:NoSchedule")
+        notes = await helm(lab, "install", "kubeadm", "--set=ovnbridge.controllers=2")
+        assert "WARNING: ovnbridge.controllers is 2" in notes
+        old = await controllers(lab)
+        assert len(old) == 2
+        await helm(lab, "upgrade", "kubeadm", "--set=func.OVSDB_CON_TIMEOUT=4")
+        await rolled_out(lab)
+        (new,) = await controllers(lab)
+        assert new not in old
+        await pods_reach_each_other(lab, "upgraded", "10.16.")

@@ -1,0 +1,185 @@
+"""Values written for Kube-OVN's charts, and for earlier releases of this chart, keep their meaning."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support.chart import CHART, ROOT, Chart, needs_helm, nested
+
+pytestmark = needs_helm
+DEFAULT_IMAGE = f"localhost/ovnbridge/ovnbridge:{yaml.safe_load((CHART / 'Chart.yaml').read_text())['appVersion']}"
+VERSION = DEFAULT_IMAGE.rpartition(":")[2]
+ADDRESS, REPOSITORY, TAG = "global.registry.address", "global.images.kubeovn.repository", "global.images.kubeovn.tag"
+
+
+@pytest.fixture(scope="module")
+def chart(tmp_path_factory: pytest.TempPathFactory) -> Chart:
+    return Chart(tmp_path_factory.mktemp("chart"))
+
+
+def test_the_default_values_and_the_examples_produce_no_warning(chart: Chart) -> None:
+    for example in (CHART / "values.yaml", *(CHART / "examples").glob("*.yaml")):
+        rendered = chart.render({}, "-f", example)
+        assert (rendered.error, rendered.warnings) == ("", []), example
+
+
+def test_every_value_of_the_first_release_is_accepted(chart: Chart) -> None:
+    rendered = chart.render({}, "-f", Path(__file__).with_name("values-0.1.0.yaml"))
+    assert f"--image=registry.example/network/ovnbridge:{VERSION}" in rendered.arguments("kube-ovn-controller")
+
+
+@pytest.mark.parametrize(
+    ("values", "image", "warning"),
+    [
+        ({}, DEFAULT_IMAGE, ""),
+        ({ADDRESS: "registry.example/net", TAG: "7"}, "registry.example/net/ovnbridge:7", ""),
+        ({ADDRESS: "docker.io/kubeovn", REPOSITORY: "kube-ovn", TAG: "v1.17.0"}, DEFAULT_IMAGE, ADDRESS),
+        ({ADDRESS: "mirror.example", REPOSITORY: "kubeovn/kube-ovn"}, DEFAULT_IMAGE, REPOSITORY),
+        ({ADDRESS: "registry.example", TAG: "v1.17.0"}, f"registry.example/ovnbridge:{VERSION}", TAG),
+        ({"ovnbridge.image": "registry.example/a:1", TAG: "2"}, "registry.example/a:1", TAG),
+        ({"agent.image.tag": "v1.17.1"}, DEFAULT_IMAGE, "agent.image.tag"),
+    ],
+)
+def test_no_container_runs_kube_ovns_image(chart: Chart, values: dict[str, str], image: str, warning: str) -> None:
+    rendered = chart.render(nested(values))
+    assert {container["image"] for pod in rendered.pods.values() for container in pod["containers"]} == {image}
+    assert [warning in text for text in rendered.warnings] == ([True] if warning else [])
+
+
+def test_the_uninstall_job_runs_the_default_image() -> None:
+    assert f"image: {DEFAULT_IMAGE}\n" in (ROOT / "manifests" / "uninstall.yaml").read_text()
+
+
+def test_values_reach_their_flags(chart: Chart) -> None:
+    rendered = chart.render(
+        nested(
+            {
+                "debug": {"ENABLE_MIRROR": True, "MIRROR_IFACE": "tap0"},
+                "func": {"ENABLE_OVN_LB_PREFER_LOCAL": True, "LS_CT_SKIP_DST_LPORT_IPS": False},
+                "func.LS_DNAT_MOD_DL_DST": False,
+                "func.HOST_TUNNEL_SRC": True,
+                "func.SECURE_SERVING": True,
+                "networking": {"TLS_MIN_VERSION": "TLS13", "TLS_CIPHER_SUITES": ["A", "B"], "pods": {"mtu": 1380}},
+                "ipv4": {"PINGER_EXTERNAL_ADDRESS": "192.0.2.1", "PINGER_EXTERNAL_DOMAIN": "example.org."},
+                "kube-ovn-controller.leaderElection.leaseDuration": "60s",
+            }
+        )
+    )
+    for workload, flags in {
+        "kube-ovn-controller": (
+            "--enable-ovn-lb-prefer-local=true --ls-ct-skip-dst-lport-ips=false --ls-dnat-mod-dl-dst=false "
+            "--leader-elect-lease-duration=60s --tls-min-version=TLS13 --tls-cipher-suites=A,B"
+        ),
+        "kube-ovn-cni": "--enable-mirror=true --mirror-iface=tap0 --host-tunnel-src=true --mtu=1380",
+        "kube-ovn-pinger": "--external-address=192.0.2.1 --external-dns=example.org. --tls-min-version=TLS13",
+    }.items():
+        assert set(flags.split()) <= set(rendered.arguments(workload))
+    assert rendered.pods["kube-ovn-controller"]["containers"][0]["resources"].keys() == {"requests", "limits"}
+
+
+@pytest.mark.parametrize(
+    ("v1", "v2"),
+    [
+        (
+            {
+                "networking.NET_STACK": "dual_stack",
+                "dual_stack.POD_CIDR": "10.8.0.0/16,fd00:10:16::/112",
+                "dual_stack.POD_GATEWAY": "10.8.0.1,fd00:10:16::1",
+                "dual_stack.PINGER_EXTERNAL_DOMAIN": "six.example.",
+            },
+            {
+                "networking.stack": "Dual",
+                "networking.pods": {"cidr": {"v4": "10.8.0.0/16"}, "gateways": {"v4": "10.8.0.1"}},
+                "pinger.targets.externalDomain": {"v4": "four.example.", "v6": "six.example."},
+            },
+        ),
+        (
+            {"networking": {"NETWORK_TYPE": "vlan", "vlan": {"VLAN_INTERFACE_NAME": "bond0", "VLAN_ID": 0}}},
+            {"networking": {"networkType": "vlan", "vlan": {"interfaceName": "bond0", "id": 0}}},
+        ),
+        (
+            {"MASTER_NODES": "192.0.2.1,192.0.2.2", "MASTER_NODES_LABEL": "db", "func.ENABLE_LB": False},
+            {
+                "masterNodes": ["192.0.2.1", "192.0.2.2"],
+                "masterNodesLabels": {"db": "", "kube-ovn/role": None},
+                "features.enableLoadbalancer": False,
+            },
+        ),
+        (
+            {"OVN_DIR": "/var/lib/ovn", "kube-ovn-cni.limits": {"cpu": "2", "memory": None}},
+            {"ovsOvn.ovnDirectory": "/var/lib/ovn", "agent.resources.limits": {"cpu": "2", "memory": None}},
+        ),
+    ],
+)
+def test_both_layouts_render_the_same_objects(chart: Chart, v1: dict[str, Any], v2: dict[str, Any]) -> None:
+    assert chart.render(nested(v2)).objects == chart.render(nested(v1)).objects != chart.render().objects
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ({"HYBRID_DPDK": True}, "HYBRID_DPDK=true is not supported"),
+        ({"ovsOvn.dpdkHybrid.enabled": True}, "ovsOvn.dpdkHybrid.enabled=true is not supported"),
+        ({"installMode": "dataPlaneOnly"}, "installMode=dataPlaneOnly is not supported"),
+        ({"central.hcp.enabled": True}, "central.hcp.enabled=true is not supported"),
+        ({"OVN_CENTRAL_MODE": "single"}, "set ovnbridge.databases=single"),
+        ({"networking.tunnelType": "stt"}, "tunnelType"),
+        ({"features.enableLoadbalancers": False}, "enableLoadbalancers"),
+        ({"func.SECURE_SERVING": True, "networking.tlsMinVersion": "TLS10"}, "networking.tlsMinVersion=TLS10"),
+        ({"bgpSpeaker.enabled": True}, "needs bgpSpeaker.args"),
+        ({"masterNodesLabels": {"a": "", "b": ""}}, "Keep one label"),
+        ({"ipv4.SVC_CIDR": "10.43.0.0/16", "networking.services.cidr.v4": "10.96.0.0/12"}, "Remove one of them"),
+    ],
+)
+def test_a_value_that_cannot_work_fails_by_name(chart: Chart, values: dict[str, Any], message: str) -> None:
+    assert message in chart.render(nested(values)).error
+
+
+def test_the_string_false_disables_a_component(chart: Chart) -> None:
+    rendered = chart.render({"ovnbridge": {"webhook": "false", "pinger": "false", "monitor": "false"}})
+    assert not {one["metadata"]["name"] for one in rendered.objects} & {
+        "kube-ovn-webhook",
+        "kube-ovn-pinger",
+        "kube-ovn-monitor",
+    }
+
+
+def test_a_component_gets_its_own_metadata_environment_and_port(chart: Chart) -> None:
+    agent = {
+        "labels": {"team": "net"},
+        "podLabels": {"app": "other", "tier": "node"},
+        "podAnnotations": {"scrape": "true"},
+        "extraEnv": [{"name": "TZ", "value": "UTC"}],
+        "metrics": {"port": 11665},
+    }
+    rendered = chart.render({"agent": agent})
+    workload = rendered.find("kube-ovn-cni")
+    assert workload["metadata"]["labels"] == {"app": "kube-ovn-cni", "team": "net"}
+    assert workload["spec"]["template"]["metadata"] == {
+        "labels": {"app": "kube-ovn-cni", "tier": "node"},
+        "annotations": {"scrape": "true"},
+    }
+    assert rendered.environment("kube-ovn-cni")["TZ"] == "UTC"
+    assert "--pprof-port=11665" in rendered.arguments("kube-ovn-cni")
+    assert "10665" not in rendered.text
+    assert rendered.find("kube-ovn-controller") == chart.render().find("kube-ovn-controller")
+
+
+def test_monitoring_objects_and_extra_objects(chart: Chart) -> None:
+    extra = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "{{ .Release.Name }}-extra"}}
+    enabled = {"prometheusRule.enabled": True, "grafanaDashboards.enabled": True, "agent.serviceMonitor.enabled": True}
+    rendered = chart.render(nested({**enabled, "extraObjects": [extra]}))
+    monitoring = ROOT / "manifests" / "monitoring"
+    assert rendered.find("ovnbridge", "PrometheusRule")["spec"] == yaml.safe_load(
+        (monitoring / "alerts.yaml").read_text()
+    )
+    dashboard = json.loads(rendered.find("ovnbridge-dashboard", "ConfigMap")["data"]["ovnbridge.json"])
+    assert dashboard["panels"] == json.loads((monitoring / "dashboard.json").read_text())["panels"]
+    selector = rendered.find("kube-ovn-cni", "ServiceMonitor")["spec"]["selector"]["matchLabels"]
+    assert selector == rendered.find("kube-ovn-cni", "Service")["metadata"]["labels"]
+    assert rendered.find("ovnbridge-extra", "ConfigMap")
