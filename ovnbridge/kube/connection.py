@@ -121,7 +121,12 @@ class Connection:
             read_bufsize=READ_BUFFER,
             raise_for_status=False,
             # Compression would cost both sides more than the local network does.
-            headers={"Accept": JSON, "Accept-Encoding": "identity", "User-Agent": "ovnbridge"},
+            headers=[
+                ("Accept", JSON),
+                ("Accept-Encoding", "identity"),
+                ("User-Agent", "ovnbridge"),
+                *credentials.impersonation,
+            ],
         )
         self._options: dict[str, Any] = {"allow_redirects": False}
         if credentials.tls_server_name:

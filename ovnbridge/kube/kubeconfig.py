@@ -1,6 +1,6 @@
-"""Kubeconfig files: read, merged as kubectl merges them, and what one context says of its cluster and user.
+"""Selects the cluster and user of a kubeconfig context, merging files by kubectl's rules.
 
-Read by `credentials`. Only what leads to the API server is decoded; the rest of a file is left alone.
+`login` passes the selected entries to kubernetes-asyncio, which exposes neither them nor the impersonation fields.
 """
 
 from __future__ import annotations
@@ -14,11 +14,9 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from ovnbridge.kube.access import CredentialsError as CredentialsError
+
 _Value = TypeVar("_Value")
-
-
-class CredentialsError(Exception):
-    """No usable configuration, or a token that cannot be obtained."""
 
 
 class Cluster(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
@@ -57,7 +55,7 @@ class AuthProvider(msgspec.Struct, frozen=True):
 
 
 class User(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
-    """Who we are."""
+    """The credentials of a user, and the identity that it impersonates."""
 
     client_certificate: str = ""
     client_certificate_data: str = ""
@@ -69,6 +67,10 @@ class User(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     password: str = ""
     exec: Plugin | None = None
     auth_provider: AuthProvider | None = None
+    as_user: str = msgspec.field(default="", name="as")
+    as_uid: str = ""
+    as_groups: tuple[str, ...] = ()
+    as_user_extra: Mapping[str, tuple[str, ...]] = {}
 
 
 class _Pair(msgspec.Struct, frozen=True):

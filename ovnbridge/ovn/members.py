@@ -6,23 +6,15 @@ nodes that have it, asked for again while everything runs, so that replacing a n
 
 from __future__ import annotations
 
-import json
 import math
 import os
-import ssl
-import urllib.error
 import urllib.parse
-import urllib.request
 from collections.abc import Mapping
-from pathlib import Path
-from typing import Any, Final
-from urllib.error import HTTPError
+from typing import Any
 
+from ovnbridge.kube.blocking import RequestError, request
 from ovnbridge.ovn.supervise import wait_for
 from ovnbridge.ovn.tools import ToolError, say
-
-_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-_SECONDS: Final = 10
 
 
 def member_addresses() -> tuple[str, ...]:
@@ -74,9 +66,10 @@ def own_address() -> str:
 
 
 def address(node: dict[str, Any]) -> str:
-    """A node's first InternalIP: what a pod of the host's network there has as its address."""
-    found = [one["address"] for one in node["status"].get("addresses", ()) if one["type"] == "InternalIP"]
-    return str(found[0]) if found else ""
+    """Return the address of a node's hostNetwork pods: its first InternalIP, else its first ExternalIP."""
+    addresses = node["status"].get("addresses") or ()
+    found = (one["address"] for kind in ("InternalIP", "ExternalIP") for one in addresses if one["type"] == kind)
+    return str(next(found, ""))
 
 
 def get(path: str) -> Any:
@@ -90,18 +83,7 @@ class NotFound(ToolError):
 
 def call(path: str, body: Mapping[str, Any] | None = None) -> Any:
     """Ask the API server as this pod's service account; with a body, create an object. Raises ToolError."""
-    host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
-    if not host:
-        raise ToolError("this is no pod: KUBERNETES_SERVICE_HOST is not set")
-    url = f"https://{f'[{host}]' if ':' in host else host}:{port}{path}"
     try:
-        token = (_ACCOUNT / "token").read_text().strip()
-        trust = ssl.create_default_context(cafile=os.fspath(_ACCOUNT / "ca.crt"))
-        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-        request = urllib.request.Request(url, json.dumps(body).encode() if body else None, headers)
-        with urllib.request.urlopen(request, timeout=_SECONDS, context=trust) as answer:
-            return json.load(answer)
-    except (OSError, ValueError) as error:  # URLError and HTTPError are OSErrors
-        if isinstance(error, HTTPError) and error.code == 404:
-            raise NotFound(f"{url}: {error}") from None
-        raise ToolError(f"{url}: {error}") from None
+        return request(path, body)
+    except RequestError as error:
+        raise (NotFound if error.status == 404 else ToolError)(str(error)) from None

@@ -19,10 +19,10 @@ import pytest_asyncio
 import yaml
 from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_binaries
 
+from ovnbridge.kube import access
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import EVENT, IP, NODE, Resource
 from ovnbridge.node.tunnel_keys import TunnelKeys
-from ovnbridge.ovn import members
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.tools import ToolError
 from ovnbridge.roles.node_certificates import REQUEST
@@ -169,7 +169,7 @@ async def test_a_node_gets_a_certificate_for_its_own_chassis(
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(installed.plane.port))
     (tmp_path / "token").write_text(await installed.token("ovn-ovs", "n1"))
     (tmp_path / "ca.crt").write_bytes(installed.plane.authority.read_bytes())
-    monkeypatch.setattr(members, "_ACCOUNT", tmp_path)
+    monkeypatch.setattr(access, "SERVICE_ACCOUNT", tmp_path)
 
     monkeypatch.setenv("POD_NAMESPACE", SPACE)
     requests = await Connection.open(kubeconfig=str(installed.plane.kubeconfig_path))

@@ -360,9 +360,9 @@ async def test_kubeconfig_files_contexts_and_errors(
         (("clusters", 0, "cluster", "certificate-authority-data"), "?", "not base64"),
         (("clusters", 0, "cluster", "certificate-authority"), "absent.pem", "absent.pem cannot be read: No such file"),
         (("users", 0, "user"), {"token": "a\nb"}, "the token is not a line of text"),
-        (("users", 0, "user"), {"exec": {"command": "no-such-plug-in"}}, "no-such-plug-in: No such file"),
-        (("users", 0, "user"), {"exec": {"command": "true"}}, "true has printed no ExecCredential"),
-        (("users", 0, "user"), {"exec": {"command": "false"}}, "false ended with status 1"),
+        (("users", 0, "user"), {"exec": {"command": "no-such-plug-in"}}, "no-such-plug-in failed: [Errno 2] No such"),
+        (("users", 0, "user"), {"exec": {"command": "true"}}, "true failed: exec: failed to decode"),
+        (("users", 0, "user"), {"exec": {"command": "false"}}, "false failed: exec: process returned 1"),
         (("users", 0, "user"), {"auth-provider": {"name": "gcp"}}, "auth-provider gcp has no id-token"),
     ],
 )

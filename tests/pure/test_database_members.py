@@ -37,3 +37,11 @@ def test_a_member_waits_until_the_api_server_knows_it(monkeypatch: pytest.Monkey
     answers.append(ToolError("connection refused"))
     with pytest.raises(ToolError, match="refused"):
         members.members_at_start(seconds=-1)
+
+
+@pytest.mark.parametrize(
+    ("types", "expected"), [(("ExternalIP", "InternalIP"), "192.0.2.1"), (("Hostname", "ExternalIP"), "192.0.2.1")]
+)
+def test_internal_ip_is_preferred_to_external_ip(types: tuple[str, ...], expected: str) -> None:
+    addresses = [{"type": kind, "address": f"192.0.2.{number}"} for number, kind in enumerate(types)]
+    assert members.address({"status": {"addresses": addresses}}) == expected

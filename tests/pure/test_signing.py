@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import io
-from email.message import Message
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.request import Request
+from typing import Any
 
 import pytest
 
+from ovnbridge.kube.blocking import RequestError
 from ovnbridge.ovn import members, signing
 from ovnbridge.ovn.tools import ToolError
 
@@ -18,19 +16,15 @@ from ovnbridge.ovn.tools import ToolError
 def test_the_status_says_whether_a_request_is_gone(
     status: int, requests: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    posted: list[Request] = []
+    posted: list[Any] = []
 
-    def urlopen(request: Request, **_: object) -> io.BytesIO:
-        if request.data is None:
-            raise HTTPError(request.full_url, status, "", Message(), io.BytesIO())
-        posted.append(request)
-        return io.BytesIO(b'{"metadata": {"name": "node404-x"}}')
+    def request(path: str, body: Any) -> Any:
+        if body is None:
+            raise RequestError(path, status)
+        posted.append(body)
+        return {"metadata": {"name": "node404-x"}}
 
-    (tmp_path / "token").touch()
-    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "192.0.2.1")
-    monkeypatch.setattr(members, "_ACCOUNT", tmp_path)
-    monkeypatch.setattr("ssl.create_default_context", lambda cafile: None)
-    monkeypatch.setattr("urllib.request.urlopen", urlopen)
+    monkeypatch.setattr(members, "request", request)
     signing.have_key(tmp_path / "key")
     signer = signing.Signer("signer", "node404-")
     for _ in range(2):

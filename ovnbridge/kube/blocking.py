@@ -1,0 +1,75 @@
+"""Single blocking requests as the pod's service account, for processes without an event loop.
+
+The address, trust, token and proxy come from `access`, as for `connection`. The transport is the standard library's:
+asyncio and aiohttp would double the memory of each supervisor of an OVN daemon.
+"""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import json
+from collections.abc import Mapping
+from contextlib import closing
+from typing import Any, Final
+from urllib.parse import unquote, urlsplit
+
+from ovnbridge.kube import access
+
+_SECONDS: Final = 10
+
+
+class RequestError(Exception):
+    """A failed request. `status` is the HTTP status, or 0 if there was no usable reply."""
+
+    def __init__(self, message: str, status: int = 0) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+def request(path: str, body: Mapping[str, Any] | None = None) -> Any:
+    """GET `path`, or POST `body` to it, and return the decoded reply. Raises RequestError."""
+    server = access.in_cluster_url()
+    if not server:
+        raise RequestError("not running in a pod: KUBERNETES_SERVICE_HOST is not set")
+    try:
+        headers = {
+            "Authorization": access.bearer((access.SERVICE_ACCOUNT / "token").read_text()),
+            "Content-Type": "application/json",
+            "User-Agent": "ovnbridge",
+        }
+        with closing(_connection(server)) as connection:
+            connection.request("POST" if body else "GET", path, json.dumps(body) if body else None, headers)
+            reply = connection.getresponse()
+            content = reply.read()
+        if not 200 <= reply.status < 300:
+            raise RequestError(f"{server}{path}: HTTP {reply.status}: {_message(content)}", reply.status)
+        return json.loads(content)
+    except (OSError, ValueError, http.client.HTTPException, access.CredentialsError) as error:
+        raise RequestError(f"{server}{path}: {error}") from None
+
+
+def _connection(server: str) -> http.client.HTTPSConnection:
+    trust = access.tls_context((access.SERVICE_ACCOUNT / "ca.crt").read_bytes())
+    target = urlsplit(server).netloc
+    proxy_url = access.environment_proxy(server)
+    if proxy_url is None:
+        return http.client.HTTPSConnection(target, timeout=_SECONDS, context=trust)
+    proxy = urlsplit(proxy_url)
+    if proxy.scheme != "http" or not proxy.hostname:
+        raise ValueError("HTTPS_PROXY is not an http:// URL: add the API server's address to NO_PROXY")
+    headers = {}
+    if proxy.username:
+        login = f"{unquote(proxy.username)}:{unquote(proxy.password or '')}"
+        headers["Proxy-Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
+    connection = http.client.HTTPSConnection(proxy.hostname, proxy.port or 80, timeout=_SECONDS, context=trust)
+    connection.set_tunnel(target, headers=headers)
+    return connection
+
+
+def _message(content: bytes) -> str:
+    """Return the message of a Status object, or the start of any other error page."""
+    try:
+        return str(json.loads(content)["message"])
+    except (ValueError, KeyError, TypeError):
+        return content[:200].decode(errors="replace")
