@@ -120,6 +120,7 @@ class Reflector(Generic[T]):
         """`transform` reduces an object, or drops it (None).
 
         `consistent=False` lists from the API server's cache, which may be a little behind: for what runs on every node.
+        A later list is never older than what the reflector has seen.
         `optional`: the kind may not be installed; then there are no objects of it, until it is.
         """
         self.resource = resource
@@ -211,6 +212,8 @@ class Reflector(Generic[T]):
             try:
                 await self._list_pages(0 if attempt == PAGED_ATTEMPTS else self._page_size)
             except ApiError as error:
+                if error.status in (410, 504):
+                    self._version = ""  # expired, or ahead of the server: the next list is a consistent read
                 if error.status != 410 or attempt == PAGED_ATTEMPTS:
                     raise
                 log.info("list started over", resource=self._name, reason=error.reason)
@@ -223,8 +226,12 @@ class Reflector(Generic[T]):
         params: dict[str, str | int] = dict(self._selectors)
         if page_size:
             params["limit"] = page_size
-        if not self._consistent:
+        if not self._consistent and not self.lists:
             params["resourceVersion"] = "0"
+        elif not self._consistent and self._version:
+            # Not older than what was seen: another API server's cache may be behind. With a limit it would be exact.
+            params["resourceVersion"] = self._version
+            params.pop("limit", None)
         path = self.resource.path(self.namespace)
         while True:
             body = await self._connection.request("GET", path, params=params, timeout=LIST_SECONDS)

@@ -162,6 +162,7 @@ class Agent:
             ports=self.machine.ports,
             kernel=self.kernel,
             active=self.service.active,
+            may_run=lambda key: ledger.pod_may_run(key, cluster.node_name),
         )
         self.server = CniServer(self.service, observe=self._observe)
         self._serving = asyncio.Event()

@@ -7,7 +7,7 @@ which the API server has just not told us about is safe.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final
 
 from ovnbridge.node import netns, pod_link
@@ -55,8 +55,10 @@ class Collector:
         kernel: Kernel,
         active: Callable[[], set[str]],
         grace: float = GRACE_SECONDS,
+        may_run: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
-        """`active` tells host interfaces that requests are about."""
+        """`active` tells host interfaces that requests are about. `may_run` asks the API server about a pod."""
+        self._may_run = may_run
         self._cluster = cluster
         self._switch = switch
         self._ports = ports
@@ -111,10 +113,23 @@ class Collector:
         )
         self._since = {name: self._since.get(name, now) for name in found}
         due = sorted(name for name, since in self._since.items() if now - since >= self._grace)
+        removed = set()
         for name in due:
-            await self._remove(name)
-        waiting = [since + self._grace - now for name, since in self._since.items() if name not in due]
+            if await self._only_missing_from_cache(name):
+                self._since[name] = now
+            elif name not in self._active():
+                await self._remove(name)
+                removed.add(name)
+        waiting = [since + self._grace - now for name, since in self._since.items() if name not in removed]
         return max(0.0, min(waiting)) if waiting else None
+
+    async def _only_missing_from_cache(self, name: str) -> bool:
+        """Whether an interface works, its sandbox exists, and the API server does not confirm that its pod is gone."""
+        row = self._switch.interface(name)
+        if row is None or self._may_run is None or "No such device" in (row.get("error") or ""):
+            return False
+        path = row["external_ids"].get("pod_netns", "")
+        return (not path or netns.exists(path)) and await self._may_run(pod_of(row["external_ids"]))
 
     async def _remove(self, name: str) -> None:
         try:

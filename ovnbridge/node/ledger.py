@@ -17,7 +17,7 @@ import msgspec
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.resource import IP as IPS
-from ovnbridge.model.resource import Resource
+from ovnbridge.model.resource import POD, Resource
 from ovnbridge.node.attachment import Attachment
 
 _REMEMBERED: Final = 1000
@@ -38,6 +38,15 @@ class Ledger:
         self._api = api
         self._failures: tuple[type[Exception], ...] = (*failures, TimeoutError)
         self._known: dict[str, tuple[str, IP]] = {}  # port → uid of the pod, and the lease that it started with
+
+    async def pod_may_run(self, key: str, node: str) -> bool:
+        """Read a pod (`namespace/name`) past the cache. False only if it is gone or belongs to another node."""
+        namespace, _, name = key.partition("/")
+        try:
+            pod = await self._api.get(POD, namespace, name)
+        except self._failures as error:
+            return getattr(error, "status", 0) not in (400, 404)
+        return bool(pod.get("spec", {}).get("nodeName") == node)
 
     async def confirm(self, attachment: Attachment) -> IP | str:
         """The lease of a pod's interface, or why the ledger does not confirm what the pod's annotations say.

@@ -546,3 +546,13 @@ async def test_the_loop_is_not_held_by_a_large_list(monkeypatch: pytest.MonkeyPa
             await asyncio.wait_for(reflector.synced.wait(), 20)
     assert sum(turns) == len(decoded) == 5000
     assert max(turns) <= 20 + reflector_module.SLICE_STEP
+
+
+async def test_a_relist_from_the_cache_is_not_older_than_what_was_seen() -> None:
+    script = Scripted()
+    script.lists = [page(5, pod_at("a", 1)), refuse(504, "Timeout"), page(4, pod_at("b", 3))]
+    script.watches = [watch(bookmark(12) + event("ERROR", status(410, "Expired"))), watch()]
+    await scripted(script, "b", consistent=False)
+    lists = [request for request in script.requests if "watch" not in request]
+    assert [request.get("resourceVersion") for request in lists] == ["0", "12", None]
+    assert "limit" not in lists[1]

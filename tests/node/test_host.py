@@ -181,6 +181,12 @@ async def test_orphans_are_collected(switch: Switch) -> None:
         with Sandbox() as sandbox:
             rig.set_pod(pod_object("p", annotations=address_annotations(50)))
             await rig.service.add(rig.request(sandbox, "p"))
+            answers = [True, True, False]
+
+            async def may_run(key: str) -> bool:
+                assert rig.local.interface(host) is not None, "removed before the API server confirmed it"
+                return answers.pop(0) if answers else False
+
             collector = Collector(
                 cluster=rig.cluster,
                 switch=rig.local,
@@ -188,6 +194,7 @@ async def test_orphans_are_collected(switch: Switch) -> None:
                 kernel=rig.agent.kernel,
                 active=rig.service.active,
                 grace=0.05,
+                may_run=may_run,
             )
             task = asyncio.create_task(collector.run())
             host, _ = nic_names(sandbox.container_id, "eth0")
@@ -197,6 +204,7 @@ async def test_orphans_are_collected(switch: Switch) -> None:
             rig.drop_pod("p")
             await eventually(lambda: rig.local.interface(host) is None)
             await eventually(lambda: rig.leftovers() == ([], []))
+            assert not answers
             task.cancel()
 
 
