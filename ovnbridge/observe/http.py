@@ -68,10 +68,10 @@ class HealthServer:
         """Call `refresh` before each /metrics page is rendered."""
         self._refresh.append(refresh)
 
-    async def listen(self, host: str, port: int) -> None:
-        """Serve on one more address. Raises Unusable when it cannot be bound."""
+    async def listen(self, host: str, port: int, *, metrics: bool = True) -> None:
+        """Serve on one more address, without /metrics if `metrics` is false. Raises Unusable if binding fails."""
         app = web.Application()
-        app.router.add_get("/metrics", self._metrics)
+        app.router.add_get("/metrics", self._metrics if metrics else _metrics_disabled)
         app.router.add_get("/livez", lambda _: self._checks(self._live))
         app.router.add_get("/healthz", lambda _: self._checks(self._live))
         app.router.add_get("/readyz", lambda _: self._checks(self._ready))
@@ -136,6 +136,10 @@ class HealthServer:
         failed = {name: problem for name, check in checks.items() if (problem := check()) is not None}
         lines = [f"[-]{name} {problem}" for name, problem in failed.items()] or ["ok"]
         return web.Response(text="\n".join(lines) + "\n", status=503 if failed else 200)
+
+
+async def _metrics_disabled(_: web.Request) -> web.Response:
+    raise web.HTTPNotFound(text="metrics are disabled: start with --enable-metrics=true\n")
 
 
 class _Refused(web.HTTPException):

@@ -12,6 +12,7 @@ def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
 
     Names are client-go's, which dashboards of Kubernetes components know (spec node E3). Each class of answers is
     there from the start: a panel of failures shows 0, not the absence of data, and the first failure is an increase.
+    The two `ovnbridge_kubernetes_request*` metrics report the same requests under their older names.
     """
     total, about = "rest_client_requests_total", "Requests to the Kubernetes API server"
     for code in ("200", "304", "404", "500"):
@@ -23,5 +24,7 @@ def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
         doc = "Time until the Kubernetes API server answered"
         buckets = tuple(0.001 * 2**n for n in range(14))
         metrics.observe("rest_client_request_latency_seconds", doc, seconds, {"verb": method}, buckets)
+        metrics.count("ovnbridge_kubernetes_requests_total", about, {"method": method, "status": str(status)})
+        metrics.observe("ovnbridge_kubernetes_request_seconds", doc, seconds, {"method": method})
 
     return observe

@@ -31,6 +31,7 @@ from ovnbridge.observe.log import logger
 from ovnbridge.observe.ovsdb import exchange_observer
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.roles.cni_flags import FLAGS
+from ovnbridge.roles.requirements import check_kernel, check_kubernetes
 from ovnbridge.roles.serving import problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import comma_list
@@ -58,6 +59,7 @@ class CniRole:
         if settings.install_cni_config:
             _install_only(options)
             return
+        check_kernel()
         node_name = settings.node_name or socket.gethostname().lower()
         cluster = ClusterView(node_name, WITHOUT_KUBE_PROXY if settings.kube_proxy_replacement else FEATURES)
         database = Database(
@@ -81,6 +83,7 @@ class CniRole:
             selector = selectors.get(kind.resource, "")
             cache.want(kind.resource, kind.type, field_selector=selector, consistent=False, optional=kind.optional)
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(check_kubernetes(connection), name="kubernetes version")
             tasks.create_task(database.run(), name="local open vswitch")
             tasks.create_task(agent.run(), name="node agent")
 
@@ -91,7 +94,7 @@ class CniRole:
         shared.health.ready("cni", agent.not_ready)
         shared.health.before_scrape(lambda: traffic.publish(agent.machine, shared.health.metrics))
         shared.health.action("rows", agent.machine.report, refusal="ask on the node itself: ovnbridge plan --node")
-        if settings.enable_metrics and settings.pprof_port:
+        if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port, pod_ips)
 
 

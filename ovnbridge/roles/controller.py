@@ -46,6 +46,7 @@ from ovnbridge.roles.certificates import DatabaseCertificates
 from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems
 from ovnbridge.roles.node_certificates import Issuer, NodeCertificates
 from ovnbridge.roles.ovn import follow_members, northbound_remotes, remote_problems, southbound_remotes, tls_files
+from ovnbridge.roles.requirements import check_kubernetes
 from ovnbridge.roles.self_check import Checked, SelfChecks
 from ovnbridge.roles.serving import problems, serve
 from ovnbridge.roles.shared import Shared
@@ -99,7 +100,7 @@ class Controller:
         """Read, compile, and write while leading, until cancelled."""
         settings, shared = self._settings, self._shared
         shared.health.ready("controller", self._not_ready)
-        if settings.enable_metrics and settings.pprof_port:
+        if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port)
         checks = SelfChecks(shared.health, self._self_check, remote=settings.self_check_remote)
         shared.objects.subscribe(self.state.source)
@@ -125,6 +126,7 @@ class Controller:
         gc.disable()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(watch_loop(metrics), name="loop lag")
+            tasks.create_task(check_kubernetes(connection), name="kubernetes version")
             for database in self._databases():
                 tasks.create_task(database.run(), name=database.name)
             tasks.create_task(certificates.keep(), name="database certificates")

@@ -102,7 +102,7 @@ class Pinger:
         async with asyncio.TaskGroup() as tasks:
             if settings.network_mode == "kube-ovn":
                 self._follow_switch(tasks)
-            if settings.enable_metrics and settings.port and settings.mode == _SERVER:
+            if settings.port and settings.mode == _SERVER:
                 await serve(settings, shared, settings.port)
             if settings.enable_verbose_conn_check:
                 await answer(settings.pod_ip or None, settings.tcp_conn_check_port, settings.udp_conn_check_port)

@@ -32,14 +32,15 @@ _VERSION: Final = re.compile(r"(?:version)?(?:tls)?v?1[._]?([0-3])", re.IGNORECA
 
 
 async def serve(settings: argparse.Namespace, shared: Shared, port: int, pod_ips: Iterable[str] = ()) -> None:
-    """Serve health and metrics as the flags say. Raises Unusable."""
+    """Serve health, and metrics unless --enable-metrics=false. Raises Unusable."""
+    metrics = getattr(settings, "enable_metrics", True)
     pod_ips = tuple(pod_ips) or comma_list(os.environ.get("POD_IPS") or os.environ.get("POD_IP", ""))
     local = os.environ.get("ENABLE_BIND_LOCAL_IP", "").lower() == "true"
     if settings.secure_serving:
         shared.health.secure(await _context(settings), Guard(await shared.connection()))
     # Loopback too: actions are for callers there (`plan --node`, `doctor --fix`).
     for address in dict.fromkeys((*pod_ips, "127.0.0.1")) if local and pod_ips else ("0.0.0.0",):
-        await shared.health.listen(address, port)
+        await shared.health.listen(address, port, metrics=metrics)
 
 
 def problems(settings: argparse.Namespace) -> Iterator[str]:

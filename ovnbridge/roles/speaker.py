@@ -152,7 +152,7 @@ class _Role:
         shared.health.ready("speaker", lambda: None if engine.up else "bgpd is not set up yet")
         node = settings.node_name or settings.gateway_name
         shared.health.before_scrape(lambda: publish(shared.health.metrics, engine, node))
-        if settings.enable_metrics and settings.pprof_port:
+        if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port)
         await cache.synced()
         while True:

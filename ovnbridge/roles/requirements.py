@@ -1,0 +1,67 @@
+"""Checks at start that Kubernetes and the kernel meet the minimum requirements.
+
+An old version is logged as an error and the role goes on: vendors backport kernel features, and a role that exits
+would take the network from a cluster that works.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import re
+import socket
+from typing import Final
+
+import orjson
+
+from ovnbridge.kube.backoff import Backoff
+from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.observe.log import logger
+from ovnbridge.settings import Unusable
+
+log = logger(__name__)
+
+MINIMUM_KUBERNETES: Final = (1, 30)
+MINIMUM_KERNEL: Final = (5, 4)
+
+
+def too_old(what: str, version: str, minimum: tuple[int, int]) -> str:
+    """Return a message if `version` is below `minimum`. Return "" otherwise, or if it cannot be parsed."""
+    found = re.match(r"v?(\d+)\.(\d+)", version)
+    if found is None or (int(found[1]), int(found[2])) >= minimum:
+        return ""
+    return f"{what} {version} is not supported: upgrade to {minimum[0]}.{minimum[1]} or later"
+
+
+async def check_kubernetes(connection: Connection) -> None:
+    """Log an error if the API server is too old. Retries until the server answers, so run it as a task."""
+    backoff = Backoff(first=1.0, longest=60.0)
+    while True:
+        try:
+            version = str(orjson.loads(await connection.request("GET", "/version"))["gitVersion"])
+        except (ApiError, ValueError, KeyError, TypeError) as error:
+            if isinstance(error, ApiError) and not 400 <= error.status < 429:
+                await asyncio.sleep(backoff.next())
+                continue
+            log.warning("cannot read the Kubernetes version", error=error)
+            return
+        if problem := too_old("Kubernetes", version, MINIMUM_KUBERNETES):
+            log.error(problem)
+        return
+
+
+def check_kernel() -> None:
+    """Log an error if the kernel is too old. Raises Unusable if it has no IPv6 sockets, which every pod needs."""
+    if problem := too_old("Linux", os.uname().release, MINIMUM_KERNEL):
+        log.error(problem)
+    try:
+        socket.socket(socket.AF_INET6, socket.SOCK_DGRAM).close()
+    except OSError as error:
+        if error.errno != errno.EAFNOSUPPORT:
+            raise
+        raise Unusable(
+            "the kernel has no IPv6 support, which the node agent needs even in an IPv4 cluster: remove "
+            "ipv6.disable=1 from the kernel command line and reboot. To keep IPv6 off on the host's interfaces, "
+            "set the sysctl net.ipv6.conf.all.disable_ipv6=1 instead"
+        ) from None
