@@ -1,0 +1,217 @@
+"""Lists what programs can rely on in a release, and checks that the working tree still offers it.
+
+    tools/public_api.py record COMMIT   write tests/compatibility/data/api-COMMIT.txt
+    tools/public_api.py check FILE...   print each entry that is no longer offered; exit status 1 if there is one
+
+An entry is one line: a kind, a space, and what is offered. docs/compatibility.md describes the kinds.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ast
+import contextlib
+import importlib
+import inspect
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+ROOT = Path(__file__).resolve().parent.parent
+DATA = ROOT / "tests" / "compatibility" / "data"
+METRIC = re.compile(r"(ovnbridge|kube_ovn|pinger|rest_client|workqueue)(_[a-z0-9]+){2,}")
+METRIC_CALLS = {"count", "gauge", "observe", "family", "Figure"}
+P = inspect.Parameter
+
+
+def sources(root: Path) -> Iterator[tuple[str, ast.Module]]:
+    """Yield the name and syntax tree of each module."""
+    for base, package in ((root, "ovnbridge"), (root / "lab", "ovnbridge_lab")):
+        for path in sorted((base / package).rglob("*.py")):
+            name = ".".join(path.relative_to(base).with_suffix("").parts).removesuffix(".__init__")
+            yield name, ast.parse(path.read_bytes())
+
+
+def resolve(name: str) -> Any:
+    """Return the object of `module:Class.attribute`."""
+    module, _, path = name.partition(":")
+    found: Any = importlib.import_module(module)
+    for part in filter(None, path.split(".")):
+        found = getattr(found, part)
+    return found
+
+
+def parameters(value: Any) -> list[inspect.Parameter] | None:
+    """Return the named parameters of a callable; None for a property or a built-in."""
+    try:
+        return [one for one in inspect.signature(value).parameters.values() if not one.name.startswith("_")]
+    except (TypeError, ValueError, NameError):  # msgspec evaluates annotations that only a type checker can resolve
+        return None
+
+
+def signature(value: Any) -> str:
+    """Return `(a, b=, *, c)`: `=` marks an optional parameter, and keyword-only parameters follow `*`."""
+    found = parameters(value)
+    if found is None:
+        return ""
+    words: list[str] = []
+    for one in found:
+        if one.kind is P.KEYWORD_ONLY and "*" not in words:
+            words.append("*")
+        if one.kind not in (P.VAR_POSITIONAL, P.VAR_KEYWORD):
+            words.append(one.name + ("" if one.default is P.empty else "="))
+    return f"({', '.join(words)})"
+
+
+def accepts(value: Any, old: str) -> bool:
+    """Whether every call that fitted the signature `old` fits `value`."""
+    found = parameters(value)
+    if found is None:
+        return False
+    positional, _, keywords = old.partition("*")
+    words = re.findall(r"\w+=?", f"{positional},{keywords}")
+    order = re.findall(r"\w+", positional)
+    now = [one.name for one in found if one.kind in (P.POSITIONAL_ONLY, P.POSITIONAL_OR_KEYWORD)]
+    required = {
+        one.name for one in found if one.default is P.empty and one.kind not in (P.VAR_POSITIONAL, P.VAR_KEYWORD)
+    }
+    names_exist = {word.rstrip("=") for word in words} <= {one.name for one in found}
+    return names_exist and now[: len(order)] == order and required <= set(words)
+
+
+def definitions(body: list[ast.stmt], prefix: str) -> Iterator[str]:
+    """Yield the public functions, classes and methods."""
+    for node in body:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef) and not node.name.startswith("_"):
+            yield prefix + node.name
+            if isinstance(node, ast.ClassDef):
+                yield from definitions(node.body, f"{prefix}{node.name}.")
+
+
+def python_entries(root: Path) -> Iterator[str]:
+    """Yield modules, callables and the JSON keys of structs."""
+    for module, tree in sources(root):
+        if "._" in module:
+            continue
+        yield f"python {module}"
+        for name in definitions(tree.body, f"{module}:"):
+            value = resolve(name)
+            yield f"python {name}{signature(value)}"
+            if keys := getattr(value, "__struct_encode_fields__", ()):
+                yield f"json {name} {' '.join(keys)}"
+
+
+def literal_entries(root: Path) -> Iterator[str]:
+    """Yield the routes and metric names that are string literals in the product's source."""
+    for module, tree in sources(root):
+        if module.startswith(("ovnbridge_lab", "ovnbridge.lab")):
+            continue
+        for node in ast.walk(tree):
+            if isinstance(node, ast.Constant) and isinstance(node.value, str) and METRIC.fullmatch(node.value):
+                yield f"metric {node.value}"
+            if not isinstance(node, ast.Call) or len(node.args) < 2 or not isinstance(node.args[0], ast.Constant):
+                continue
+            called, first = ast.unparse(node.func).rpartition(".")[2], node.args[0].value
+            if called in ("add_get", "add_post"):
+                yield f"route {called.removeprefix('add_').upper()} {first}"
+            elif called == "action":
+                yield f"route POST /{first}"
+            elif called in METRIC_CALLS and re.fullmatch(r"[a-z]+(_[a-z0-9]+)+", str(first)):
+                yield f"metric {first}"
+
+
+def command_entries(parser: argparse.ArgumentParser, command: str) -> Iterator[str]:
+    """Yield a command, its options with their choices, and its subcommands."""
+    yield f"command {command}"
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for name, inner in action.choices.items():
+                yield from command_entries(inner, f"{command} {name}")
+        for option in set(action.option_strings) - {"-h", "--help"}:
+            yield f"flag {command} {option}"
+            yield from (f"flag {command} {option}={choice}" for choice in action.choices or ())
+
+
+def flag_entries(root: Path) -> Iterator[str]:
+    """Yield the commands and flags of the executable and of each role."""
+    cli = importlib.import_module("ovnbridge.cli")
+    with (
+        mock.patch.object(argparse.ArgumentParser, "parse_known_args", autospec=True, side_effect=SystemExit) as parse,
+        contextlib.suppress(SystemExit),
+    ):
+        cli.main([])
+    yield from command_entries(parse.call_args.args[0], "ovnbridge")
+    points = tomllib.loads((root / "pyproject.toml").read_text())["project"]["entry-points"]
+    for role, target in points["ovnbridge.roles"].items():
+        for flag in (*cli._COMMON, *resolve(target).flags):
+            yield f"flag ovnbridge --role={role} --{flag.name}"
+            if flag.env:
+                yield f"variable ovnbridge --role={role} {flag.env}"
+
+
+def missing(entries: list[str]) -> list[str]:
+    """Return the entries that the working tree no longer offers."""
+    listed = {*literal_entries(ROOT), *flag_entries(ROOT)}
+
+    def offered(entry: str) -> bool:
+        kind, _, rest = entry.partition(" ")
+        try:
+            if kind == "python":
+                name, bracket, old = rest.partition("(")
+                value = resolve(name)
+                return not bracket or accepts(value, old)
+            if kind == "json":
+                name, *keys = rest.split()
+                return set(keys) <= set(resolve(name).__struct_encode_fields__)
+        except (ImportError, AttributeError):
+            return False
+        return entry in listed
+
+    return [entry for entry in entries if not offered(entry)]
+
+
+@contextlib.contextmanager
+def checkout(commit: str) -> Iterator[tuple[Path, dict[str, str]]]:
+    """Unpack a commit, and yield its directory and an environment in which Python imports it."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:  # nodes of the lab have their own /tmp
+        os.chmod(directory, 0o755)
+        archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True, check=True).stdout
+        subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
+        yield Path(directory), os.environ | {"PYTHONPATH": f"{directory}:{directory}/lab"}
+
+
+def record(commit: str) -> None:
+    """Run this file with the commit's source on the import path, and save what it lists."""
+    with checkout(commit) as (root, environment):
+        command = [sys.executable, __file__, "list", root]
+        listed = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
+    (DATA / f"api-{commit}.txt").write_text(listed)
+
+
+def main() -> int:
+    """Return the exit status."""
+    match sys.argv[1:]:
+        case ["record", commit]:
+            record(commit)
+        case ["list", directory]:
+            root = Path(directory)
+            print(*sorted({*python_entries(root), *literal_entries(root), *flag_entries(root)}), sep="\n")
+        case ["check", *files] if files:
+            gone = missing([line for file in files for line in Path(file).read_text().splitlines()])
+            sys.stdout.writelines(f"{entry}\n" for entry in gone)
+            return 1 if gone else 0
+        case _:
+            print(__doc__, file=sys.stderr)
+            return 2
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
