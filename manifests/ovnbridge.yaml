@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (68f0f4a1ff747ec8) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (ca15e25baa564d2a) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

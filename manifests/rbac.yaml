@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (68f0f4a1ff747ec8) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (ca15e25baa564d2a) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

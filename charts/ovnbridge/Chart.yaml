@@ -4,4 +4,4 @@ description: A Kubernetes network on OVN. Accepts the values of Kube-OVN's v1 an
 type: application
 version: 0.1.0
 appVersion: 0.1.0
-kubeVersion: ">=1.30.0-0"
+kubeVersion: ">=1.32.0-0"

@@ -148,6 +148,6 @@ def test_a_controller_rollout_needs_only_one_available_replica(chart: Chart) -> 
     assert spec["replicas"] - spec["strategy"]["rollingUpdate"]["maxUnavailable"] == 1
 
 
-def test_the_oldest_kubernetes_is_the_first_with_admission_policies(chart: Chart) -> None:
-    assert "requires kubeVersion" in chart.render({}, "--kube-version=1.29.9").error
-    assert chart.render({}, "--kube-version=v1.30.2+k3s1").find("kube-ovn-cni", "ValidatingAdmissionPolicy")
+def test_the_oldest_kubernetes_is_the_first_that_accepts_the_cel_rules_of_the_crds(chart: Chart) -> None:
+    assert "requires kubeVersion" in chart.render({}, "--kube-version=1.31.9").error
+    assert chart.render({}, "--kube-version=v1.32.2+k3s1").find("kube-ovn-cni", "ValidatingAdmissionPolicy")
