@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 from functools import cache
+from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from ovnbridge_lab.kubernetes import RealControlPlane
 
+from ovnbridge.settings import parse
 from tests.support.chart import ROOT, Chart, Key, Rendered, leaves, needs_helm, nested
 
 REFERENCE = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared")) / "reference" / "chart-values"
@@ -95,6 +98,28 @@ def test_both_files_give_the_containers_the_same_settings(chart: Chart) -> None:
         assert v1.environment(name) == v2.environment(name)
         for first, second in zip(v1.pods[name]["containers"], v2.pods[name]["containers"], strict=True):
             assert first["resources"] == second["resources"]
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_the_roles_accept_the_flags_that_the_file_renders(chart: Chart, layout: str) -> None:
+    roles = entry_points(group="ovnbridge.roles")
+    rendered = chart.render(nested(ENABLED[layout]), "-f", REFERENCE / f"{layout}.yaml")
+    containers = [c for pod in rendered.pods.values() for c in pod["containers"] if c["command"][0] == "ovnbridge"]
+    assert len(containers) >= 5
+    for container in containers:
+        name = container["command"][1].removeprefix("--role=")
+        _, unknown = parse(roles[name].load().flags, container["args"], prog=name)
+        assert unknown == [], name
+
+
+@pytest.mark.real_kubernetes
+async def test_a_real_api_server_accepts_the_objects_of_both_files(chart: Chart, tmp_path: Path) -> None:
+    async with RealControlPlane(directory=tmp_path, scheduler=False, controller_manager=False) as plane:
+        for layout in LAYOUTS:
+            values = {**ENABLED[layout], "prometheusRule.enabled": False, "global.registry.imagePullSecrets": ["one"]}
+            rendered = chart.render(nested(values), "-f", REFERENCE / f"{layout}.yaml")
+            output = await plane.kubectl("apply", "--server-side", "-f", "-", stdin=rendered.text)
+            assert output.count("serverside-applied") == len(rendered.objects)
 
 
 @pytest.mark.slow

@@ -1,0 +1,54 @@
+"""What the chart derives from the nodes that Helm finds in a real API server."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from ovnbridge_lab.kubernetes import RealControlPlane
+
+from tests.support.chart import Chart, Rendered
+
+CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+
+
+@pytest.mark.real_kubernetes
+async def test_only_nodes_with_the_label_count(tmp_path: Path) -> None:
+    chart = Chart(tmp_path)
+    async with RealControlPlane(directory=tmp_path / "plane", scheduler=False, controller_manager=False) as plane:
+
+        async def add_node(number: int, labels: dict[str, str]) -> None:
+            node = {
+                "apiVersion": "v1",
+                "kind": "Node",
+                "metadata": {"name": f"node{number}", "labels": labels},
+                "status": {"addresses": [{"type": "InternalIP", "address": f"192.0.2.{number}"}]},
+            }
+            await plane.kubectl("create", "-f", "-", stdin=json.dumps(node))
+
+        async def render(**values: Any) -> Rendered:
+            return await asyncio.to_thread(
+                chart.render, values, "--dry-run=server", "--kubeconfig", plane.kubeconfig_path
+            )
+
+        async def controllers() -> int:
+            return int((await render()).find("kube-ovn-controller")["spec"]["replicas"])
+
+        await add_node(1, {})
+        await add_node(2, {"kube-ovn/role": "master"})
+        (warning,) = (await render()).warnings
+        assert "no node has a label of MASTER_NODES_LABEL" in warning
+
+        await add_node(3, {CONTROL_PLANE: ""})
+        assert await controllers() == 1
+        await add_node(4, {CONTROL_PLANE: "true"})
+        assert await controllers() == 2
+
+        # In Kube-OVN's v2 chart, this label is in addition to the default one unless that is null.
+        both = await render(masterNodesLabels={CONTROL_PLANE: ""})
+        assert both.environment("ovn-central")["OVN_DB_IPS"] == "192.0.2.2,192.0.2.3,192.0.2.4"
+        one = await render(masterNodesLabels={CONTROL_PLANE: "", "kube-ovn/role": None})
+        assert one.environment("ovn-central")["OVN_DB_NODES"] == CONTROL_PLANE
