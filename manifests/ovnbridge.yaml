@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (ca15e25baa564d2a) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (3be053e70a28eeaf) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6267,10 +6267,10 @@ rules:
     resources: [network-attachment-definitions]
     verbs: [get, list, watch]
   - apiGroups: [kubeovn.io]
-    resources: [dnsnameresolvers, ippools, ips, iptables-eips, ovn-eips, provider-networks, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpcs]
+    resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
     verbs: [get, list, watch, create, update, patch, delete]
   - apiGroups: [kubeovn.io]
-    resources: [dnsnameresolvers/status, ippools/status, iptables-eips/status, ovn-eips/status, provider-networks/status, router-lb-rules/status, security-groups/status, subnets/status, switch-lb-rules/status, vlans/status, vpc-dnses/status, vpcs/status]
+    resources: [dnsnameresolvers/status, ippools/status, iptables-dnat-rules/status, iptables-eips/status, iptables-fip-rules/status, iptables-snat-rules/status, ovn-dnat-rules/status, ovn-eips/status, ovn-fips/status, ovn-snat-rules/status, provider-networks/status, qos-policies/status, router-lb-rules/status, security-groups/status, subnets/status, switch-lb-rules/status, vlans/status, vpc-dnses/status, vpc-egress-gateways/status, vpc-nat-gateways/status, vpcs/status]
     verbs: [patch]
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances, virtualmachines]
@@ -6367,7 +6367,7 @@ rules:
     resources: [network-attachment-definitions]
     verbs: [get, list, watch]
   - apiGroups: [kubeovn.io]
-    resources: [dnsnameresolvers, ippools, ips, iptables-eips, ovn-eips, provider-networks, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpcs]
+    resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
     verbs: [get, list, watch]
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances, virtualmachines]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (ca15e25baa564d2a) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (3be053e70a28eeaf) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -28,7 +28,7 @@ rules:
     resources: [network-attachment-definitions]
     verbs: [get, list, watch]
   - apiGroups: [kubeovn.io]
-    resources: [dnsnameresolvers, ippools, ips, iptables-eips, ovn-eips, provider-networks, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpcs]
+    resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
     verbs: [get, list, watch]
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances, virtualmachines]

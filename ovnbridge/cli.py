@@ -20,7 +20,7 @@ from importlib.util import find_spec
 from ovnbridge import __version__
 from ovnbridge.observe.log import configure, logger
 from ovnbridge.roles import Role, Shared
-from ovnbridge.settings import KLOG_FLAGS, Flag, comma_list, parse
+from ovnbridge.settings import KLOG_FLAGS, Flag, comma_list, parse, with_unsupported, without_effect
 
 log = logger(__name__)
 
@@ -92,9 +92,9 @@ def _run_roles(names: tuple[str, ...], arguments: list[str]) -> int:
     roles: list[Role] = [known[name].load() for name in names]
     settings: dict[str, argparse.Namespace] = {}
     unread: set[str] | None = None
+    flags = {role.name: with_unsupported(role.name, (*_COMMON, *role.flags)) for role in roles}
     for role in roles:
-        flags = {flag.name: flag for flag in (*_COMMON, *role.flags)}
-        settings[role.name], rest = parse(flags.values(), arguments, prog=f"ovnbridge --role={role.name}")
+        settings[role.name], rest = parse(flags[role.name], arguments, prog=f"ovnbridge --role={role.name}")
         unread = set(rest) if unread is None else unread & set(rest)
     if unread:
         print(f"ovnbridge: unknown arguments: {' '.join(sorted(unread))}", file=sys.stderr)
@@ -106,6 +106,8 @@ def _run_roles(names: tuple[str, ...], arguments: list[str]) -> int:
         return 2
     first = settings[roles[0].name]
     configure(verbosity=first.v, json=first.log_format == "json")
+    for name, text in without_effect((name, flags[name], settings[name]) for name in flags).items():
+        log.warning("flag is not supported", flag=f"--{name}", detail=text)
     return asyncio.run(_serve(roles, settings, first.kubeconfig))
 
 

@@ -15,6 +15,8 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.model import unsupported
+
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)")
 _UNIT: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _TRUE: Final = frozenset({"1", "t", "T", "true", "TRUE", "True"})
@@ -79,8 +81,48 @@ KLOG_FLAGS: Final = (
     Flag("log_file", "", "log to this file", inert=_STDERR),
     Flag("log_file_max_size", 0, "largest log file in MB", int, inert=_STDERR),
     Flag("stderrthreshold", "", "least level for standard error", inert=_STDERR),
+    Flag("vmodule", "", "log verbosity by source file", inert="--v sets the verbosity of all modules"),
     Flag("log-perm", "640", "mode of the log file", inert=_STDERR),
 )
+
+
+_GIVEN: Final = "_given_flags"
+"""Attribute of parsed settings: the attribute names of the flags on the command line."""
+
+
+def with_unsupported(role: str, flags: Iterable[Flag]) -> tuple[Flag, ...]:
+    """Return a role's flags with those of `model/unsupported.py` marked as inert, and added where they are missing."""
+    found = {flag.name: flag for flag in flags}
+    for name, entry in unsupported.flags_of(role).items():
+        if not entry.read:
+            flag = found.get(name) or Flag(name, "", "a flag of Kube-OVN")
+            found[name] = msgspec.structs.replace(flag, inert=entry.effect)
+    return tuple(found.values())
+
+
+def requested(settings: argparse.Namespace, name: str) -> bool:
+    """Return whether the command line sets a flag to something other than false, 0 or the empty string."""
+    attribute = name.replace("-", "_")
+    return attribute in getattr(settings, _GIVEN, ()) and bool(getattr(settings, attribute))
+
+
+def without_effect(roles: Iterable[tuple[str, Iterable[Flag], argparse.Namespace]]) -> dict[str, str]:
+    """Return a warning, by flag name, for each requested flag that has its full effect in no role of a process.
+
+    `roles` holds the name, the flags and the parsed settings of each role.
+    """
+    warnings: dict[str, str] = {}
+    effective = set()
+    for role, flags, settings in roles:
+        entries = unsupported.flags_of(role)
+        for flag in (flag for flag in flags if requested(settings, flag.name)):
+            if entry := entries.get(flag.name):
+                warnings[flag.name] = f"{entry.effect}. {entry.advice}."
+            elif flag.inert:
+                warnings[flag.name] = f"{flag.inert}. Remove the flag."
+            else:
+                effective.add(flag.name)
+    return {name: text for name, text in warnings.items() if name not in effective}
 
 
 def parse(flags: Iterable[Flag], argv: Sequence[str], *, prog: str) -> tuple[argparse.Namespace, list[str]]:
@@ -111,7 +153,7 @@ def parse(flags: Iterable[Flag], argv: Sequence[str], *, prog: str) -> tuple[arg
         group = inert if flag.inert else active
         group.add_argument(*names, type=flag.parse, help=_help(flag), **extra)
     values, rest = parser.parse_known_args(list(argv))
-    return argparse.Namespace(**{**defaults, **vars(values)}), rest
+    return argparse.Namespace(**{**defaults, **vars(values), _GIVEN: tuple(vars(values))}), rest
 
 
 _PLACEHOLDERS: Final[Mapping[Callable[[str], Any], str]] = {

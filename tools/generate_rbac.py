@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.bgp.announce import FEATURE as ANNOUNCED
+from ovnbridge.compile import unsupported
 from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.subnet import Subnet
@@ -131,7 +132,9 @@ def guarded() -> set[Resource]:
 
 def compiled() -> set[Resource]:
     """The other custom resources that a unit compiles. Built-in kinds (Nodes, Services) are never held up."""
-    tables = {unit.table for unit in FEATURES.units} | {check.kind for check in FEATURES.checks}
+    tables = {unit.table for unit in FEATURES.units if unit not in unsupported.FEATURE.units} | {
+        check.kind for check in FEATURES.checks
+    }
     custom = {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN or kind.optional}
     return {resource for resource in custom if resource.kind in tables} - guarded()
 

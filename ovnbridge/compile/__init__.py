@@ -32,7 +32,9 @@ from ovnbridge.compile import (
     subnet_status,
     switch,
     switch_lb_rule,
+    tunnel_keys,
     u2o,
+    unsupported,
     vip,
     vlan,
     vpc,
@@ -75,4 +77,6 @@ BUILT_IN: tuple[Feature, ...] = (
     announcement.FEATURE,
     shared_rate.FEATURE,
     problem.FEATURE,
+    tunnel_keys.FEATURE,
+    unsupported.FEATURE,
 )

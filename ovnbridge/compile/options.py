@@ -25,6 +25,9 @@ PER_SUBNET: Final = "subnet"
 PER_NODE: Final = "node"
 HASH: Final = "hash"
 TIMEOUT: Final = "timeout"
+TOPOLOGY_ALL: Final = "all"
+TOPOLOGY_LOCAL: Final = "local"
+TOPOLOGY_OFF: Final = "off"
 
 
 OPEN: Final = "open"
@@ -77,6 +80,8 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     session_affinity: str = ""
     """How OVN keeps a client on one backend: by a HASH of its address, or by remembering it until a TIMEOUT. "": what a
     load balancer says stands, and a new one takes the hash."""
+    service_topology: str = TOPOLOGY_ALL
+    """Which Services get backends by node: all that ask, those with `internalTrafficPolicy: Local`, or none."""
     bfd_min_tx: int = 100
     bfd_min_rx: int = 100
     detect_mult: int = 3

@@ -23,7 +23,7 @@ from ovnbridge.compile.request import Asked, annotation_faults, asked
 from ovnbridge.compile.reservation import reservation_fault
 from ovnbridge.compile.rows import router_policy, switch_port
 from ovnbridge.compile.subnet import DISTRIBUTED, SubnetView, subnet_view
-from ovnbridge.compile.tenancy import choice_faults
+from ovnbridge.compile.tenancy import choice_faults, restricted
 from ovnbridge.compile.u2o import ungrouped
 from ovnbridge.compile.vip import vip_with_port
 from ovnbridge.compile.workload import VIRTUAL_MACHINE, alive, holder, serving_pod
@@ -207,7 +207,9 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
         return items
     if view.logical:
         own_way = _translated(me) or bool(_north_gateway(me))
-        if view.gateway_type == DISTRIBUTED and not own_way:
+        # Under strict tenancy the annotations eip and snat do not take a pod out of its gateway's port group.
+        stays = not own_way or (not _north_gateway(me) and reader.query(restricted, me.pod.metadata.namespace))
+        if view.gateway_type == DISTRIBUTED and stays:
             items.append(Member("Port_Group", me.opts.gateway_group(view.name, node), "ports", port))
         if net.primary and own_way:
             items += _way_out(me, lease, view)

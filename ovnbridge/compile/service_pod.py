@@ -47,6 +47,11 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     name, _, namespace = service.metadata.annotation(NOTE).partition(".")
     names = (f"{name}.{namespace}", f"{name}.{namespace}.{OVN_PROVIDER}")
     found = [(provider, subnet) for provider in names for subnet in reader.by("subnet-provider", provider)]
+    chosen = {service.metadata.annotation(annotation("logical_switch", provider)) for provider in names} - {""}
+    found.sort(key=lambda one: one[1] not in chosen)
+    if found and chosen and found[0][1] not in chosen:
+        message = f"annotation logical_switch names no subnet of provider {names[0]}: subnet {found[0][1]} is used"
+        yield warning("Service", key, "NoSuchSubnet", Fault("metadata.annotations", message, waits=True))
     view = reader.query(subnet_view, found[0][1]) if found else None
     if view is None:
         message = f"no valid subnet has provider {names[0]}, which the annotation {NOTE} names as NAME.NAMESPACE"

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.node import node_names, node_view
-from ovnbridge.compile.options import has_column, ours
+from ovnbridge.compile.options import TOPOLOGY_ALL, TOPOLOGY_OFF, has_column, options, ours
 from ovnbridge.compile.rows import marked
 from ovnbridge.compile.vpc_lb import NearBalancer
 from ovnbridge.engine.feature import Feature, Kind
@@ -54,8 +54,12 @@ def vips(reader: Reader, service: Service, addresses: Iterable[str]) -> dict[str
     """
     if not _asks(service) or not has_column(reader, VARIABLES, "variables"):
         return {}
+    mode = options(reader).service_topology
+    if mode == TOPOLOGY_OFF:
+        return {}
+    spreads = mode == TOPOLOGY_ALL and _spreads(service)
     local = {*cluster_addresses(service)} if service.spec.internal_traffic_policy == "Local" else set()
-    return {vip: vip in local for vip in addresses if vip in local or _spreads(service)}
+    return {vip: vip in local for vip in addresses if vip in local or spreads}
 
 
 def _asks(service: Service) -> bool:
@@ -164,7 +168,7 @@ def _zone(reader: Reader, node: str) -> str:
 def _variables(reader: Reader, name: str) -> Iterator[Item]:
     """Where a node's values are, while there are Services with any."""
     chassis = reader.query(chassis_of, name) if reader.any("near-services", "") else ""
-    if chassis and has_column(reader, VARIABLES, "variables"):
+    if chassis and has_column(reader, VARIABLES, "variables") and options(reader).service_topology != TOPOLOGY_OFF:
         yield Row(VARIABLES, chassis, {"chassis": chassis, "external_ids": marked()}, members=("variables",))
 
 

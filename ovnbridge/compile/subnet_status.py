@@ -30,6 +30,7 @@ from ovnbridge.compile.subnet import (
 )
 from ovnbridge.compile.subnet_acl import ACLS_FAILED, acls_fault
 from ovnbridge.compile.subnet_spec import CENTRALIZED, INVALID, SubnetProblem, accepted_spec
+from ovnbridge.compile.unsupported import with_condition
 from ovnbridge.compile.vlan import Waiting
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
@@ -69,7 +70,8 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
         message = "the cluster cannot be without this subnet: it stays, and works as before"
         yield Event("Subnet", name, "Warning", "DeletionRefused", message)
     reason = _reason(found, spec)
-    value = msgspec.structs.replace(subnet.status, conditions=_conditions(problem, reason, subnet))
+    conditions = with_condition(reader, subnet, _conditions(problem, reason, subnet))
+    value = msgspec.structs.replace(subnet.status, conditions=conditions)
     if problem is None:
         yield Event("Subnet", name, "Normal", reason, "")
     elif problem.reason == DELETING or (isinstance(found, SubnetView) and problem.reason not in (ACLS_FAILED, REFUSED)):

@@ -24,6 +24,7 @@ from ovnbridge.compile.options import ROUTER_MAC
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnet import SubnetView, subnet_view
 from ovnbridge.compile.subnet_spec import described
+from ovnbridge.compile.unsupported import with_condition
 from ovnbridge.compile.workload import alive, holder
 from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
@@ -100,7 +101,7 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
     if granted is None:
         return
     granted = msgspec.structs.replace(granted, mac=_router_mac(reader, vip, granted.subnet) or granted.mac)
-    yield from _written(name, vip, granted, user)
+    yield from _written(reader, name, vip, granted, user)
     if lease is None:
         return
     view = reader.query(subnet_view, lease.subnet)
@@ -209,7 +210,7 @@ def _may_take(pod: Pod, vip: Vip) -> bool:
     return not runs or held == address.join(vip.status.v4_ip, vip.status.v6_ip)
 
 
-def _written(name: str, vip: Vip, lease: Lease, user: str) -> Iterator[Item]:
+def _written(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) -> Iterator[Item]:
     """What the object says of its address; the status goes last and makes it true."""
     values = {"v4ip": lease.v4, "v6ip": lease.v6, "macAddress": lease.mac}
     given = {"v4ip": vip.spec.v4_ip, "v6ip": vip.spec.v6_ip, "macAddress": vip.spec.mac_address}
@@ -220,7 +221,14 @@ def _written(name: str, vip: Vip, lease: Lease, user: str) -> Iterator[Item]:
     # A status with an address but without selector is of a writer that does not say it: taken over as it is.
     silent = vip_lease(vip) is not None and not vip.status.selector
     selector = () if silent else vip.spec.selector
-    status = VipStatus(type=vip.spec.type, v4_ip=lease.v4, v6_ip=lease.v6, mac=lease.mac, selector=selector)
+    status = VipStatus(
+        conditions=with_condition(reader, vip, ()),
+        type=vip.spec.type,
+        v4_ip=lease.v4,
+        v6_ip=lease.v6,
+        mac=lease.mac,
+        selector=selector,
+    )
     yield Status("Vip", name, status, after_commit=False)
 
 

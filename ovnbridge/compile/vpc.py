@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from msgspec.structs import replace
+
 from ovnbridge.compile import bfd, failover, vpc_external, vpc_lb, vpc_peering, vpc_routes
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
 from ovnbridge.compile.rows import address_set, logical_router
 from ovnbridge.compile.subnet import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.subnet_spec import described
+from ovnbridge.compile.unsupported import with_condition
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
@@ -37,6 +40,9 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
         yield Hold(vpc_scope(name))  # somebody else's router, of which the object is only an image (spec E.9)
         if vpc.metadata.deleting:
             yield Finalizer("Vpc", name, FINALIZER, present=False)  # from the time before it had the label
+        else:
+            conditions = with_condition(reader, vpc, vpc.status.conditions)
+            yield Status("Vpc", name, replace(vpc.status, conditions=conditions), after_commit=False)
         return
     opts = options(reader)
     subnets = [v for s in reader.query(subnets_of_vpc, name) if (v := reader.query(subnet_view, s)) is not None]
@@ -115,7 +121,7 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
         for session in (False, True)
     }
     value = VpcStatus(
-        conditions=vpc.status.conditions,
+        conditions=with_condition(reader, vpc, vpc.status.conditions),
         standby=True,
         default=name == opts.cluster_router,
         default_logical_switch=reader.query(default_switch, name),

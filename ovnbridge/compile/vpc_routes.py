@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from ovnbridge.compile import ecmp
+from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import router_policy, static_route
 from ovnbridge.compile.subnet import SubnetView, subnet_view
@@ -114,9 +114,13 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
         said = {(r.route_table, _ROUTE_POLICY.get(r.policy), r.cidr) for r in vpc.spec.static_routes}
         wanted |= dict.fromkeys((route for route in _source_routes(opts, subnets) if route[:3] not in said), _PLAIN)
     broken = False
+    as_policies = source_routes.replaced(reader, vpc)
+    yield from source_routes.policies(reader, vpc)
     for given in vpc.spec.static_routes:
         if route_problem(given):
             broken = True
+            continue
+        if given.policy == "policySrc" and given.cidr in as_policies:
             continue
         key = (given.route_table, _ROUTE_POLICY[given.policy], given.cidr, given.next_hop_ip)
         if _waits(reader, given):

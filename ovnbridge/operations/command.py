@@ -14,7 +14,17 @@ from typing import Any, NoReturn
 from ovnbridge.controller import SB_COLUMNS, ControllerState
 from ovnbridge.model.text import printable
 from ovnbridge.observe.log import configure
-from ovnbridge.operations import archive, doctor, node_report, policy_command, status, sysdump, trace, uninstall
+from ovnbridge.operations import (
+    archive,
+    doctor,
+    node_report,
+    obstacles,
+    policy_command,
+    status,
+    sysdump,
+    trace,
+    uninstall,
+)
 from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.explain import (
     explain_object,
@@ -174,6 +184,7 @@ async def _state(
             sb_columns,
             tls_files(settings),
             nb_needed=nb_needed,
+            namespace=settings.pod_namespace,
         )
     for warning in notes.warnings:
         print(printable(f"ovnbridge: ignored: {warning}"), file=sys.stderr)
@@ -216,7 +227,7 @@ async def _plan(values: argparse.Namespace) -> int:
     if values.node is not None:
         return await _plan_node(values)
     state, notes, settings = await _state(values)
-    report = PlanReport(state, await dry_run(state, compile_options(settings)), notes)
+    report = PlanReport(state, await dry_run(state, compile_options(settings)), notes, obstacles.of_flags(settings))
     if values.output == "json":
         sys.stdout.buffer.write(as_json(report.document()))
     else:

@@ -15,6 +15,7 @@ from ovnbridge.controller import ControllerState
 from ovnbridge.engine.diff import Change, Mutate, Update
 from ovnbridge.kube.plan import Write
 from ovnbridge.model.names import node_group
+from ovnbridge.model.unsupported import CONDITION
 
 _EPOCH: Final = "ovnbridge-epoch"
 ORDER: Final = "the order of a list"
@@ -22,6 +23,7 @@ CONDITIONS: Final = "the words of conditions"
 MEMBERS: Final = "members of a node's group, which Kube-OVN's two rules put in and take out by turns"
 PROXY: Final = "which port of a switch answers for a load balancer's address"
 GATEWAY: Final = "an active gateway from the time before ECMP"
+UNSUPPORTED: Final = "a condition that names an unsupported setting"
 MARK: Final = "a mark that one kind of policy lacks"
 
 
@@ -71,8 +73,8 @@ def _corrected(before: Any, body: Mapping[str, Any], path: str = "") -> list[str
         old = before.get(name) if isinstance(before, Mapping) else None
         if value == old or (path == ".metadata" and name == "uid") or (not path and name in ("apiVersion", "kind")):
             continue
-        if path == ".status" and name == "conditions" and old and _states(old) == _states(value):
-            found.append(CONDITIONS)
+        if path == ".status" and name == "conditions" and _states(old or ()) == _states(value):
+            found.append(UNSUPPORTED if any(c.get("type") == CONDITION for c in value) else CONDITIONS)
         elif isinstance(value, Mapping) and isinstance(old, Mapping):
             found += _corrected(old, value, f"{path}.{name}")
         else:
@@ -82,7 +84,7 @@ def _corrected(before: Any, body: Mapping[str, Any], path: str = "") -> list[str
 
 def _states(conditions: Any) -> Any:
     """What conditions say without their words; that a working object once had an error is no state."""
-    return sorted((c.get("type"), c.get("status")) for c in conditions if c.get("type") != "Error")
+    return sorted((c.get("type"), c.get("status")) for c in conditions if c.get("type") not in ("Error", CONDITION))
 
 
 def _reordered(before: Any, after: Any) -> bool:

@@ -26,7 +26,7 @@ from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.names import abridged
 from ovnbridge.model.ovn import NORTHBOUND, Key
 from ovnbridge.model.resource import LEASE, POD
-from ovnbridge.operations import corrections, doctor_node
+from ovnbridge.operations import corrections, doctor_node, obstacles
 from ovnbridge.operations.doctor_checks import examine
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
@@ -154,6 +154,7 @@ async def gather(
         warnings={named: told for named in desired.object_keys() if (told := _warnings(state, *named))},
         unread=notes.unread,
         entries=tuple(foreign_entries(state)),
+        obstacles=tuple(obstacles.of_objects(state)),
     )
 
 

@@ -20,6 +20,7 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
+from ovnbridge.operations import doctor_limits
 from ovnbridge.operations.doctor_pods import (
     addresses_that_differ,
     connected,
@@ -172,7 +173,7 @@ def refusals(facts: Facts) -> Iterator[Finding]:
     for as long as it is so."""
     for (kind, key), told in sorted(facts.warnings.items()):
         known = complaints(facts.all(kind).get(key))
-        for text in (text for text in told if text not in known):
+        for text in (text for text in told if text not in known and not text.startswith(doctor_limits.REASONS)):
             yield Finding("refused", "error", (f"{kind} {key}",), text, CORRECT)
 
 
@@ -267,6 +268,8 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     chassis_and_nodes,
     unbound_ports,
     subnets_nearly_full,
+    doctor_limits.tunnel_keys_low,
+    doctor_limits.unsupported_settings,
     failing_conditions,
     stuck_deletions,
     databases,

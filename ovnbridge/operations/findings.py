@@ -11,6 +11,7 @@ import msgspec
 from ovnbridge.compile.options import Options
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model.ovn import Key
+from ovnbridge.operations.obstacles import Obstacle
 
 Severity = Literal["error", "warning", "note"]
 Check = Literal[
@@ -37,6 +38,7 @@ Check = Literal[
     "node-interface",
     "node-without-chassis",
     "node-without-join",
+    "not-supported",
     "old-prefix",
     "ovn-controller-disconnected",
     "ovs-down",
@@ -54,6 +56,7 @@ Check = Literal[
     "stale-veth",
     "stuck-deletion",
     "subnet-nearly-full",
+    "tunnel-keys-low",
     "unbound-port",
     "unreadable-object",
 ]
@@ -144,6 +147,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     warnings: Mapping[tuple[str, str], tuple[str, ...]] = {}
     unread: Mapping[str, int] = {}
     entries: tuple[Entries, ...] = ()
+    obstacles: tuple[Obstacle, ...] = ()
 
     def all(self, kind: str) -> Mapping[str, Any]:
         """Objects of one kind by key."""

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Final
 
-from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
+from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, config_maps
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
@@ -72,10 +72,11 @@ async def from_cluster(
     tls: TlsFiles | None = None,
     *,
     nb_needed: bool = True,
+    namespace: str = "kube-system",
 ) -> tuple[ControllerState, Notes]:
     """State of a running cluster, read once: without SB where that cannot be read. Raises InputError.
 
-    `nb_needed`: else NB is taken to be empty and new when nothing says where it is.
+    `nb_needed`: else NB is taken to be empty and new when nothing says where it is. `namespace`: the controller's.
     """
     if not nb and nb_needed:
         raise InputError("no OVN NB remotes: give --nb or set OVN_NB_ADDR")
@@ -97,6 +98,7 @@ async def from_cluster(
         reading.append(asyncio.create_task(_southbound(southbound, sb, state, notes)))
     try:
         await asyncio.gather(*reading)
+        await config_maps.read(connection, state.source, namespace)
     finally:
         for task in reading:
             task.cancel()

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
+
+import msgspec
 
 from ovnbridge.compile.chassis import CHASSIS
 from ovnbridge.compile.options import ours
@@ -13,7 +15,7 @@ from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import Change, Delete, Insert, Mutate, Update
 from ovnbridge.kube.plan import Write
 from ovnbridge.model.ovn import NORTHBOUND, SOUTHBOUND
-from ovnbridge.operations import corrections
+from ovnbridge.operations import corrections, obstacles
 from ovnbridge.operations.dry_run import DryRun
 from ovnbridge.operations.foreign import foreign_entries
 from ovnbridge.operations.inputs import Notes
@@ -27,7 +29,10 @@ _KINDS: Final = ("adopt", "add", "change", "remove")
 class PlanReport:
     """A dry run, grouped by the unit that wants each change; of what exists: adopt, change, remove, foreign."""
 
-    def __init__(self, state: ControllerState, run: DryRun, notes: Notes) -> None:
+    def __init__(
+        self, state: ControllerState, run: DryRun, notes: Notes, flags: Iterable[obstacles.Obstacle] = ()
+    ) -> None:
+        self._obstacles = [*flags, *obstacles.of_objects(state)]
         self._state = state
         self._notes = notes
         self.operations = [self._row_operation(row, change) for row, change in run.changes]
@@ -78,6 +83,7 @@ class PlanReport:
             lines += [f"  {row['table']} {_key_line(row['key'])}{_said(row['says'])}" for row in self._foreign]
             lines += [f"  {_counted(count, 'row')} of {table}" for table, count in sorted(self._notes.unread.items())]
             lines += [f"  {e.table} {key_text(e.key)}, {e.column}: {', '.join(e.names)}" for e in self._entries]
+        lines += obstacles.lines(self._obstacles)
         counts = self.summary["northbound"]
         entries = sum(len(e.names) for e in self._entries)
         foreign = f"{sum(counts['foreign'].values())} foreign" + (
@@ -191,6 +197,7 @@ class PlanReport:
             "kubernetes": writes,
             "corrected_once": {why: len(lines) for why, lines in self._corrections.items()},
             "problems": list(map(str, self._notes.problems)),
+            "obstacles": msgspec.to_builtins(self._obstacles),
             "warnings": self._notes.warnings,
             "not_examined": {"southbound": self._notes.unseen} if self._notes.unseen else {},
         }

@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from ovnbridge.roles.serving import SERVING_FLAGS
-from ovnbridge.settings import NOT_BUILT, Flag, boolean
+from ovnbridge.settings import Flag, boolean, with_unsupported
 
 _OBJECTS: Final = "the controller makes objects that say it"
-_SIGNED: Final = "the controller signs them"
 
-FLAGS: Final = (
+_DECLARED: Final = (
     Flag("install-cni-config", False, "install plug-in and network configuration, then exit", boolean),
     Flag("cni-conf-dir", "/etc/cni/net.d", "directory of the network configuration"),
     Flag("cni-conf-file", "/kube-ovn/01-kube-ovn.conflist", "network configuration to install; built in when absent"),
@@ -33,29 +32,23 @@ FLAGS: Final = (
     Flag("encap-checksum", True, "checksum tunnel packets", boolean),
     Flag("enable-pprof", False, "serve profiles", boolean, inert="it profiles Go programs"),
     Flag("pprof-port", 10665, "port of /metrics, /livez and /readyz; 0 for none", int),
-    Flag("mac-learning-fallback", False, "fallback for MAC learning of provider bridges", boolean, inert=NOT_BUILT),
+    Flag("mac-learning-fallback", False, "fallback for MAC learning of provider bridges", boolean),
     Flag("network-type", "geneve", "tunnel type", choices=("geneve", "vxlan", "stt", "vlan")),
     Flag("default-provider-name", "provider", "default provider network", inert=_OBJECTS),
     Flag("default-interface-name", "", "interface of the default provider network", inert=_OBJECTS),
-    Flag("external-gateway-config-ns", "kube-system", "namespace of ovn-external-gw-config", inert=NOT_BUILT),
-    Flag("external-gateway-switch", "external", "switch of the external gateway", inert=_OBJECTS),
+    Flag("external-gateway-config-ns", "kube-system", "namespace of ovn-external-gw-config"),
+    Flag("external-gateway-switch", "external", "switch of the external gateway"),
     Flag("enable-metrics", True, "serve metrics", boolean),
     Flag("enable-arp-detect-ip-conflict", True, "look for other users of an address in underlay subnets", boolean),
     Flag("kubelet-dir", "/var/lib/kubelet", "directory of the kubelet", inert="the runtime says where a pod is"),
-    Flag(
-        "enable-verbose-conn-check",
-        False,
-        "answer on two ports, so that pingers can check connections",
-        boolean,
-        inert=NOT_BUILT,
-    ),
-    Flag("tcp-conn-check-port", 8100, "TCP port of that answer", int, inert=NOT_BUILT),
-    Flag("udp-conn-check-port", 8101, "UDP port of that answer", int, inert=NOT_BUILT),
+    Flag("enable-verbose-conn-check", False, "answer on two ports, so that pingers can check connections", boolean),
+    Flag("tcp-conn-check-port", 8100, "TCP port of that answer", int),
+    Flag("udp-conn-check-port", 8101, "UDP port of that answer", int),
     Flag("enable-tproxy", False, "let kubelets' probes reach pods of custom VPCs", boolean),
     Flag("ovs-vsctl-concurrency", 100, "ovs-vsctl processes at once", int, inert="writes are batched"),
     Flag("enable-ovn-ipsec", False, "encrypt what nodes send each other through tunnels", boolean),
-    Flag("cert-manager-ipsec-cert", False, "let cert-manager sign IPsec certificates", boolean, inert=_SIGNED),
-    Flag("cert-manager-issuer-name", "kube-ovn", "issuer of IPsec certificates", inert=_SIGNED),
+    Flag("cert-manager-ipsec-cert", False, "let cert-manager sign IPsec certificates", boolean),
+    Flag("cert-manager-issuer-name", "kube-ovn", "issuer of IPsec certificates"),
     Flag("ovn-ipsec-cert-duration", 63072000, "life of IPsec certificates in seconds", int),
     Flag("set-vxlan-tx-off", False, "make checksums of the vxlan link in software", boolean),
     *SERVING_FLAGS,
@@ -64,3 +57,4 @@ FLAGS: Final = (
     Flag("pod-ip", "", "address of this node", env="POD_IP"),
     Flag("pod-ips", "", "addresses of this node", env="POD_IPS"),
 )
+FLAGS: Final = with_unsupported("cni", _DECLARED)

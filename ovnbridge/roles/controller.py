@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 from ovnbridge.compile.problem import TABLE, problem_key
-from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks
+from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, config_maps
 from ovnbridge.controller.figures import publish
 from ovnbridge.engine.desired import RowKey, UnitKey
 from ovnbridge.features import FEATURES
@@ -136,6 +136,8 @@ class Controller:
             settle_garbage_collector()
             tasks.create_task(self.state.reactor.run(), name="reactor")
             tasks.create_task(self.state.overdue.run(), name="overdue pods")
+            polling = config_maps.poll(connection, self.state.source, settings.pod_namespace)
+            tasks.create_task(polling, name="ConfigMaps of unsupported features")
             tasks.create_task(checks.every(settings.self_check_interval), name="self-check")
             try:
                 await elector.run(lambda leadership: self._lead(leadership, cache))

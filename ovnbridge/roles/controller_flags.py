@@ -8,13 +8,25 @@ from itertools import combinations
 from typing import Final
 
 from ovnbridge.compile.cluster import UNDERLAY
-from ovnbridge.compile.options import HASH, OPEN, PER_NODE, PER_SUBNET, PROTOCOLS, STRICT, TIMEOUT, Options
+from ovnbridge.compile.options import (
+    HASH,
+    OPEN,
+    PER_NODE,
+    PER_SUBNET,
+    PROTOCOLS,
+    STRICT,
+    TIMEOUT,
+    TOPOLOGY_ALL,
+    TOPOLOGY_LOCAL,
+    TOPOLOGY_OFF,
+    Options,
+)
 from ovnbridge.model import address
 from ovnbridge.roles.ovn import TLS_FLAGS
 from ovnbridge.roles.serving import SERVING_FLAGS
-from ovnbridge.settings import KLOG_FLAGS, NOT_BUILT, Flag, boolean, comma_list, duration, parse
+from ovnbridge.settings import KLOG_FLAGS, Flag, boolean, comma_list, duration, parse, with_unsupported
 
-FLAGS: Final = (
+_DECLARED: Final = (
     Flag("ovn-nb-addr", "", "OVN NB remotes, comma separated", env="OVN_NB_ADDR"),
     Flag("ovn-sb-addr", "", "OVN SB remotes, comma separated", env="OVN_SB_ADDR"),
     *TLS_FLAGS,
@@ -60,7 +72,7 @@ FLAGS: Final = (
     Flag("enable-np", True, "NetworkPolicy", boolean),
     Flag("np-enforcement", "standard", "NetworkPolicy enforcement", choices=("standard", "lax")),
     Flag("enable-eip-snat", True, "EIP and SNAT annotations of pods", boolean),
-    Flag("enable-external-vpc", False, "mirror foreign routers as Vpcs", boolean, inert=NOT_BUILT),
+    Flag("enable-external-vpc", False, "mirror foreign routers as Vpcs", boolean),
     Flag("enable-ecmp", False, "ECMP for centralized gateways", boolean),
     Flag("keep-vm-ip", True, "virtual machines keep their addresses", boolean),
     Flag("enable-lb-svc", False, "LoadBalancer Services by pods", boolean),
@@ -69,18 +81,12 @@ FLAGS: Final = (
     Flag("enable-anp", False, "AdminNetworkPolicy", boolean),
     Flag("enable-dns-name-resolver", False, "domain names in policies", boolean),
     Flag("enable-ovn-ipsec", False, "encrypt what nodes send each other through tunnels", boolean),
-    Flag(
-        "cert-manager-ipsec-cert",
-        False,
-        "IPsec certificates by cert-manager",
-        boolean,
-        inert="the controller signs them",
-    ),
-    Flag("enable-live-migration-optimize", True, "KubeVirt live migration", boolean, inert=NOT_BUILT),
-    Flag("external-gateway-config-ns", "kube-system", "namespace of the external gateway's settings", inert=NOT_BUILT),
+    Flag("cert-manager-ipsec-cert", False, "IPsec certificates by cert-manager", boolean),
+    Flag("enable-live-migration-optimize", True, "KubeVirt live migration", boolean),
+    Flag("external-gateway-config-ns", "kube-system", "namespace of the external gateway's settings"),
     Flag("external-gateway-switch", "external", "external switch"),
-    Flag("external-gateway-net", "external", "external network", inert=NOT_BUILT),
-    Flag("external-gateway-vlanid", 0, "vlan of the external network", int, inert=NOT_BUILT),
+    Flag("external-gateway-net", "external", "external network"),
+    Flag("external-gateway-vlanid", 0, "vlan of the external network", int),
     Flag("node-local-dns-ip", "", "addresses of node-local DNS"),
     Flag("skip-conntrack-dst-cidrs", "", "CIDRs that bypass conntrack"),
     Flag("gc-interval", 360, "seconds between two collections of garbage", int, inert="there is no garbage to collect"),
@@ -93,7 +99,7 @@ FLAGS: Final = (
     Flag("bfd-min-rx", 100, "BFD minimal reception interval in ms", int),
     Flag("detect-mult", 3, "BFD detection multiplier", int),
     Flag("image", "", "image of workloads that the controller creates"),
-    Flag("frr-image", "", "image of FRR in egress gateways", inert=NOT_BUILT),
+    Flag("frr-image", "", "image of FRR in egress gateways"),
     *SERVING_FLAGS,
     Flag("non-primary-cni-mode", False, "serve only attached networks", boolean),
     Flag(
@@ -124,9 +130,17 @@ FLAGS: Final = (
         "the flag a load balancer stays as it is, and a new one takes the hash",
         choices=("", HASH, TIMEOUT),
     ),
+    Flag(
+        "service-topology",
+        TOPOLOGY_ALL,
+        "which Services get backends by node: all that ask for it, only those with internalTrafficPolicy: Local, or"
+        " none; each endpoint change of such a Service makes ovn-northd recompute everything",
+        choices=(TOPOLOGY_ALL, TOPOLOGY_LOCAL, TOPOLOGY_OFF),
+    ),
     Flag("pod-name", "", "identity in the leader election", env="POD_NAME"),
     Flag("pod-namespace", "kube-system", "namespace of the leader lease", env="POD_NAMESPACE"),
 )
+FLAGS: Final = with_unsupported("controller", _DECLARED)
 
 
 def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
@@ -205,6 +219,7 @@ def compile_options(settings: argparse.Namespace) -> Options:
         vpc_source_routes=settings.vpc_source_routes,
         namespace=settings.pod_namespace,
         service_address_pool=settings.service_address_pool,
+        service_topology=settings.service_topology,
         session_affinity=settings.service_affinity,
         external_gateway_switch=settings.external_gateway_switch,
         bfd_min_tx=settings.bfd_min_tx,

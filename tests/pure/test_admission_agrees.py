@@ -43,7 +43,7 @@ def follower(cluster: Cluster) -> Judge:
 def warnings(cluster: Cluster, kind: str, key: str) -> list[Event]:
     """What the controller has against an object."""
     items = cluster.engine.desired.items(kind, key)
-    return [i for i in items if isinstance(i, Event) and i.type == "Warning"]
+    return [i for i in items if isinstance(i, Event) and i.type == "Warning" and i.reason != "NotSupported"]
 
 
 def lasts(event: Event) -> bool:

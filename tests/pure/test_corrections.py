@@ -25,7 +25,11 @@ def plan(capsys: pytest.CaptureFixture[str], database: Path) -> dict[str, Any]:
 @pytest.mark.skipif(not UNDERLAY.is_dir(), reason="no shared/reference/parity beside the checkout")
 def test_a_recorded_takeover(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     report = plan(capsys, UNDERLAY / "nb.db")
-    assert report["summary"]["corrected_once"] == {corrections.MEMBERS: 2, corrections.ORDER: 1}
+    assert report["summary"]["corrected_once"] == {
+        corrections.MEMBERS: 2,
+        corrections.ORDER: 1,
+        corrections.UNSUPPORTED: 2,
+    }
     # A database that a controller of ours has written is to be right: the same difference is drift there.
     database = json.loads((UNDERLAY / "nb.json").read_text())
     database["NB_Global"][0].setdefault("external_ids", {})["ovnbridge-epoch"] = "7"

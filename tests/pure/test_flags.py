@@ -20,7 +20,9 @@ def read_by(role: str) -> set[str]:
     others = tuple(other for other in ROLES if other != role)
     paths = (path for path in PACKAGE.rglob("*.py") if path.parent.name != "roles" or not path.name.startswith(others))
     text = "\n".join(path.read_text() for path in paths)
-    return {name.replace("_", "-") for name in re.findall(r"(?:settings|first)\.([a-z_0-9]+)", text)}
+    return {
+        name.replace("_", "-") for name in re.findall(r"(?:settings\.|first\.|getattr\(settings, \")([a-z_0-9]+)", text)
+    }
 
 
 BY_PATTERN = re.compile(r"cluster-.*-loadbalancer")

@@ -271,7 +271,9 @@ def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
     if obj.get("kind") not in ("Node", "Namespace", "Pod"):
         status = dict(obj.get("status") or {})
         status["conditions"] = sorted(
-            (c["type"], c["status"], c.get("reason", ""), c.get("message", "")) for c in status.get("conditions") or ()
+            (c["type"], c["status"], c.get("reason", ""), c.get("message", ""))
+            for c in status.get("conditions") or ()
+            if c["type"] != "Supported"  # docs/unsupported.md
         )
         for name in ("dhcpV4OptionsUUID", "dhcpV6OptionsUUID"):
             status[name] = bool(status.get(name))

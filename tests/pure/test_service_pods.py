@@ -76,3 +76,14 @@ def test_another_port_makes_another_pod() -> None:
     assert after != before
     assert "-p udp --dport 53 " in command
     assert "-p tcp" not in command
+
+
+@pytest.mark.parametrize(("chosen", "expected"), [("second", "second"), ("missing", "outside")])
+def test_a_service_chooses_the_subnet_of_its_pod(chosen: str, expected: str) -> None:
+    second = subnet("second", provider="macvlan.kube-system", cidrBlock="198.51.100.0/24")
+    key = "macvlan.kube-system.kubernetes.io/logical_switch"
+    made = service(notes={NOTE: "macvlan.kube-system", key: chosen}, type="LoadBalancer")
+    cluster = ready(PLACE, second, made, options=BY_POD)
+    assert cluster.api.objects[MADE]["spec"]["template"]["metadata"]["annotations"][key] == expected
+    reasons = {getattr(item, "reason", "") for item in cluster.state.reactor.items("Service", "app/web")}
+    assert ("NoSuchSubnet" in reasons) == (chosen != expected)

@@ -318,3 +318,19 @@ def test_pods_and_nodes_keep_their_address_at_node_ports() -> None:
     assert ("Load_Balancer", balancer) in cluster.row("Logical_Switch", "ovn-default")["load_balancer"]
     cluster.apply(service(type="NodePort", ports=ports)).run()
     assert vips(cluster) == {TCP: cluster_ip}
+
+
+@pytest.mark.parametrize(
+    ("mode", "spec", "by_node"),
+    [
+        ("all", {"trafficDistribution": "PreferClose"}, True),
+        ("local", {"trafficDistribution": "PreferClose"}, False),
+        ("local", {"internalTrafficPolicy": "Local"}, True),
+        ("off", {"internalTrafficPolicy": "Local"}, False),
+    ],
+)
+def test_service_topology_can_be_turned_off(mode: str, spec: Json, by_node: bool) -> None:
+    options = Options(service_topology=mode)
+    cluster = ready(node("n-1", "192.168.0.11", chassis="c-1"), service(**spec), ONE, options=options)
+    assert any(row["variables"] for row in cluster.database.content["Chassis_Template_Var"].values()) == by_node
+    assert ("cluster-tcp-loadbalancer" in vips(cluster)) != by_node

@@ -741,11 +741,11 @@ def test_a_crowd_of_subnets_compiles_within_a_bound_of_runs() -> None:
     for obj in subnets.objects(2000, 100, 50):
         subnets.put(engine, obj)
     engine.settle()
-    assert engine.evaluations <= 6 * 2010 + 3 * 200
+    assert engine.evaluations <= 7 * 2010 + 4 * 200
     before = engine.evaluations
     subnets.put(engine, subnets.subnet(2001, 100))
     engine.settle()
-    assert engine.evaluations - before <= 7
+    assert engine.evaluations - before <= 8
 
 
 # -- every transition

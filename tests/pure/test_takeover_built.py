@@ -467,7 +467,7 @@ def plan(site: Built, where: Path, capsys: pytest.CaptureFixture[str]) -> list[J
     out, err = capsys.readouterr()
     assert out, err
     found: list[Json] = json.loads(out)["operations"]
-    return ecmp.other_operations(found)
+    return ecmp.other_operations([o for o in found if o.get("corrected_once") != corrections.UNSUPPORTED])
 
 
 COUNTED_WITH_THE_LEDGER = {"custom_vpc_with_externals": "ext"}

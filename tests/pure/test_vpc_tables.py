@@ -33,7 +33,9 @@ def keys(cluster: Cluster, table: str, start: str = "") -> set[Any]:
 
 def warnings(cluster: Cluster, name: str) -> list[str]:
     items = cluster.state.reactor.items("Vpc", name)
-    return [f"{item.reason}: {item.message}" for item in items if getattr(item, "reason", "")]
+    return [
+        f"{item.reason}: {item.message}" for item in items if getattr(item, "reason", "") not in ("", "NotSupported")
+    ]
 
 
 def status(cluster: Cluster, name: str) -> Json:
@@ -332,7 +334,7 @@ def test_a_vpc_that_mirrors_a_foreign_router_is_left_alone() -> None:
     cluster = ready(mirrored)
     assert "v1" not in keys(cluster, "Logical_Router")
     assert "finalizers" not in cluster.get("Vpc", "v1")["metadata"]
-    assert "status" not in cluster.get("Vpc", "v1")
+    assert [name for name, value in status(cluster, "v1").items() if value and name != "bfdPort"] == ["conditions"]
     cluster.memory.put("Logical_Router", name="v1", external_ids=VENDOR, options={"own": "yes"})
     cluster.run()
     assert cluster.row("Logical_Router", "v1")["options"] == {"own": "yes"}

@@ -12,7 +12,7 @@
   resources: [network-attachment-definitions]
   verbs: [get, list, watch]
 - apiGroups: [kubeovn.io]
-  resources: [dnsnameresolvers, ippools, ips, iptables-eips, ovn-eips, provider-networks, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpcs]
+  resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
   verbs: [get, list, watch]
 - apiGroups: [kubevirt.io]
   resources: [virtualmachineinstances, virtualmachines]

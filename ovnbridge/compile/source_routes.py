@@ -1,0 +1,111 @@
+"""Static routes with `policySrc` that would hide a route by destination.
+
+Kube-OVN's patched OVN prefers routes by destination. Unpatched OVN takes the longest prefix of either sort, so a route
+for the sources 10.50.1.0/24 also takes their packets to a subnet 10.60.0.0/16 of the same VPC. Such a route becomes a
+policy of the lowest priority that leaves those destinations out.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple, TypeAlias
+
+from ovnbridge.compile import ecmp
+from ovnbridge.compile.options import options
+from ovnbridge.compile.rows import router_policy
+from ovnbridge.compile.subnet import subnet_view, subnets_of_vpc
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.items import Row
+from ovnbridge.model.address import family, host_family
+from ovnbridge.model.crd.vpc import Vpc
+
+_PRIORITY = 1
+"""Priority 0 is that of ovn-northd's own default flow."""
+_Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+
+
+class _Routes(NamedTuple):
+    sources: dict[_Network, set[str]]
+    """Next hops by source prefix."""
+    destinations: list[_Network]
+    """The subnets and the routes by destination, without default routes."""
+
+    def hiding(self) -> list[_Network]:
+        return [
+            source
+            for source in self.sources
+            if any(to.version == source.version and to.prefixlen < source.prefixlen for to in self.destinations)
+        ]
+
+
+def _network(text: str) -> _Network:
+    return ipaddress.ip_network(text, strict=False)
+
+
+def _routes(reader: Reader, vpc: Vpc) -> _Routes:
+    found = _Routes({}, [])
+    if options(reader).vpc_source_routes:  # the flag is for Kube-OVN's patched OVN
+        return found
+    cidrs = [peering.local_connect_ip for peering in vpc.spec.vpc_peerings]
+    for route in vpc.spec.static_routes:
+        if route.policy != "policySrc":
+            cidrs.append(route.cidr)
+        elif family(route.cidr) is not None and family(route.cidr) == host_family(route.next_hop_ip):
+            found.sources.setdefault(_network(route.cidr), set()).add(route.next_hop_ip)
+    for name in reader.query(subnets_of_vpc, vpc.metadata.name) if found.sources else ():
+        view = reader.query(subnet_view, name)
+        cidrs += [cidr for cidr, _ in view.pairs()] if view is not None and view.is_ovn and view.needs_router else ()
+    networks = {_network(cidr) for cidr in cidrs if family(cidr) is not None}
+    found.destinations.extend(network for network in networks if network.prefixlen)
+    return found
+
+
+def _convertible(vpc: Vpc) -> bool:
+    """Return whether a policy can replace a route: it has no route table or BFD session, and `allow` would skip it."""
+    routes, given = vpc.spec.static_routes, vpc.spec.policy_routes
+    return (
+        not vpc.spec.enable_external
+        and not any(route.route_table or (route.bfd_id and route.policy == "policySrc") for route in routes)
+        and not any(policy.action == "allow" or policy.priority <= _PRIORITY for policy in given)
+    )
+
+
+def hides_destinations(reader: Reader, vpc: Vpc) -> bool:
+    """Return whether a route by source hides a destination and no policy can replace it."""
+    return not _convertible(vpc) and bool(_routes(reader, vpc).hiding())
+
+
+def replaced(reader: Reader, vpc: Vpc) -> set[str]:
+    """Return the `cidr` of each `policySrc` route that `policies` replaces."""
+    hiding = _routes(reader, vpc).hiding() if _convertible(vpc) else []
+    cidrs = (route.cidr for route in vpc.spec.static_routes if route.policy == "policySrc")
+    return {cidr for cidr in cidrs if family(cidr) is not None and _network(cidr) in hiding}
+
+
+def policies(reader: Reader, vpc: Vpc) -> Iterator[Row]:
+    """Yield the policies that replace routes. Their matches are disjoint: the longest source prefix wins."""
+    routes, router = _routes(reader, vpc), vpc.metadata.name
+    for source in routes.hiding() if _convertible(vpc) else ():
+        longer = (other for other in routes.sources if other.prefixlen > source.prefixlen)
+        sources = _without(source, longer)
+        everywhere = _network("0.0.0.0/0" if source.version == 4 else "::/0")
+        destinations = _without(everywhere, routes.destinations)
+        if not sources or not destinations:
+            continue
+        match = f"ip{source.version}.src == {{{sources}}} && ip{source.version}.dst == {{{destinations}}}"
+        hops = routes.sources[source]
+        if len(hops) > 1:
+            yield from ecmp.policies(router, _PRIORITY, match, hops)
+        else:
+            yield router_policy(router, _PRIORITY, match, "reroute", hops)
+
+
+def _without(whole: _Network, holes: Iterable[_Network]) -> str:
+    """List the CIDRs that remain of `whole`. OVN cannot compile `!=` with more than a few CIDRs."""
+    inside = [hole for hole in holes if hole.version == whole.version and hole.overlaps(whole)]
+    if not inside:
+        return str(whole)
+    if any(hole.prefixlen <= whole.prefixlen for hole in inside):
+        return ""
+    return ", ".join(filter(None, (_without(half, inside) for half in whole.subnets())))

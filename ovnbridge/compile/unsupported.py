@@ -1,0 +1,117 @@
+"""Reports the settings of `model/unsupported.py` on the objects that have them: a Warning event and a condition."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from ovnbridge.compile import ecmp, source_routes
+from ovnbridge.compile.options import TOPOLOGY_OFF, options
+from ovnbridge.compile.subnet import subnet_view
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Event, Item, Status, presentable
+from ovnbridge.engine.world import Index
+from ovnbridge.model.crd.base import Condition
+from ovnbridge.model.crd.kinds import KINDS
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.names import annotation
+from ovnbridge.model.unsupported import CONDITION, NUMEROUS, REASON, SETTINGS, WHOLE_KIND, Setting
+
+BY_KIND: Final = {kind: [s for s in SETTINGS if s.kind == kind] for kind in dict.fromkeys(s.kind for s in SETTINGS)}
+_UNBUILT: Final = tuple(setting.kind for setting in SETTINGS if setting.name == WHOLE_KIND)
+_WITHOUT_STATUS_UNIT: Final = frozenset({*_UNBUILT, "OvnEip"})
+"""Kinds whose status no other unit writes. The units of other kinds call `with_condition`."""
+
+
+class _Context:
+    """Implements `model.unsupported.Context` with a Reader."""
+
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+
+    def is_default_vpc(self, name: str) -> bool:
+        return name == options(self._reader).cluster_router
+
+    def is_external_vpc(self, name: str) -> bool:
+        return self._reader.query(_is_external, name)
+
+    def has_load_balancers(self, subnet: str) -> bool:
+        view = self._reader.query(subnet_view, subnet)
+        return view is not None and view.is_ovn and view.enable_lb and options(self._reader).enable_lb
+
+    def has_unhashed_routes(self, vpc: Vpc) -> bool:
+        hops = {(r.route_table, r.policy == "policySrc", r.cidr, r.next_hop_ip) for r in vpc.spec.static_routes}
+        several = any(count > 1 for count in Counter(hop[:3] for hop in hops).values())
+        return several and not ecmp.routes_can_hash(self._reader)
+
+    def hides_destinations(self, vpc: Vpc) -> bool:
+        return source_routes.hides_destinations(self._reader, vpc)
+
+    def ignores_local_policy(self) -> bool:
+        return options(self._reader).service_topology == TOPOLOGY_OFF
+
+
+def _is_external(reader: Reader, name: str) -> bool:
+    vpc = reader.get(Vpc, name)
+    return vpc is not None and vpc.metadata.label(annotation("vpc_external")) == "true"
+
+
+def settings_of(reader: Reader, kind: str, value: Any) -> list[Setting]:
+    """Return the entries that apply to an object, advisory ones included."""
+    context = _Context(reader)
+    return [setting for setting in BY_KIND.get(kind, ()) if setting.applies(value, context)]
+
+
+def _messages(reader: Reader, kind: str, value: Any) -> list[str]:
+    return [setting.message for setting in settings_of(reader, kind, value) if not setting.advisory]
+
+
+def with_condition(reader: Reader, value: Any, conditions: Iterable[Condition]) -> tuple[Condition, ...]:
+    """Return `conditions` with the condition `Supported` if an entry applies to the object, and without it if none."""
+    others = tuple(condition for condition in conditions if condition.type != CONDITION)
+    message = presentable(" ".join(_messages(reader, type(value).__name__, value)))
+    return (*others, Condition(type=CONDITION, status="False", reason=REASON, message=message)) if message else others
+
+
+def _report(kind: str, reader: Reader, key: str) -> Iterator[Item]:
+    value = reader.get(kind, key)
+    if value is None:
+        return
+    for message in _messages(reader, kind, value):
+        yield Event(kind, key, "Warning", REASON, message)
+    before = getattr(getattr(value, "status", None), "conditions", None)
+    if kind in _WITHOUT_STATUS_UNIT and before is not None and (before or _messages(reader, kind, value)):
+        # All other fields stay as Kube-OVN wrote them.
+        status = replace(value.status, conditions=with_condition(reader, value, before))
+        yield Status(kind, key, status, after_commit=False)
+
+
+def _indexed(kind: str, value: Any) -> tuple[str, ...]:
+    return ("",) if any(setting.applies(value, None) for setting in BY_KIND[kind]) else ()
+
+
+def _any_indexed(kind: str) -> Callable[[Reader], bool]:
+    return lambda reader: reader.any(f"unsupported-{kind}", "")
+
+
+FEATURE = Feature(
+    name="unsupported",
+    # Another feature already watches IptablesEIP for its addresses.
+    kinds=tuple(Kind(KINDS[k].resource, KINDS[k].type, optional=True) for k in _UNBUILT if k != "IptablesEIP"),
+    units=tuple(
+        Unit(
+            f"unsupported-{kind.lower()}",
+            kind,
+            partial(_report, kind),
+            _any_indexed(kind) if kind in NUMEROUS else None,
+        )
+        for kind, settings in BY_KIND.items()
+        if not all(setting.advisory for setting in settings)
+    ),
+    indexes=tuple(Index(f"unsupported-{k}", k, partial(_indexed, k)) for k in BY_KIND if k in NUMEROUS),
+)

@@ -1,0 +1,456 @@
+"""The table of Kube-OVN's settings that ovnbridge accepts and does not implement, wholly or in part.
+
+`settings.py` logs a warning for each flag in it. `compile/unsupported.py` emits an event and sets a condition for each
+object. `plan` and `doctor` list both. A change that implements a setting deletes its entry here and its row in
+`docs/unsupported.md`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple, Protocol
+
+from ovnbridge.model.names import annotation
+
+REASON: Final = "NotSupported"
+"""Reason of the event and of the condition."""
+CONDITION: Final = "Supported"
+"""Type of the condition. An object has it, with status False, only while an entry applies to the object."""
+
+
+class Context(Protocol):
+    """What an entry can ask about the rest of the cluster."""
+
+    def is_default_vpc(self, name: str) -> bool:
+        """Return whether this is the name of the default VPC."""
+
+    def is_external_vpc(self, name: str) -> bool:
+        """Return whether this Vpc only mirrors a router of another program."""
+
+    def has_load_balancers(self, subnet: str) -> bool:
+        """Return whether OVN balances Services on the switch of this subnet."""
+
+    def has_unhashed_routes(self, vpc: Any) -> bool:
+        """Return whether the Vpc has ECMP static routes and OVN cannot hash them by source address."""
+
+    def hides_destinations(self, vpc: Any) -> bool:
+        """Return whether a static route by source takes packets that another route of the Vpc should take."""
+
+    def ignores_local_policy(self) -> bool:
+        """Return whether the controller runs with `--service-topology=off`."""
+
+
+class Setting(NamedTuple):
+    """A kind, field, annotation or label of objects that has no effect, or not its full effect.
+
+    `name` is what users write. `applies` receives the object and a `Context`. For the kinds in `NUMEROUS` it receives
+    None instead of a `Context`. `advisory`: the outcome depends on the physical network and is correct on most. Only
+    `plan` and `doctor` report such an entry.
+    """
+
+    kind: str
+    name: str
+    effect: str
+    advice: str
+    applies: Callable[[Any, Any], object] = lambda _, __: True
+    advisory: bool = False
+
+    @property
+    def message(self) -> str:
+        """The text of the event and of the condition."""
+        return f"{self.name}: {self.effect}. {self.advice}."
+
+
+class FlagSetting(NamedTuple):
+    """Flags of one role that have no effect, or not their full effect.
+
+    The role accepts them even if it does not declare them. `read`: the role reads the flags, so `--help` lists them
+    among those with an effect.
+    """
+
+    role: str
+    names: tuple[str, ...]
+    effect: str
+    advice: str = "Remove the flag"
+    read: bool = False
+
+
+NUMEROUS: Final = frozenset({"Pod", "IP", "Node"})
+"""Kinds whose entries are evaluated in an index, so that a cluster without such settings runs no unit for them."""
+WHOLE_KIND: Final = "the whole kind"
+EXTERNAL_GATEWAY_CONFIG: Final = "ovn-external-gw-config"
+CONFIG_MAPS: Final = (EXTERNAL_GATEWAY_CONFIG, "ovn-vpc-nat-gw-config", "ovn-vpc-nat-config")
+
+_KEEP: Final = "Keep Kube-OVN if you need this"
+_FINALIZER: Final = "To delete the object, remove its finalizers"
+_NAT_ROUTE: Final = "on unpatched OVN, Kube-OVN's source route for the NAT rule cuts the pod off from other subnets"
+_PATCHED: Final = "only Kube-OVN's patched OVN reads this option"
+_VLAN_INTERFACES: Final = "the host's VLAN interfaces stay as they are and do not become ports of the bridge"
+_UNUSED: Final = "nothing reads this field"
+_GATEWAY: Final = "the default VPC gets no external gateway"
+_SIGNED: Final = "the controller signs the IPsec certificates, and cert-manager is not used"
+_BY_SUBNET: Final = "Use natOutgoing with a centralized gateway instead"
+
+
+def _annotated(suffix: str) -> Callable[[Any, Any], object]:
+    key = annotation(suffix)
+    return lambda value, _: value.metadata.annotation(key)
+
+
+def _named(name: str, switch: str = "") -> Callable[[Any, Any], object]:
+    """Match a ConfigMap by name, unless its key `switch` turns the feature off."""
+    return lambda value, _: value.metadata.name == name and (value.data or {}).get(switch) != "false"
+
+
+def _has_activation_strategy(pod: Any, _: None) -> bool:
+    found = pod.metadata.annotations
+    return bool(found) and any(key.endswith(".kubernetes.io/activation_strategy") and found[key] for key in found)
+
+
+def _lacks_address(eip: Any, _: Context) -> bool:
+    return not (eip.spec.v4_ip or eip.spec.v6_ip or eip.status.v4_ip or eip.status.v6_ip)
+
+
+def _routed_underlay(subnet: Any) -> bool:
+    return bool(subnet.spec.vlan and (subnet.spec.u2o_interconnection or subnet.spec.logical_gateway))
+
+
+SETTINGS: Final = (
+    # NAT gateways
+    Setting(
+        "VpcNatGateway",
+        WHOLE_KIND,
+        "no gateway pod is created or configured, and --port-security stops an existing one from forwarding",
+        _KEEP,
+    ),
+    Setting(
+        "IptablesEIP",
+        WHOLE_KIND,
+        "an existing address stays reserved, but no address is allocated or configured, and a pod can get the one in"
+        " spec.v4ip",
+        f"{_KEEP}. {_FINALIZER}",
+    ),
+    *(
+        Setting(kind, WHOLE_KIND, "no rule is added to or removed from a gateway pod", f"{_KEEP}. {_FINALIZER}")
+        for kind in ("IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule", "QoSPolicy")
+    ),
+    Setting(
+        "ConfigMap",
+        "ovn-vpc-nat-gw-config",
+        "NAT gateways are not implemented",
+        "Delete the ConfigMap if the cluster has no VpcNatGateway",
+        _named("ovn-vpc-nat-gw-config", "enable-vpc-nat-gw"),
+    ),
+    Setting(
+        "ConfigMap",
+        "ovn-vpc-nat-config",
+        "its image and nodeSelector are not used; load balancer pods run the image of --image on any node",
+        "Delete the ConfigMap if the cluster has no VpcNatGateway",
+        _named("ovn-vpc-nat-config"),
+    ),
+    # NAT in OVN
+    *(
+        Setting(kind, WHOLE_KIND, f"no NAT row is written or removed; {_NAT_ROUTE}", f"{_KEEP}. {_FINALIZER}")
+        for kind in ("OvnFip", "OvnSnatRule", "OvnDnatRule")
+    ),
+    Setting("OvnEip", "an empty spec.v4Ip", "no address is allocated", "Set spec.v4Ip or spec.v6Ip", _lacks_address),
+    Setting(
+        "OvnEip",
+        "spec.type lsp",
+        "the node gets no ovnext0 interface and no BFD session",
+        _KEEP,
+        lambda eip, _: eip.spec.type == "lsp",
+    ),
+    Setting(
+        "OvnEip",
+        "metadata.finalizers",
+        "the controller does not remove them, so the deletion does not finish",
+        "Remove the finalizers when no rule or Vpc uses the address",
+        lambda eip, _: eip.metadata.deleting and eip.metadata.finalizers,
+    ),
+    *(
+        Setting(
+            "Pod",
+            annotation(suffix),
+            f"no NAT row is written or removed, and one from Kube-OVN outlives the pod; {_NAT_ROUTE}",
+            _BY_SUBNET,
+            _annotated(suffix),
+        )
+        for suffix in ("eip", "snat")
+    ),
+    Setting(
+        "ConfigMap",
+        EXTERNAL_GATEWAY_CONFIG,
+        _GATEWAY,
+        _BY_SUBNET,
+        _named(EXTERNAL_GATEWAY_CONFIG, "enable-external-gw"),
+    ),
+    Setting(
+        "Vpc",
+        "spec.enableExternal",
+        _GATEWAY,
+        "Name the external subnet in spec.extraExternalSubnets",
+        lambda vpc, c: (
+            vpc.spec.enable_external and not vpc.spec.extra_external_subnets and c.is_default_vpc(vpc.metadata.name)
+        ),
+    ),
+    Setting(
+        "Vpc",
+        "spec.enableBfd",
+        "the default VPC gets no BFD session",
+        "Remove the field",
+        lambda vpc, c: vpc.spec.enable_bfd and c.is_default_vpc(vpc.metadata.name),
+    ),
+    Setting(
+        "Subnet",
+        "spec.enableEcmp",
+        "a subnet of a custom VPC gets no ECMP routes to gateway nodes",
+        "List the next hops in spec.staticRoutes of the Vpc",
+        lambda subnet, c: subnet.spec.enable_ecmp and subnet.spec.vpc and not c.is_default_vpc(subnet.spec.vpc),
+    ),
+    # Egress gateways
+    Setting("VpcEgressGateway", WHOLE_KIND, "no gateway pod or policy is created, updated or removed", _KEEP),
+    *(Setting(kind, WHOLE_KIND, "no egress gateway reads it", _KEEP) for kind in ("BgpConf", "EvpnConf")),
+    Setting(
+        "Vpc",
+        "spec.bfdPort",
+        "unpatched OVN sends no BFD packets from this port, so a failed next hop stays in use",
+        "Keep Kube-OVN if you need this failover",
+        lambda vpc, _: vpc.spec.bfd_port is not None and vpc.spec.bfd_port.enabled,
+    ),
+    # KubeVirt
+    Setting(
+        "Pod",
+        "kubevirt.io/migrationJobUID",
+        "the port is not prepared for live migration, so the virtual machine can lose packets while both pods run",
+        "Restart the virtual machine instead of migrating it",
+        lambda pod, _: pod.metadata.label("kubevirt.io/migrationJobUID"),
+    ),
+    Setting(
+        "Pod",
+        annotation("activation_strategy"),
+        "it only skips the gateway check, and the port gets no activation strategy",
+        "Remove the annotation",
+        _has_activation_strategy,
+    ),
+    # Other programs
+    Setting(
+        "Vpc",
+        annotation("vpc_external"),
+        "the status does not mirror the router, and subnets are not attached to it",
+        _KEEP,
+        lambda vpc, c: c.is_external_vpc(vpc.metadata.name),
+    ),
+    Setting(
+        "Subnet",
+        "spec.vpc",
+        "the subnet is not attached to the router of an external VPC",
+        "Use a Vpc without the label vpc_external",
+        lambda subnet, c: c.is_external_vpc(subnet.spec.vpc),
+    ),
+    Setting(
+        "Subnet",
+        "spec.enableExternalLBAddress",
+        "nodes do not forward MetalLB's addresses into the subnet",
+        _KEEP,
+        lambda subnet, _: subnet.spec.enable_external_lb_address,
+    ),
+    Setting(
+        "Vpc",
+        annotation("vpc_lb"),
+        "no load balancer pod is created",
+        "Use a SwitchLBRule instead",
+        lambda vpc, _: vpc.metadata.annotation(annotation("vpc_lb")).lower() == "on",
+    ),
+    Setting(
+        "Node",
+        annotation("ovs_dp_type"),
+        "it only selects the tunnel interface, and the node does not use DPDK",
+        "Remove the label",
+        lambda node, _: node.metadata.label(annotation("ovs_dp_type")) == "userspace",
+    ),
+    *(
+        Setting(
+            kind,
+            annotation("log_acl_actions"),
+            "the ACLs of this kind log nothing",
+            "Remove the annotation",
+            _annotated("log_acl_actions"),
+        )
+        for kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
+    ),
+    # Provider networks
+    Setting(
+        "ProviderNetwork",
+        "spec.preserveVlanInterfaces",
+        _VLAN_INTERFACES,
+        "Remove the field",
+        lambda network, _: network.spec.preserve_vlan_interfaces,
+    ),
+    Setting(
+        "ProviderNetwork",
+        "spec.vlanInterfaces",
+        _VLAN_INTERFACES,
+        "Remove the field",
+        lambda network, _: network.spec.vlan_interfaces,
+    ),
+    # Behaviour of Kube-OVN's patched OVN
+    Setting(
+        "Subnet",
+        "spec.u2oInterconnection or spec.logicalGateway",
+        "every node sends frames with the router's MAC address into the VLAN",
+        "Allow that address to move between the nodes' ports on the physical switches",
+        lambda subnet, _: _routed_underlay(subnet),
+    ),
+    Setting(
+        "Subnet",
+        "spec.vlan",
+        "packets to a Service go through the physical gateway, even if the backend is in this subnet",
+        "Check that the gateway routes packets back into the VLAN",
+        lambda subnet, c: (
+            subnet.spec.vlan and not _routed_underlay(subnet) and c.has_load_balancers(subnet.metadata.name)
+        ),
+        advisory=True,
+    ),
+    Setting(
+        "Vpc",
+        "several next hops in spec.staticRoutes",
+        "this OVN can move a connection to another next hop at a TCP retransmission",
+        "Upgrade to OVN 25.03, or use spec.policyRoutes",
+        lambda vpc, c: c.has_unhashed_routes(vpc),
+    ),
+    Setting(
+        "Vpc",
+        "policySrc in spec.staticRoutes",
+        "unpatched OVN prefers the route to subnets and routes with a shorter prefix, which its sources cannot reach",
+        "Use spec.policyRoutes instead",
+        lambda vpc, c: c.hides_destinations(vpc),
+    ),
+    Setting(
+        "Service",
+        "spec.internalTrafficPolicy",
+        "pods reach the endpoints of all nodes, because the controller runs with --service-topology=off",
+        "Set that flag to local or all",
+        lambda service, c: service.spec.internal_traffic_policy == "Local" and c.ignores_local_policy(),
+    ),
+    Setting(
+        "NB_Global",
+        "options:bcast_arp_req_flood",
+        _PATCHED,
+        "Remove the option",
+        lambda options, _: "bcast_arp_req_flood" in options,
+        advisory=True,
+    ),
+    # Fields that Kube-OVN hardly uses either
+    Setting(
+        "Vpc",
+        "spec.staticRoutes.ecmpMode",
+        "only a route with a bfdId gets symmetric replies",
+        "Set bfdId, or remove the field",
+        lambda vpc, _: any(route.ecmp_mode and not route.bfd_id for route in vpc.spec.static_routes),
+    ),
+    Setting("IP", "spec.attachSubnets", _UNUSED, "Remove the field", lambda ip, _: ip.spec.attach_subnets),
+    Setting("IP", "spec.attachIps", _UNUSED, "Remove the field", lambda ip, _: ip.spec.attach_ips),
+    Setting("IP", "spec.attachMacs", _UNUSED, "Remove the field", lambda ip, _: ip.spec.attach_macs),
+    Setting("IP", "spec.containerID", _UNUSED, "Remove the field", lambda ip, _: ip.spec.container_id),
+    Setting("Vip", "spec.attachSubnets", _UNUSED, "Remove the field", lambda vip, _: vip.spec.attach_subnets),
+)
+
+_ASKED: Final = "the role finds the daemons through its other flags"
+_DATABASE_FLAGS: Final = ("name", "socket.remote", "file.pid.path", "port.default", "port.ssl", "port.raft")
+_VSWITCH_FLAGS: Final = ("database.vswitch.name", "database.vswitch.file.pid.path")
+
+FLAGS: Final = (
+    FlagSetting("controller", ("enable-external-vpc",), "no Vpc mirrors the routers of other programs", _KEEP),
+    FlagSetting("controller", ("enable-live-migration-optimize",), "ports are not prepared for live migration"),
+    FlagSetting(
+        "controller", ("external-gateway-config-ns", "external-gateway-net", "external-gateway-vlanid"), _GATEWAY
+    ),
+    FlagSetting("controller", ("frr-image",), "egress gateways are not implemented"),
+    FlagSetting("controller", ("cert-manager-ipsec-cert",), _SIGNED),
+    FlagSetting(
+        "controller",
+        ("enable-eip-snat",),
+        "the annotations eip and snat create no NAT rows",
+        "Set it to false if no pod has them",
+        read=True,
+    ),
+    FlagSetting(
+        "controller",
+        ("ls-dnat-mod-dl-dst",),
+        f"{_PATCHED}; packets from an underlay pod to a Service go through the physical gateway",
+        "Check that the gateway routes packets back into the VLAN",
+        read=True,
+    ),
+    FlagSetting(
+        "controller",
+        ("ls-ct-skip-dst-lport-ips", "skip-conntrack-dst-cidrs"),
+        f"{_PATCHED}; the connections are tracked",
+        "Size nf_conntrack_max for them, or add allow-stateless entries to spec.acls of the Subnet",
+        read=True,
+    ),
+    FlagSetting(
+        "controller",
+        ("node-local-dns-ip",),
+        "queries reach the node's DNS cache, but unpatched OVN tracks their connections",
+        "Size nf_conntrack_max for them",
+        read=True,
+    ),
+    FlagSetting(
+        "controller",
+        ("enable-ovn-lb-prefer-local",),
+        _PATCHED,
+        "Set trafficDistribution or internalTrafficPolicy on the Service instead",
+        read=True,
+    ),
+    FlagSetting("cni", ("external-gateway-config-ns", "external-gateway-switch"), _GATEWAY),
+    FlagSetting("cni", ("cert-manager-ipsec-cert", "cert-manager-issuer-name"), _SIGNED),
+    FlagSetting(
+        "cni",
+        ("mac-learning-fallback",),
+        "provider bridges use the MAC learning of unpatched Open vSwitch",
+        "Turn off hairpin mode on the physical switch",
+    ),
+    FlagSetting(
+        "cni",
+        ("enable-verbose-conn-check", "tcp-conn-check-port", "udp-conn-check-port"),
+        "the node agent does not answer connection checks",
+    ),
+    FlagSetting("speaker", ("grpc-host", "grpc-port"), "the speaker has no gRPC API", "Use vtysh instead of gobgp"),
+    FlagSetting("pinger", ("ovs.poll-interval",), "the pinger queries the daemons at each scrape"),
+    FlagSetting(
+        "pinger", (*_VSWITCH_FLAGS, "database.vswitch.file.system.id.path", "service.vswitchd.file.pid.path"), _ASKED
+    ),
+    FlagSetting("monitor", ("ovs.timeout",), "the timeout is fixed"),
+    FlagSetting(
+        "monitor",
+        (
+            *_VSWITCH_FLAGS,
+            *(f"database.vswitch.file.{name}.path" for name in ("data", "log", "system.id")),
+            "database.vswitch.socket.remote",
+            "service.vswitchd.file.log.path",
+            "service.vswitchd.file.pid.path",
+        ),
+        "the monitor does not query Open vSwitch",
+    ),
+    FlagSetting(
+        "monitor",
+        (
+            *(f"database.{side}bound.{name}" for side in ("north", "south") for name in _DATABASE_FLAGS),
+            "service.ovn.northd.file.pid.path",
+        ),
+        _ASKED,
+    ),
+    FlagSetting(
+        "ic-controller",
+        ("ovn-timeout", "ovsdb-con-timeout", "ovsdb-con-maxretry", "ovsdb-inactivity-timeout"),
+        "the timeouts are fixed",
+    ),
+    FlagSetting("ic-controller", ("node-switch", "node-switch-cidr"), "this role does not use the join subnet"),
+)
+
+
+def flags_of(role: str) -> dict[str, FlagSetting]:
+    """Return the entries of a role by flag name. The webhook accepts the controller's flags."""
+    role = "controller" if role == "webhook" else role
+    return {name: entry for entry in FLAGS if entry.role == role for name in entry.names}
