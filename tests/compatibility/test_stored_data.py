@@ -1,0 +1,159 @@
+"""What a release has stored still opens. `tools/record_format.py` recorded the samples; see docs/compatibility.md."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+from ovnbridge_lab import Lab
+from ovnbridge_lab.api import ApiServer
+
+from ovnbridge.kube.admission import SECRET
+from ovnbridge.kube.connection import Connection
+from ovnbridge.node.collect import orphans
+from ovnbridge.node.names import pod_of
+from ovnbridge.node.ovs import LocalSwitch
+from ovnbridge.node.switch_keeper import COLUMNS
+from ovnbridge.ovn import store
+from ovnbridge.ovn.databases import NORTHBOUND, SOUTHBOUND
+from ovnbridge.ovn.tools import run
+from ovnbridge.ovsdb.client import Database
+from ovnbridge.ovsdb.transport import TlsFiles, tls_context
+from ovnbridge.roles.certificates import DatabaseCertificates
+
+ROOT = Path(__file__).parents[2]
+SAMPLES = {
+    path.name.removeprefix("stored-").split(".")[0]: path for path in Path(__file__).parent.glob("data/stored-*")
+}
+SINCE_FORMAT_2 = sorted(SAMPLES.keys() - {"996aae9"})
+every_format = pytest.mark.parametrize("sample", sorted(SAMPLES), indirect=True)
+since_format_2 = pytest.mark.parametrize("sample", SINCE_FORMAT_2, indirect=True)
+
+
+@pytest.fixture
+def sample(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
+    with tarfile.open(SAMPLES[request.param]) as archive:
+        archive.extractall(tmp_path, filter="data")
+    return tmp_path
+
+
+def items(sample: Path, plural: str) -> list[dict[str, Any]]:
+    return json.loads((sample / "objects" / f"{plural}.json").read_text())["items"]
+
+
+def assert_adopted(*source: str | Path) -> None:
+    """A later release may add or correct rows, but no pod may lose its address, port, switch or router."""
+    command = [sys.executable, "-m", "ovnbridge", "plan", "--output=json", "--from-dir", *source]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode in (0, 2), done.stderr
+    plan = json.loads(done.stdout)
+    for one in plan["operations"]:
+        assert one["table"] not in ("IP", "Pod", "Node", "Logical_Switch_Port"), one
+        assert one["table"] not in ("Logical_Switch", "Logical_Router") or one["operation"] != "delete", one
+    assert not plan["summary"]["problems"]
+    assert not plan["summary"]["northbound"]["foreign"]
+    assert plan["summary"]["owners"]["pod first-light/fixed"]["adopt"]
+
+
+@every_format
+def test_addresses_annotations_and_nb_rows_are_adopted(sample: Path) -> None:
+    assert "10.77.0.7" in {one["spec"]["ipAddress"] for one in items(sample, "ips")}
+    assert_adopted(sample / "objects", "--nb", sample / "central-ovnnb_db.db")
+
+
+@since_format_2
+def test_a_sysdump_opens(sample: Path) -> None:
+    assert_adopted(sample / "sysdump.tar.gz")
+
+
+@since_format_2
+def test_database_files_keep_their_rows(sample: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("OVN_DBDIR", str(sample))
+    monkeypatch.setenv("OVN_RUNDIR", str(sample / "run"))
+    for database, table, column in (
+        (NORTHBOUND, "Logical_Switch_Port", "name"),
+        (SOUTHBOUND, "Port_Binding", "logical_port"),
+    ):
+        (sample / f"central-{database.file.name}").rename(database.file)
+        store.prepare(database, (), "")
+        query = json.dumps([database.name, {"op": "select", "table": table, "where": [], "columns": [column]}])
+        (answer,) = json.loads(run("ovsdb-tool", "query", database.file, query))
+        assert {row[column] for row in answer["rows"]} >= {one["metadata"]["name"] for one in items(sample, "ips")}
+
+
+@every_format
+async def test_the_agent_recognises_the_ports_of_its_pods(sample: Path) -> None:
+    pods = items(sample, "pods")
+    owners = {"{namespace}/{name}".format(**pod["metadata"]) for pod in pods if pod["spec"]["nodeName"] == "node1"}
+    socket = sample / "db.sock"
+    arguments = (sample / "node1-conf.db", f"--remote=punix:{socket}", "--unixctl=none")
+    server = await asyncio.create_subprocess_exec("ovsdb-server", *arguments)
+    database = Database(name="Open_vSwitch", remotes=[f"unix:{socket}"], columns=COLUMNS, leader_only=False)
+    switch = LocalSwitch(database)
+    task = asyncio.create_task(database.run())
+    try:
+        await asyncio.wait_for(switch.synced(), 30)
+        interfaces = list(switch.interfaces())
+    finally:
+        task.cancel()
+        server.terminate()
+        await server.wait()
+    assert owners
+    assert {pod_of(row["external_ids"]) for row in interfaces} - {""} == owners
+    assert not orphans(interfaces, owners, active=set(), namespace_exists=lambda path: True)
+
+
+@since_format_2
+async def test_certificates_are_used_unchanged(sample: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("ENABLE_SSL", "true")
+    monkeypatch.setenv("KUBE_OVN_TLS_ROTATION_INTERVAL", "0s")  # the sample gets older
+    stored = {one["metadata"]["name"]: one for one in json.loads((sample / "secrets.json").read_text())}
+    files = TlsFiles(*(str(sample / name) for name in ("key", "cert", "cacert")))
+    server = ApiServer()
+    await server.start(host="127.0.0.1", port=0)
+    try:
+        connection = await Connection.open(kubeconfig=server.kubeconfig())
+        for name, one in stored.items():
+            metadata = {"name": name, "annotations": one["metadata"]["annotations"]}
+            await connection.create(SECRET, "kube-system", {"metadata": metadata, "data": one["data"]})
+        await DatabaseCertificates(connection, "kube-system", files).ensure()
+        for name, one in stored.items():
+            assert one["data"].items() <= (await connection.get(SECRET, "kube-system", name))["data"].items()
+        await connection.close()
+    finally:
+        await server.stop()
+    assert (sample / "cert").read_bytes() == base64.b64decode(stored["kube-ovn-tls"]["data"]["cert"])
+    assert tls_context(files).get_ca_certs()
+
+
+@pytest.mark.slow
+async def test_recorded_metric_series_are_still_served(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(ROOT / "tools")
+    from record_format import EXTRA, series
+
+    recorded = set()
+    for path in SAMPLES.values():
+        with tarfile.open(path) as archive:
+            recorded.update(archive.extractfile("./metrics.txt").read().decode().splitlines())
+    async with Lab(nodes=2) as lab:
+        await lab.apply(ROOT / "examples" / "first-light.yaml")
+        await lab.apply(EXTRA)
+        await lab.wait_pods("first-light")
+        for _ in range(30):
+            served = [line.split() for line in await series(lab, "central", 10660) | await series(lab, "node1", 10665)]
+            gone = {
+                line
+                for line in recorded
+                if not any(line.split()[0] == now[0] and {*line.split()} <= {*now} for now in served)
+            }
+            if not gone:
+                break
+            await asyncio.sleep(1)
+    assert not gone
