@@ -3,6 +3,9 @@
 The engine sees them as gone, so that whoever replaces them gets their address. On a node whose kubelet answers a pod is
 there until its object is gone, however long that takes: its containers run until then. Fed by the sources of pods and
 nodes; the only rule that depends on the time, which is why it stands before the World and not behind it.
+
+A deleted mirror pod is the opposite case. The kubelet creates it again and keeps the static pod's sandbox, so the
+engine keeps seeing it for a short time, and its address and port stay.
 """
 
 from __future__ import annotations
@@ -11,13 +14,17 @@ import asyncio
 import heapq
 from collections.abc import Callable
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 
 from ovnbridge.engine.world import World
 from ovnbridge.model.kube import OUT_OF_SERVICE, Node, Pod
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
+
+MIRROR_GRACE_SECONDS: Final = 60.0
+"""How long a deleted mirror pod keeps its address: the kubelet's default sync period."""
+_MIRROR: Final = "kubernetes.io/config.mirror"
 
 
 def due(pod: Pod) -> float | None:
@@ -59,11 +66,16 @@ class Overdue:
         """Times and keys of pods that are being deleted, the next one first; some may be gone meanwhile."""
         self._late: dict[str, Pod] = {}
         """Pods that are there although their time is over."""
+        self._deleted_mirrors: dict[str, float] = {}
+        """Key of each deleted mirror pod that the engine still sees, and when that ends."""
         self._earlier = asyncio.Event()
 
     def observe_pod(self, key: str, pod: Any | None) -> Any | None:
         """A pod came, changed or went. Returns what the engine is to see of it."""
         self._late.pop(key, None)
+        if pod is None:
+            return self._deleted_mirror(key)
+        self._deleted_mirrors.pop(key, None)
         if not isinstance(pod, Pod) or (when := due(pod)) is None:
             return pod
         if when <= self._now():
@@ -72,6 +84,15 @@ class Overdue:
         heapq.heappush(self._waiting, (when, key))
         self._earlier.set()
         return pod
+
+    def _deleted_mirror(self, key: str) -> Pod | None:
+        """Return what the engine is to see of a deleted pod: nothing, unless the kubelet may create it again."""
+        known = self._world.get("Pod", key)
+        if not isinstance(known, Pod) or known.spec.host_network or not known.metadata.annotation(_MIRROR):
+            return None
+        self._deleted_mirrors.setdefault(key, self._now() + MIRROR_GRACE_SECONDS)
+        self._earlier.set()
+        return known
 
     def _last_seen(self, key: str, pod: Pod) -> Pod:
         """The API server sets the grace period to 0 in the request that removes a pod. No unit runs for that."""
@@ -94,7 +115,13 @@ class Overdue:
             if isinstance(pod, Pod) and due(pod) == when:
                 self._late[key] = pod
                 self._judge(key, pod, self._world.get("Node", pod.spec.node_name))
-        return self._waiting[0][0] - self._now() if self._waiting else None
+        for key in [key for key, end in self._deleted_mirrors.items() if end <= self._now()]:
+            del self._deleted_mirrors[key]
+            self._late.pop(key, None)
+            if self._world.put("Pod", key, None):
+                self._wake()
+        times = [*self._deleted_mirrors.values(), *(when for when, _ in self._waiting[:1])]
+        return min(times) - self._now() if times else None
 
     def _judge(self, key: str, pod: Pod, node: object) -> None:
         gone = lost(node)

@@ -183,3 +183,29 @@ async def test_somebody_waits_for_the_time() -> None:
         assert sorted(world.keys("Pod")) == ["a/ever", "a/late"]
     finally:
         task.cancel()
+
+
+def static_pod() -> Json:
+    return merged(pod("a/static", "n-1"), {"metadata": {"annotations": {"kubernetes.io/config.mirror": "hash"}}})
+
+
+def test_a_static_pod_keeps_its_address_when_its_mirror_pod_is_recreated() -> None:
+    cluster = ready(static_pod())
+    before, row = address(cluster, "static.a"), port(cluster, "static.a")
+    cluster.delete("Pod", "a/static")
+    cluster.run()
+    cluster.pass_time(30).run()
+    assert port(cluster, "static.a") == row
+    cluster.apply(pod("a/other", "n-1"), static_pod()).run()
+    cluster.pass_time(3600).run()
+    assert address(cluster, "static.a") == before != address(cluster, "other.a")
+    assert cluster.get("Pod", "a/static")["metadata"]["annotations"]["ovn.kubernetes.io/ip_address"] == before
+
+
+def test_the_address_of_a_removed_static_pod_is_released() -> None:
+    cluster = ready(static_pod())
+    cluster.delete("Pod", "a/static")
+    cluster.run()
+    cluster.pass_time(61).run()
+    assert not address(cluster, "static.a")
+    assert port(cluster, "static.a") is None
