@@ -6,7 +6,14 @@
 #include <string.h>
 
 /* The error codes of the CNI specification that the plug-in itself gives. */
-enum cni_code { CNI_ENVIRONMENT = 4, CNI_INPUT_OUTPUT = 5, CNI_DECODE = 6, CNI_CONFIG = 7, CNI_TRY_AGAIN = 11 };
+enum cni_code {
+    CNI_ENVIRONMENT = 4,
+    CNI_INPUT_OUTPUT = 5,
+    CNI_DECODE = 6,
+    CNI_CONFIG = 7,
+    CNI_TRY_AGAIN = 11,
+    CNI_NOT_AVAILABLE = 50,
+};
 
 static const char cni_version_newest[] = "1.1.0";
 static const char cni_version_of_errors[] = "0.3.1"; /* for a caller whose version we do not know */
@@ -338,6 +345,12 @@ bool shim_prepare(struct shim *shim, const char *input, size_t length)
 
 /* ---- the reply ---- */
 
+/* CNI 1.1: STATUS reports with code 50 that the plug-in cannot serve ADD requests. */
+static enum cni_code no_agent_code(const struct shim *shim)
+{
+    return shim->command == COMMAND_STATUS ? CNI_NOT_AVAILABLE : CNI_TRY_AGAIN;
+}
+
 static bool fail_reply(struct shim *shim, const char *fault, unsigned status)
 {
     char bytes[SHIM_DETAILS_MAX];
@@ -352,7 +365,7 @@ static bool fail_reply(struct shim *shim, const char *fault, unsigned status)
         text_add_number(&details, status);
         text_add(&details, ")");
     }
-    return fail(shim, CNI_TRY_AGAIN, "RPC failed", &details);
+    return fail(shim, no_agent_code(shim), "RPC failed", &details);
 }
 
 static void judge_reply(struct shim *shim, const struct http_reply *reply)
@@ -465,5 +478,5 @@ void shim_fail_transport(struct shim *shim, const char *action, int error)
     text_add(&details, " ");
     text_add(&details, shim->socket_path);
     add_error(shim, &details, error);
-    fail(shim, CNI_TRY_AGAIN, "RPC failed", &details);
+    fail(shim, no_agent_code(shim), "RPC failed", &details);
 }

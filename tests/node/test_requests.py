@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ovnbridge.node.cni import request as cni
 from ovnbridge.node.cni.request import CniError, Dns, Request, Route, from_legacy, from_shim
-from ovnbridge.node.cni.result import Address, Result, error_to_cni, to_cni, to_legacy
+from ovnbridge.node.cni.result import Address, Result, chained, error_to_cni, to_cni, to_legacy
 
 HEADERS = {
     "Cni-Command": "ADD",
@@ -225,3 +225,21 @@ def test_shim_requests_are_decoded_or_refused(body: bytes, headers: dict[str, st
 @given(body=BODIES)
 def test_legacy_requests_are_decoded_or_refused(body: bytes) -> None:
     assert outcome(lambda: from_legacy("ADD", body)) in ("ADD", 4, 6, 7)
+
+
+def test_del_needs_no_pod_name() -> None:
+    headers = {"Cni-Command": "DEL", "Cni-Containerid": "abc", "Cni-Ifname": "eth0"}
+    assert cni.from_shim(headers, b'{"cniVersion": "1.0.0", "type": "kube-ovn"}').sandbox == ("abc", "eth0")
+
+
+def test_the_previous_result_is_passed_on() -> None:
+    headers = {"Cni-Command": "ADD", "Cni-Containerid": "abc", "Cni-Ifname": "eth0", "Cni-Netns": "/n"}
+    headers["Cni-Args"] = "K8S_POD_NAMESPACE=ns;K8S_POD_NAME=p"
+    body = b"""{"cniVersion": "1.0.0", "type": "kube-ovn", "prevResult": {"interfaces": [{"name": "lo"}],
+        "ips": [{"interface": 0, "address": "127.0.0.1/8"}], "dns": {"domain": "example.org"}}}"""
+    own = {"interfaces": [{"name": "eth0"}], "ips": [{"interface": 0, "address": "10.16.0.2/16"}], "dns": {}}
+    assert chained(own, cni.from_shim(headers, body).previous) == {
+        "interfaces": [{"name": "eth0"}, {"name": "lo"}],
+        "ips": [{"interface": 0, "address": "10.16.0.2/16"}, {"interface": 1, "address": "127.0.0.1/8"}],
+        "dns": {"domain": "example.org"},
+    }

@@ -240,6 +240,11 @@ async def test_no_socket(plugin: Path, socket_path: str) -> None:
     }
 
 
+async def test_status_without_an_agent_is_not_available(plugin: Path, socket_path: str) -> None:
+    outcome = await run(plugin, ADD | {"CNI_COMMAND": "STATUS"}, config(socket_path, cniVersion="1.1.0"))
+    assert outcome.error()["code"] == 50
+
+
 async def test_nobody_listens(plugin: Path, socket_path: str) -> None:
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(socket_path)

@@ -69,6 +69,15 @@ class Dns(msgspec.Struct, frozen=True):
     options: tuple[str, ...] = ()
 
 
+class PreviousResult(msgspec.Struct, frozen=True):
+    """`prevResult`: what the plug-ins before this one in the chain have set up."""
+
+    interfaces: tuple[dict[str, Any], ...] | None = None
+    ips: tuple[dict[str, Any], ...] | None = None
+    routes: tuple[dict[str, Any], ...] | None = None
+    dns: dict[str, Any] | None = None
+
+
 class Request(msgspec.Struct, frozen=True, kw_only=True):
     """One request about one interface of one sandbox."""
 
@@ -89,6 +98,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     vhost_user_socket_volume: str = ""
     vhost_user_socket: str = ""
     vhost_user_consumption: str = ""
+    previous: PreviousResult | None = None
 
     @property
     def sandbox(self) -> tuple[str, str]:
@@ -121,6 +131,7 @@ class _NetConf(msgspec.Struct, frozen=True, rename={"cni_version": "cniVersion",
     provider: str = ""
     routes: tuple[Route, ...] | None = None
     ipam: _Ipam | None = None
+    previous: PreviousResult | None = msgspec.field(default=None, name="prevResult")
     dns: Dns | None = None
     device_id: str = ""
     vf_driver: str = ""
@@ -188,7 +199,7 @@ def from_shim(headers: Mapping[str, str], body: bytes) -> Request:
         return Request(command=command, cni_version=conf.cni_version)
     args = parse_args(headers.get("Cni-Args", ""))
     for name in ("K8S_POD_NAME", "K8S_POD_NAMESPACE"):
-        if not args.get(name):
+        if not args.get(name) and command != "DEL":  # the container id alone identifies what DEL removes
             raise CniError(INVALID_CONFIG, f"{name} is required in CNI_ARGS")
     delegated = conf.ipam if conf.type != PLUGIN_TYPE and conf.ipam is not None else None
     provider = delegated.provider if delegated else conf.provider
@@ -199,8 +210,8 @@ def from_shim(headers: Mapping[str, str], body: bytes) -> Request:
             container_id=headers.get("Cni-Containerid", ""),
             netns=headers.get("Cni-Netns", ""),
             interface=headers.get("Cni-Ifname", ""),
-            pod=args["K8S_POD_NAME"],
-            namespace=args["K8S_POD_NAMESPACE"],
+            pod=args.get("K8S_POD_NAME", ""),
+            namespace=args.get("K8S_POD_NAMESPACE", ""),
             pod_uid=args.get("K8S_POD_UID", ""),
             cni_type=conf.type or PLUGIN_TYPE,
             cni_version=conf.cni_version,
@@ -212,6 +223,8 @@ def from_shim(headers: Mapping[str, str], body: bytes) -> Request:
             vhost_user_socket_volume=conf.vhost_user_socket_volume_name,
             vhost_user_socket=conf.vhost_user_socket_name,
             vhost_user_consumption=conf.vhost_user_socket_consumption,
+            # As an IPAM plug-in we get the main plug-in's configuration, and that one passes the result on.
+            previous=None if delegated else conf.previous,
         )
     )
 
@@ -254,7 +267,8 @@ def _checked(request: Request) -> Request:
         raise CniError(INVALID_ENVIRONMENT, "invalid CNI_CONTAINERID")
     if not request.interface or not valid_link_name(request.interface):
         raise CniError(INVALID_ENVIRONMENT, "invalid CNI_IFNAME")
-    if not _DNS_NAME.fullmatch(request.pod) or not _DNS_NAME.fullmatch(request.namespace):
+    names = [name for name in (request.pod, request.namespace) if name or request.command != "DEL"]
+    if not all(map(_DNS_NAME.fullmatch, names)):
         raise CniError(INVALID_CONFIG, "invalid pod name or namespace")
     if not _PROVIDER.fullmatch(request.provider):
         raise CniError(INVALID_CONFIG, "invalid provider")

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from ovnbridge.node.cni.request import CniError, Dns, Route
+from ovnbridge.node.cni.request import CniError, Dns, PreviousResult, Route
 
 
 class Address(msgspec.Struct, frozen=True):
@@ -63,6 +63,21 @@ def to_cni(result: Result, version: str) -> dict[str, Any]:
         reply["routes"] = routes
     reply["dns"] = _dns(result.dns)
     return reply
+
+
+def chained(reply: dict[str, Any], previous: PreviousResult | None) -> dict[str, Any]:
+    """Add the result of the plug-ins before this one to `reply`, as the CNI specification requires."""
+    if previous is None or "interfaces" not in reply:  # versions before 0.3.0 have no chains
+        return reply
+    # This plug-in's entries stay first, so their interface indexes do not change.
+    shift = len(reply["interfaces"])
+    ips = [
+        ip | {"interface": ip["interface"] + shift} if type(ip.get("interface")) is int and ip["interface"] >= 0 else ip
+        for ip in previous.ips or ()
+    ]
+    earlier = {"interfaces": previous.interfaces, "ips": ips, "routes": previous.routes}
+    merged = {name: [*reply.get(name, ()), *values] for name, values in earlier.items() if values}
+    return reply | merged | {"dns": reply["dns"] or previous.dns or {}}
 
 
 def to_legacy(result: Result) -> dict[str, Any]:

@@ -26,7 +26,7 @@ from ovnbridge.node.cni.request import (
     from_legacy,
     from_shim,
 )
-from ovnbridge.node.cni.result import error_text, error_to_cni, to_cni, to_legacy
+from ovnbridge.node.cni.result import chained, error_text, error_to_cni, to_cni, to_legacy
 from ovnbridge.node.cni.service import CniService
 from ovnbridge.observe.log import logger
 
@@ -99,7 +99,8 @@ class CniServer:
 
     async def _carry_out(self, request: Request) -> web.Response:
         if request.command == "ADD":
-            return _json(to_cni(await self._service.add(request), request.cni_version))
+            reply = to_cni(await self._service.add(request), request.cni_version)
+            return _json(chained(reply, request.previous))
         if request.command == "DEL":
             await self._service.delete(request)
         elif request.command == "CHECK":

@@ -347,7 +347,7 @@ class CniService:
             log.info("cni add ended with its pod", pod=request.pod_key, outcome=text)
             return
         log.warning("cni request failed", command=request.command, pod=request.pod_key, error=text)
-        if error.code == INTERRUPTED:
+        if error.code == INTERRUPTED or not (request.pod and request.namespace):
             return
         message = f"stage={error.stage or 'configure-nic'} error={self._public(request, text)}"
         self._pod_event(request, pod.metadata.uid if pod else request.pod_uid, "Warning", reason, message)
