@@ -33,6 +33,10 @@ _RETRY_SECONDS: Final = (1.0, 30.0)
 _PATIENCE: Final = 20.0
 """Seconds after which Kubernetes is told of a problem."""
 _PORTS: Final = {"geneve": "udp/6081", "vxlan": "udp/4789", "stt": "tcp/7471"}
+_SELECTORS: Final = tuple(
+    f"proto {port.replace('/', f' {side} ')}" for port in _PORTS.values() for side in ("sport", "dport")
+)
+"""How `ip xfrm` writes the traffic selectors of tunnels."""
 _STATE: Final = ("src", "127.0.0.1", "dst", "127.0.0.1", "proto", "esp", "spi")
 _CONNECTION: Final = """\
   {name} {{
@@ -110,6 +114,23 @@ def configuration(chassis: str, wanted: Iterable[Tunnel]) -> str:
     return f"connections {{\n{''.join(connections)}}}\n"
 
 
+def tunnel_states(policies: str, states: str) -> Iterator[str]:
+    """Yield the IDs of the ESP states that protect tunnels. The arguments are the output of `ip -oneline xfrm`."""
+
+    def of_tunnel(line: str) -> bool:
+        return "mode transport" in line and any(f"{selector} " in line for selector in _SELECTORS)
+
+    used = {
+        found.groups()
+        for line in filter(of_tunnel, policies.splitlines())
+        if (found := re.match(r"src ([^/ ]+)\S* dst ([^/ ]+).* reqid (\d+)", line))
+    }
+    for line in states.splitlines():
+        found = re.match(r"src (\S+) dst ([^\s\\]+).*?proto esp spi (\w+) reqid (\d+) mode transport", line)
+        if found and (of_tunnel(line) or found.group(1, 2, 4) in used):
+            yield f"src {found[1]} dst {found[2]} proto esp spi {found[3]}"
+
+
 class StrongSwan:
     """The daemon of this node, which reads `directory` when it starts and when it is told to. All this blocks."""
 
@@ -144,10 +165,13 @@ class StrongSwan:
         return True
 
     def forget(self) -> None:
-        """Remove what it may have left in the kernel; the other nodes send clear text by now. Raises ToolError."""
+        """Remove the tunnels' policies and states from the kernel. Those of other VPNs stay. Raises ToolError."""
         (self._directory / "swanctl.conf").unlink(missing_ok=True)
-        run("ip", "xfrm", "policy", "flush")
-        run("ip", "xfrm", "state", "flush", "proto", "esp")
+        policies = run("ip", "-oneline", "xfrm", "policy")
+        for state in tunnel_states(policies, run("ip", "-oneline", "xfrm", "state", "list", "nokeys")):
+            run("ip", "xfrm", "state", "deleteall", *state.split())
+        for selector in _SELECTORS:
+            run("ip", "xfrm", "policy", "deleteall", *selector.split())
 
     def _ask(self, *words: str) -> None:
         try:

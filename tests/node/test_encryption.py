@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,7 +15,7 @@ from pathlib import Path
 import pytest
 from rig import Rig, Switch, eventually, run, until
 
-from ovnbridge.node import encryption
+from ovnbridge.node import encryption, netns
 from ovnbridge.node.encryption import StrongSwan, Tunnel, check_kernel, tunnels
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.ovn.tools import ToolError
@@ -109,3 +110,21 @@ async def test_a_node_that_cannot_encrypt_says_so(
         assert (event["involvedObject"]["kind"], event["reason"]) == ("Node", "TunnelsNotEncrypted")
         assert event["message"].startswith(problem)
         assert rig.agent.not_ready() == event["message"]
+
+
+def test_turning_encryption_off_keeps_the_policies_of_another_vpn(daemon: tuple[StrongSwan, int]) -> None:
+    strongswan, process = daemon
+    assert strongswan.load("a", [Tunnel("b", "192.0.2.2", "%any", "geneve"), Tunnel("c", "192.0.2.3", "%any", "vxlan")])
+    other = "src 10.1.0.0/16 dst 10.2.0.0/16 proto udp dport 53"
+    enter = ("nsenter", "-t", str(process), "-n")
+    template = "dir out tmpl src 192.0.2.1 dst 192.0.2.9 proto esp reqid 77 mode tunnel"
+    run(*enter, "ip", "xfrm", "policy", "add", *other.split(), *template.split())
+    assert len(encrypted(process)) == 9
+    ours = re.findall(r"dst 192.0.2.2/32 .* reqid (\d+)", run(*enter, "ip", "-oneline", "xfrm", "policy"))[0]
+    for peer, mode in (("192.0.2.2", "transport"), ("192.0.2.9", "tunnel")):  # states that need no ESP module
+        state = f"allocspi src 192.0.2.1 dst {peer} proto esp reqid {ours} mode {mode}"
+        run(*enter, "ip", "xfrm", "state", *state.split())
+    with netns.entered(f"/proc/{process}/ns/net"):
+        strongswan.forget()
+    assert re.findall(r"^src \S+ dst (\S+)", run(*enter, "ip", "xfrm", "state"), re.MULTILINE) == ["192.0.2.9"]
+    assert encrypted(process) == {other}
