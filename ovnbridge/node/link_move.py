@@ -31,6 +31,7 @@ _INDEX: Final = 4
 """Offset of the link's index in messages about addresses and neighbours."""
 _ADDRESS_HEADER, _ROUTE_HEADER, _NEIGHBOUR_HEADER = 8, 12, 12
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_FLAGS, _IFA_PRIORITY = 1, 2, 4, 8, 9
+_PERMANENT: Final = 0x80
 _NO_PREFIX_ROUTE: Final = 0x200
 _RTA_OIF, _RTA_MULTIPATH, _RTA_CACHEINFO, _RTA_NEXTHOP = 4, 9, 12, 30
 _NDA_CACHEINFO, _NDA_PROBES = 3, 4
@@ -76,6 +77,14 @@ def snapshot(*links: int) -> Things:
     """Everything that `move` would take from these links."""
     with Netlink() as sock:
         return list(dict.fromkeys(thing for link in links for thing in _copies(_read(sock, link), link, 0)))
+
+
+def leased(link: int) -> list[str]:
+    """Return the link's addresses that have a lifetime (DHCP, SLAAC). `move` makes them permanent."""
+    with Netlink() as sock:
+        payloads = [p for p in _dump(sock, netlink.get_addresses(), RTM_NEWADDR) if _moves(p, link)]
+    found = [dict(_attributes(p, _ADDRESS_HEADER)) for p in payloads if not p[2] & _PERMANENT]
+    return [str(ipaddress.ip_address(one.get(_IFA_LOCAL) or one[_IFA_ADDRESS])) for one in found]
 
 
 def restore(link: int, things: Things) -> None:

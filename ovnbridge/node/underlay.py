@@ -189,8 +189,17 @@ class Underlay:
         await self._change(uplink, tags=uplink.tags)
         await self._restore(uplink, bridge)
         await self._note(uplink, bridge, interface)  # before anything moves: the new link may go at any moment
+        leased = await self._kernel.run(link_move.leased, interface.index)
         if moved := await self._kernel.run(link_move.move, interface.index, bridge.index):
             log.info("moved to the bridge", interface=uplink.interface, bridge=uplink.bridge, things=moved)
+        if leased:
+            message = (
+                f"{', '.join(leased)} of {uplink.interface} came from DHCP or SLAAC and is now permanent on "
+                f"{uplink.bridge}, where nothing renews it. Configure the address statically or reserve it on the "
+                f"DHCP server, and make NetworkManager or systemd-networkd leave {uplink.interface} unmanaged"
+            )
+            log.warning(message)
+            self._reporter.node_event(reason="DynamicAddressMoved", message=message)
         if moved or self._announced.get(uplink.network) != bridge.index:
             self._announced[uplink.network] = bridge.index
             self._kernel.later(_announce, bridge)

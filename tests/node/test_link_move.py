@@ -50,3 +50,11 @@ def test_there_and_back() -> None:
     command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, SCRIPT)
     done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     assert (done.stdout, done.stderr) == ("", "")
+
+
+def test_addresses_with_a_lifetime_are_found() -> None:
+    leases = "addr add 192.0.2.7/24 dev nic valid_lft 600 preferred_lft 600"
+    script = "import socket, ovnbridge.node.link_move as m; print(*m.leased(socket.if_nametoindex('nic')))"
+    batch = f'ip -batch - <<\'END\'\n{SETUP}\n{leases}\nEND\nexec "$0" -c "$1"'
+    command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, script)
+    assert subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout == "192.0.2.7\n"
