@@ -187,10 +187,7 @@ class Engine:
         shutil.chown(directory, _USER, _USER)
         if settings.bfd is not None:
             await self._child("zebra")
-            zebra = await self._connected("zebra")
-            # It tells bgpd which neighbours have a route; those behind the default route have one, too.
-            await zebra.configure(f"{family} nht resolve-via-default" for family in ("ip", "ipv6"))
-            zebra.close()
+            await _resolve_via_default(await self._connected("zebra"))
             await self._child("bfdd")
             self._bfdd = await self._connected("bfdd")
             await self._child("bgpd", "-n", *(() if settings.passive else ("-p", "0")))
@@ -239,6 +236,18 @@ class Engine:
                     child.kill()
                     await child.wait()
         self._children.clear()
+
+
+async def _resolve_via_default(zebra: Vty) -> None:
+    """Make zebra report neighbours behind the default route as reachable, and close the session. Raises VtyError."""
+    try:
+        await zebra.configure(f"{family} nht resolve-via-default" for family in ("ip", "ipv6"))
+    except VtyError as error:
+        # In FRR 10 the command belongs to mgmtd, and the setting is on by default.
+        if "Unknown command" not in str(error):
+            raise
+    finally:
+        zebra.close()
 
 
 async def _shown(vty: Vty | None, command: str) -> Any:

@@ -219,19 +219,14 @@ class _Port:
     def _spread(self, backends: set[Backend]) -> Iterator[str]:
         """New connections go to all backends alike; with affinity, to the client's."""
         found = sorted(backends)
-        choice = f"numgen random mod {len(found)}"
         if not found:
             yield "drop"
         elif affinity_seconds(self._service):
             names = [self._clients_of(backend) for backend in found]
             yield from (f"{self._word} saddr @{name} goto {name}" for name in names)
-            ways = ", ".join(f"{n} : goto {name}" for n, name in enumerate(names))
-            yield f"{choice} vmap {{ {ways} }}"
-        elif len(found) == 1:
-            yield f"{self._redirect} {found[0]}"
+            yield from _one_of([f"goto {name}" for name in names])
         else:
-            ways = ", ".join(f"{n} : {address} . {port}" for n, (address, port) in enumerate(found))
-            yield f"{self._redirect} {choice} map {{ {ways} }}"
+            yield from _one_of([f"{self._redirect} {backend}" for backend in found])
 
     def _clients_of(self, backend: Backend) -> str:
         """Name of the set of a backend's clients, and of the chain that leads there."""
@@ -244,6 +239,17 @@ class _Port:
             name = self._clients_of(backend)
             yield nft_set(name, f"typeof {self._word} daddr; flags dynamic,timeout; timeout {seconds}s;")
             yield chain(name, [f"update @{name} {{ {self._word} saddr }}", f"{self._redirect} {backend}"])
+
+
+def _one_of(statements: list[str]) -> Iterator[str]:
+    """Yield rules that run one of the terminal statements, each with the same probability.
+
+    A map keyed by `numgen` would need one rule only. But nft 1.1.2 and later describe its key in a form on which the
+    host's older nft (1.0.6) crashes, whichever table that one is asked about.
+    """
+    for index, statement in enumerate(statements):
+        left = len(statements) - index
+        yield f"numgen random mod {left} 0 {statement}" if left > 1 else statement
 
 
 FEATURE = Feature(
