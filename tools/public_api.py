@@ -180,7 +180,7 @@ def missing(entries: list[str]) -> list[str]:
 @contextlib.contextmanager
 def checkout(commit: str) -> Iterator[tuple[Path, dict[str, str]]]:
     """Unpack a commit, and yield its directory and an environment in which Python imports it."""
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:  # nodes of the lab have their own /tmp
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
         os.chmod(directory, 0o755)
         archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True, check=True).stdout
         subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)

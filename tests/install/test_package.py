@@ -103,7 +103,7 @@ def test_old_import_path_of_the_lab_gives_the_same_modules() -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_lab_runs_an_example_after_pip_install_from_git() -> None:
-    """Installs the last commit, with dependencies from the package index. Nodes of the lab have their own /tmp."""
+    """Installs the last commit, with dependencies from the package index."""
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with tempfile.TemporaryDirectory(dir="/var/tmp") as work:
         os.chmod(work, 0o755)
