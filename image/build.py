@@ -1,9 +1,9 @@
-"""Makes the image without a container engine: `make image`. Containerfile makes the same with one.
+"""Makes the image without a container engine: `make image`. Dockerfile makes the same with one.
 
 Debian packages (`image/packages`) are downloaded by apt into a state of its own and unpacked without running their
-scripts, so any processor's image can be made on any, and no right is needed. Python packages are those of
-`requirements.lock`, ovnbridge is built as a wheel. The result is an OCI archive, for `ctr images import`, `skopeo copy`
-or `docker load`.
+scripts, so any processor's image can be made on any, without root. Go builds the standard CNI plug-ins. Python
+packages are those of `requirements.lock`, ovnbridge is built as a wheel. The result is an OCI archive, for
+`ctr images import`, `skopeo copy` or `docker load`.
 
 ovnbridge is a layer of its own above all that it needs, so a new version is a small download, and quickly built.
 """
@@ -31,8 +31,10 @@ SITE: Final = "usr/lib/python3/dist-packages"
 NOT_COMPILED: Final = r"/(idlelib|lib2to3|test|tests)/"
 """Modules that nothing here imports."""
 PIP: Final = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
-PLUGINS: Final = {"loopback", "portmap", "macvlan", "ipvlan"}
-"""Of Debian's package of CNI plug-ins; see `ovnbridge/node/install.py`."""
+PLUGINS: Final = ("main/loopback", "meta/portmap", "main/macvlan", "main/ipvlan")
+"""CNI plug-ins that the agent copies to the host; see `ovnbridge/node/install.py`."""
+PLUGINS_MODULE: Final = SOURCE / "kubernetes" / "cni-plugins"
+PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
 
 
 class Processor(NamedTuple):
@@ -55,13 +57,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--arch", choices=sorted(PROCESSORS), default=here)
     parser.add_argument(
-        "--name", default=f"docker.io/ovnbridge/ovnbridge:{version()}", help="%(default)s, as the chart"
+        "--name", default=f"localhost/ovnbridge/ovnbridge:{version()}", help="%(default)s, as the chart"
     )
     parser.add_argument("--directory", type=Path, default=SOURCE / "build" / "image", help="for everything made")
+    parser.add_argument("--programs", action="store_true", help="only unpack Debian's packages; print where they are")
     values = parser.parse_args()
-    processor, work = PROCESSORS[values.arch], values.directory / values.arch
+    processor, work = PROCESSORS[values.arch], values.directory.absolute() / values.arch
     work.mkdir(parents=True, exist_ok=True)
     interpreter = debian(PROCESSORS[here], values.directory / here)
+    if values.programs:
+        if not any((interpreter / f"usr/lib/python{PYTHON}").glob("__pycache__/tarfile.*")):
+            compile_python(interpreter, interpreter, f"usr/lib/python{PYTHON}")
+        print(interpreter)
+        return
     layers = [needed(processor, work, interpreter), own(processor, work, interpreter)]
     archive = values.directory / f"ovnbridge-{values.arch}.tar"
     write_archive(archive, layers, [values.name], values.arch)
@@ -78,7 +86,8 @@ def version() -> str:
 def needed(processor: Processor, work: Path, interpreter: Path) -> Layer:
     """The layer with all that ovnbridge needs; made anew when one of the lists has changed."""
     base, stamp, file = debian(processor, work), work / "needed.json", work / "needed.layer"
-    state = [(work / "debian.stamp").read_text(), (SOURCE / "requirements.lock").read_text()]
+    inputs = (work / "debian.stamp", SOURCE / "requirements.lock", PLUGINS_MODULE / "go.mod")
+    state = [path.read_text() for path in inputs]
     if stamp.exists():
         before, *layer = json.loads(stamp.read_text())
         if before == state:
@@ -86,6 +95,7 @@ def needed(processor: Processor, work: Path, interpreter: Path) -> Layer:
     root = work / "needed"
     shutil.rmtree(root, ignore_errors=True)
     subprocess.run(["cp", "-a", "--reflink=auto", base, root], check=True)
+    standard_plugins(processor, root / "usr/lib/cni")
     python_packages(processor, work, root / SITE)
     compile_python(interpreter, root, SITE, f"usr/lib/python{PYTHON}")
     made = write_layer(file, root)
@@ -121,7 +131,7 @@ def install(processor: Processor, site: Path) -> list[str | Path]:
 def debian(processor: Processor, work: Path) -> Path:
     """A root directory with the packages, unpacked; made anew when their list has changed, and each week."""
     root, stamp, listed = work / "debian", work / "debian.stamp", (SOURCE / "image" / "packages").read_text()
-    state = f"{listed}{date.today():%G-W%V}\n"
+    state = f"{listed}{PREFERENCES.read_text()}{date.today():%G-W%V}\n"
     if stamp.exists() and stamp.read_text() == state:
         return root
     names = re.sub(r"#.*", "", listed).split()
@@ -143,11 +153,12 @@ def debian(processor: Processor, work: Path) -> Path:
 
 def download(processor: Processor, apt: Path, names: list[str]) -> list[Path]:
     """The packages and what they need, from the mirror that this machine's own apt uses; apt checks signatures."""
+    shutil.rmtree(apt / "cache", ignore_errors=True)  # it may hold older versions, which would be unpacked too
     for folder in ("state/lists/partial", "cache/archives/partial", "parts"):
         (apt / folder).mkdir(parents=True, exist_ok=True)
     (apt / "status").touch()
-    suites = {"debian": SUITE, "debian-security": f"{SUITE}-security"}
-    lines = [f"deb [signed-by={KEYRING}] {mirror(archive)} {suite} main\n" for archive, suite in suites.items()]
+    suites = (("debian", SUITE), ("debian-security", f"{SUITE}-security"), ("debian", "sid"))
+    lines = [f"deb [signed-by={KEYRING}] {mirror(archive)} {suite} main\n" for archive, suite in suites]
     (apt / "sources").write_text("".join(lines))
     settings = {
         "APT::Architecture": processor.debian,
@@ -156,6 +167,7 @@ def download(processor: Processor, apt: Path, names: list[str]) -> list[Path]:
         "APT::Sandbox::User": "root",
         "Debug::NoLocking": "1",
         "Dir::Cache": apt / "cache",
+        "Dir::Etc::preferences": PREFERENCES,
         "Dir::Etc::preferencesparts": apt / "parts",
         "Dir::Etc::sourcelist": apt / "sources",
         "Dir::Etc::sourceparts": apt / "parts",
@@ -177,7 +189,7 @@ def mirror(archive: str) -> str:
     for place in filter(Path.is_file, places):
         if found := wanted.search(place.read_text()):
             return found[1]
-    sys.exit(f"image/build.py: no mirror of {archive} in /etc/apt; give DEBIAN_MIRROR, or use Containerfile")
+    sys.exit(f"image/build.py: no mirror of {archive} in /etc/apt; give DEBIAN_MIRROR, or use Dockerfile")
 
 
 def as_scripts_would(root: Path) -> None:
@@ -214,9 +226,18 @@ def slim(root: Path) -> None:
         shutil.rmtree(root / "usr/share" / folder, ignore_errors=True)
     for folder in (*(root / "usr/lib").glob("*-linux-gnu/gconv"), *(root / "usr/lib").glob("*-linux-gnu/perl*")):
         shutil.rmtree(folder)
-    for plugin in (root / "usr/lib/cni").iterdir():
-        if plugin.name not in PLUGINS:
-            plugin.unlink()
+
+
+def standard_plugins(processor: Processor, target: Path) -> None:
+    """Build the CNI plug-ins as static programs: they run on the host, whose C library may be old or absent."""
+    if shutil.which("go") is None:
+        sys.exit("image/build.py: the CNI plug-ins need Go 1.21 or newer; install it, or use Dockerfile")
+    say("building the standard CNI plug-ins")
+    target.mkdir(parents=True)
+    packages = [f"github.com/containernetworking/plugins/plugins/{name}" for name in PLUGINS]
+    command = ["go", "build", "-mod=readonly", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", f"-o={target}/"]
+    platform = {"CGO_ENABLED": "0", "GOOS": "linux", "GOARCH": processor.debian, "GOWORK": "off"}
+    subprocess.run([*command, *packages], check=True, cwd=PLUGINS_MODULE, env={**os.environ, **platform})
 
 
 def python_packages(processor: Processor, work: Path, site: Path) -> None:
@@ -284,7 +305,7 @@ def compile_python(interpreter: Path, root: Path, *folders: str) -> None:
 
 def say(text: str) -> None:
     """Progress."""
-    print(f"== {text}", flush=True)
+    print(f"== {text}", file=sys.stderr, flush=True)
 
 
 if __name__ == "__main__":

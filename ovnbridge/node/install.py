@@ -23,7 +23,7 @@ PLUGIN_NAME: Final = "kube-ovn"
 STANDARD: Final = ("loopback", "portmap", "macvlan", "ipvlan")
 """Plug-ins of the CNI project that Kube-OVN brings too: our configuration, the runtime and Multus name them."""
 STANDARD_DIRECTORY: Final = Path("/usr/lib/cni")
-"""Where Debian's package `containernetworking-plugins` has them, in our image as on a host."""
+"""The image has static builds there. Debian's package `containernetworking-plugins` uses the same directory."""
 
 
 class InstallError(Exception):

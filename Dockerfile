@@ -1,0 +1,30 @@
+# The one image of ovnbridge, for all roles: `docker build .`, `podman build .` or `buildah bud .`, for any platform.
+# `make image` builds the same without a container engine. Both read image/packages, image/apt-preferences and
+# requirements.lock.
+FROM golang:1.26 AS plugins
+COPY kubernetes/cni-plugins /source
+WORKDIR /source
+# Static programs: they run on the host, whose C library may be old or absent.
+RUN for plugin in main/loopback meta/portmap main/macvlan main/ipvlan; do \
+      CGO_ENABLED=0 go build -trimpath -ldflags="-s -w" -o /plugins/ "github.com/containernetworking/plugins/plugins/$plugin" || exit 1; \
+    done
+
+FROM debian:trixie-slim AS build
+RUN apt-get update && apt-get install -y --no-install-recommends python3-pip python3-setuptools gcc libc6-dev make
+COPY requirements.lock /source/
+RUN pip install --no-deps --no-compile --require-hashes --target /site -r /source/requirements.lock
+COPY . /source
+RUN pip install --no-deps --no-compile --no-build-isolation --target /site /source && rm -rf /site/bin
+
+FROM debian:trixie-slim
+COPY image/packages /tmp/packages
+COPY image/apt-preferences /etc/apt/preferences.d/ovnbridge
+RUN sed -i 's/^Suites: trixie trixie-updates$/& sid/' /etc/apt/sources.list.d/debian.sources \
+    && apt-get update \
+    && sed 's/#.*//' /tmp/packages | xargs apt-get install -y --no-install-recommends \
+    && rm -rf /var/lib/apt/lists /var/cache/apt /tmp/packages /usr/share/doc /usr/share/man /etc/openvswitch/conf.db
+COPY --from=plugins /plugins /usr/lib/cni
+COPY --from=build /site /usr/lib/python3/dist-packages
+COPY --chmod=755 image/files /
+RUN python3 -m compileall -q /usr/lib/python3/dist-packages || true
+# No entry point: each workload names its command.

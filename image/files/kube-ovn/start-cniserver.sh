@@ -1,3 +1,0 @@
-#!/bin/sh
-# For Kube-OVN's chart.
-exec ovnbridge --role=cni "$@"
