@@ -145,7 +145,7 @@ class Machine:
         self.switch.touch([("Mirror", key) for key in self.switch.replica.keys("Mirror")])  # wanted in an earlier life
         with (
             socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
-            host_kernel.watching(sysctls.of_all_links, self.settings.look, sysctls.NOTIFICATIONS),
+            host_kernel.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),
         ):
             monitor.bind((0, _NFTABLES_GROUP))
             monitor.setblocking(False)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -13,6 +14,7 @@ from ovnbridge.model.kernel import SYSCTL
 from ovnbridge.model.ovn import Key
 from ovnbridge.node import netlink
 from ovnbridge.node.kernel_tables import Rows, wanted_rows
+from ovnbridge.node.names import NODE_INTERFACE
 
 NOTIFICATIONS: Final = 1 << 23 | 1 << 24
 """The kernel's groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF."""
@@ -47,6 +49,15 @@ class Sysctls:
 def of_all_links(data: bytes) -> bool:
     """Whether notifications are about the whole node, not about one link. Their first attribute is the link's index."""
     return any(netlink.index_in(payload, 8) == _ALL_LINKS for _, _, _, payload in netlink.split(data))
+
+
+def of_node(data: bytes) -> bool:
+    """Whether notifications are about the whole node or about `ovn0`."""
+    with suppress(OSError):  # there is no such link yet
+        index = socket.if_nametoindex(NODE_INTERFACE)
+        if any(netlink.index_in(payload, 8) == index for _, _, _, payload in netlink.split(data)):
+            return True
+    return of_all_links(data)
 
 
 def _path(name: Key) -> Path:

@@ -7,14 +7,15 @@ firewalld. These chains are theirs; we want one rule in each that exists.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
 
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node
+from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.rows import chain, host_chain, sysctl
@@ -33,6 +34,8 @@ _FIREWALLS: Final = (
     ("inet", "firewalld", "filter_INPUT", "filter_FORWARD"),
 )
 _SYSCTLS: Final = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
+_NODE_LINK: Final = "NodeLink"
+"""World table with the index of ovn0, once ovs-vswitchd has created it."""
 _FROM, _TO = f'iifname "{NODE_INTERFACE}"', f'oifname "{NODE_INTERFACE}"'
 
 
@@ -56,6 +59,14 @@ def _sysctls(reader: Reader, _: str) -> Iterator[Item]:
     node = this_node(reader)
     if node is not None and options(reader).primary:
         yield from (sysctl(_SYSCTLS[version], "1") for version in internal_ips(node))
+        if reader.get(_NODE_LINK, ""):
+            # Replies from other nodes arrive on ovn0 too, which strict mode drops. The kernel uses the larger of this
+            # value and that of `all`, so only loose mode (2) holds whatever a distribution sets there.
+            yield sysctl(f"net.ipv4.conf.{NODE_INTERFACE}.rp_filter", "2")
+
+
+def _node_link(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
+    return ("", row["ifindex"] or None) if row["name"] == NODE_INTERFACE else (row["name"], None)
 
 
 def _rules() -> Iterator[str]:
@@ -70,4 +81,5 @@ FEATURE = Feature(
     name="forwarding",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
     units=(Unit("forwarding", OPTIONS, _forwarding), Unit("sysctls", OPTIONS, _sysctls)),
+    facts=(Fact("Interface", _NODE_LINK, _node_link),),
 )

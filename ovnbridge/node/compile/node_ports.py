@@ -51,6 +51,9 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     node = this_node(reader)
     yield chain("node-ports-asked", _asked(plan.internal_ips(node) if node else {}), hook="route output -150")
     shown = f"ct mark & {_SHOWN:#x} != 0 meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x}"
+    # The kernel datapath keeps the mark on the tunnel's outer packet, and the rule below would route that to OVN again.
+    routed = f'oifname "{NODE_INTERFACE}" meta mark set meta mark & {ALL_BITS ^ _THROUGH_OVN:#x}'
+    yield chain("node-ports-routed", [routed], hook="filter postrouting 150")
     yield chain("node-ports-shown", [shown], hook="filter postrouting -150")
     yield chain("node-ports-unserved", _unserved(), hook="filter prerouting -110")
     from_ovn = f'iifname "{NODE_INTERFACE}" ct state new'
