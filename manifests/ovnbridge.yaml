@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (3be053e70a28eeaf) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (c795608f322b0023) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6955,22 +6955,22 @@ spec:
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
-  name: ovs-ovn
+  name: ovn-controller
   namespace: kube-system
-  labels: {app: ovs}
+  labels: {"app":"ovn-controller"}
 spec:
-  updateStrategy: {type: OnDelete}
-  selector: {matchLabels: {app: ovs}}
+  updateStrategy: {rollingUpdate: {maxUnavailable: 10%}}
+  selector: {matchLabels: {app: ovn-controller}}
   template:
     metadata:
-      labels: {app: ovs}
+      labels: {"app":"ovn-controller"}
     spec:
       tolerations: [{operator: Exists}]
       securityContext: {seLinuxOptions: {type: spc_t}}
       hostNetwork: true
       enableServiceLinks: true
       priorityClassName: system-node-critical
-      nodeSelector: {kubernetes.io/os: linux}
+      nodeSelector: {"kubernetes.io/os":"linux"}
       serviceAccountName: ovn-ovs
       terminationGracePeriodSeconds: 10
       containers:
@@ -6994,18 +6994,52 @@ spec:
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NODE_CERTIFICATE, value: "true"}
-            - {name: TUNNEL_TYPE, value: geneve}
-            - {name: HW_OFFLOAD, value: "false"}
-            - {name: OVN_REMOTE_PROBE_INTERVAL, value: "10000"}
-            - {name: OVN_REMOTE_OPENFLOW_INTERVAL, value: "180"}
           resources: {"limits":{"memory":"1000Mi"},"requests":{"cpu":"50m","memory":"50Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: configuration, mountPath: /etc/openvswitch}
             - {name: tls, mountPath: /var/run/tls}
-          startupProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 300}
-          readinessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 1}
-          livenessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 4}
+          startupProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 2, timeoutSeconds: 50, failureThreshold: 300}
+          livenessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
+          readinessProbe:
+            exec:
+              command:
+                - sh
+                - -c
+                - >-
+                  ovs-appctl -T 45 -t /run/openvswitch/ovn-controller.ctl version > /dev/null &&
+                  ! ovs-vsctl --timeout=4 get Open_vSwitch . external_ids:ovn-version-mismatch 2> /dev/null
+            periodSeconds: 10
+            timeoutSeconds: 50
+            failureThreshold: 1
+      volumes:
+        - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
+        - {name: configuration, hostPath: {path: /etc/origin/openvswitch, type: DirectoryOrCreate}}        
+        - {name: tls, hostPath: {path: /etc/origin/openvswitch/tls, type: DirectoryOrCreate}}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: ovs-ovn
+  namespace: kube-system
+  labels: {"app":"ovs"}
+spec:
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1}}
+  minReadySeconds: 10
+  selector: {matchLabels: {app: ovs}}
+  template:
+    metadata:
+      labels: {"app":"ovs"}
+    spec:
+      tolerations: [{operator: Exists}]
+      securityContext: {seLinuxOptions: {type: spc_t}}
+      hostNetwork: true
+      enableServiceLinks: true
+      priorityClassName: system-node-critical
+      nodeSelector: {"kubernetes.io/os":"linux"}
+      serviceAccountName: ovn-ovs
+      terminationGracePeriodSeconds: 60
+      containers:
         - name: switch
           image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
@@ -7035,14 +7069,14 @@ spec:
             - {name: run, mountPath: /run/openvswitch}
             - {name: configuration, mountPath: /etc/openvswitch}
             - {name: modules, mountPath: /lib/modules, readOnly: true}
-          startupProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 300}
-          readinessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 1}
-          livenessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 4}
+          startupProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 2, timeoutSeconds: 50, failureThreshold: 300}
+          livenessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
+          readinessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 1}
         - name: switch-db
           image: localhost/ovnbridge/ovnbridge:0.1.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch-db]
-          securityContext: {allowPrivilegeEscalation: false}
+          securityContext: {allowPrivilegeEscalation: false, seLinuxOptions: {type: spc_t}}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -7066,14 +7100,13 @@ spec:
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: configuration, mountPath: /etc/openvswitch}
-          startupProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 300}
-          readinessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 1}
-          livenessProbe: {exec: {command: [ovs-appctl, -T, "5", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 4}
+          startupProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 2, timeoutSeconds: 50, failureThreshold: 300}
+          livenessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
+          readinessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 1}
       volumes:
         - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
         - {name: configuration, hostPath: {path: /etc/origin/openvswitch, type: DirectoryOrCreate}}
-        - {name: modules, hostPath: {path: /lib/modules}}        
-        - {name: tls, hostPath: {path: /etc/origin/openvswitch/tls, type: DirectoryOrCreate}}
+        - {name: modules, hostPath: {path: /lib/modules}}
 ---
 apiVersion: apps/v1
 kind: DaemonSet

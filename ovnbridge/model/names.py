@@ -8,6 +8,8 @@ from functools import lru_cache
 from typing import Final
 
 OVN_PROVIDER: Final = "ovn"
+VERSION_MISMATCH: Final = "ovnbridge.io/ovn-version-mismatch"
+"""Annotation of a Node, set by its agent while the versions of its ovn-controller and of northd differ."""
 FINALIZER: Final = "kubeovn.io/kube-ovn-controller"
 
 LABEL_SUBNET: Final = "ovn.kubernetes.io/subnet"

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import NON_TUNNEL_IPS
+from ovnbridge.model.names import NON_TUNNEL_IPS, VERSION_MISMATCH
 from ovnbridge.node import host_kernel, plan, probe
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.host_kernel import HostState
@@ -29,6 +29,8 @@ from ovnbridge.observe.log import logger
 
 log = logger(__name__)
 
+_VERSION_MISMATCH: Final = "ovn-version-mismatch"
+"""Key in external_ids of Open_vSwitch; ovn-controller's container sets it (`ovn/versions.py`)."""
 CHASSIS: Final = "ovn.kubernetes.io/chassis"
 _RETRY_SECONDS: Final = (1.0, 30.0)
 
@@ -198,8 +200,8 @@ class Host:
         self._watched = {link.index for name, link in state.links.items() if name in names}
 
     async def _announce(self, node: Node) -> None:
-        """Tell the controller the chassis, and the addresses that other nodes do not learn from their tunnels."""
-        notes = {}
+        """Annotate the Node with its chassis, a version mismatch, and the addresses that its tunnels do not have."""
+        notes = {VERSION_MISMATCH: self._switch.external_ids().get(_VERSION_MISMATCH, "")}
         if chassis := self._switch.external_ids().get("system-id"):
             notes[CHASSIS] = chassis
         if self._encapsulation is not None:

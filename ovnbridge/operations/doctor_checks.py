@@ -18,7 +18,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import abridged, annotation, node_port_name
+from ovnbridge.model.names import VERSION_MISMATCH, abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
 from ovnbridge.operations import doctor_limits
 from ovnbridge.operations.doctor_pods import (
@@ -109,6 +109,15 @@ def chassis_and_nodes(facts: Facts) -> Iterator[Finding]:
         message = "ovn-controller of this node has not registered"
         action = "run `ovnbridge doctor --node` there"
         yield Finding("node-without-chassis", "error", (f"Node {node}",), message, action)
+
+
+def version_mismatches(facts: Facts) -> Iterator[Finding]:
+    """Nodes whose ovn-controller processes no change, because its version is not northd's."""
+    for name, node in sorted(facts.all("Node").items()):
+        if mismatch := node.metadata.annotation(VERSION_MISMATCH):
+            message = f"{mismatch}: no new pod starts there, and Services and policies are not updated"
+            action = "finish the rollout of ovn-central, ovs-ovn and ovn-controller with one image"
+            yield Finding("ovn-version-mismatch", "error", (f"Node {name}",), message, action)
 
 
 def _nodes_of_chassis(facts: Facts) -> Mapping[str, str]:
@@ -266,6 +275,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     ports_without_pod,
     nodes_without_join,
     chassis_and_nodes,
+    version_mismatches,
     unbound_ports,
     subnets_nearly_full,
     doctor_limits.tunnel_keys_low,

@@ -41,6 +41,7 @@ Check = Literal[
     "not-supported",
     "old-prefix",
     "ovn-controller-disconnected",
+    "ovn-version-mismatch",
     "ovs-down",
     "ovs-port-error",
     "ovs-port-without-pod",

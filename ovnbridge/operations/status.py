@@ -24,6 +24,7 @@ PARTS: Final = {
     "kube-ovn-cni": "node agents",
     "ovn-central": "OVN databases",
     "ovs": "Open vSwitch",
+    "ovn-controller": "ovn-controller",
     "kube-ovn-webhook": "webhook",
     "kube-ovn-speaker": "BGP speakers",
     "kube-ovn-pinger": "probers",

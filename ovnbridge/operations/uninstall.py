@@ -45,6 +45,7 @@ _PINGER: Final = (DAEMON_SET, "kube-ovn-pinger")
 """Its pods have a network of their own, so they end only while the agents work."""
 _AGENTS: Final = tuple((DAEMON_SET, name) for name in ("kube-ovn-cni", "kube-ovn-speaker", "ovs-ipsec"))
 _SWITCH: Final = (DAEMON_SET, "ovs-ovn")
+_OVN_CONTROLLER: Final = (DAEMON_SET, "ovn-controller")
 _CENTRAL: Final = ((DEPLOYMENT, "ovn-central"), (DAEMON_SET, "ovn-central"))
 _ROLES: Final = "rbac.authorization.k8s.io"
 _CLUSTER_ROLE = Resource(_ROLES, "v1", "clusterroles", "ClusterRole", False)
@@ -103,7 +104,7 @@ class Uninstaller:
         await self._delete((_HOOK, "kube-ovn-webhook"))
         await self._end([_PINGER])
         await self._end(_WRITERS)
-        await self._end([*_AGENTS, _SWITCH])
+        await self._end([*_AGENTS, _OVN_CONTROLLER, _SWITCH])
         await self._end(_CENTRAL)
         if image:
             await self._clean_nodes(image)
@@ -120,7 +121,7 @@ class Uninstaller:
         await self._delete((_HOOK, "kube-ovn-webhook"), (_POLICY_BINDING, "kube-ovn-cni"), (_POLICY, "kube-ovn-cni"))
         await self._end([_PINGER])
         await self._end(_WRITERS)
-        await self._end(_AGENTS)
+        await self._end([*_AGENTS, _OVN_CONTROLLER])
         await self._end(_CENTRAL)
         if "ovnbridge" in image:  # Kube-OVN's rules stay until our agents have made theirs
             await self._clean_nodes(image, "--keep-pods")

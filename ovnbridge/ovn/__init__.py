@@ -1,6 +1,7 @@
 """Runs OVN and Open vSwitch: what Kube-OVN's start-db.sh, start-ovs.sh and leader checker do (spec node G2, G5 to G7).
 
-Each container of the pods `ovn-central` and `ovs-ovn` runs one `ovnbridge ovn …`: it prepares a daemon's files, starts
+Each container of `ovn-central`, `ovs-ovn` and `ovn-controller` runs one `ovnbridge ovn …`.
+It prepares a daemon's files, starts
 the daemon, and looks after it from time to time. A person at night runs `ovnbridge ovn status`, `backup`, `restore` and
 `recover` in the same containers. Standard library and OVN's own tools only: this has to start quickly and when all else
 is broken.

@@ -44,7 +44,7 @@ def _fill(parser: argparse.ArgumentParser) -> None:
     add("relay", "let nodes reach the southbound database", lambda _: central.Relay().run())
     add("northd", "run northd", lambda _: central.Northd().run())
     add("switch-db", "run Open vSwitch's database", lambda _: Supervisor(node.database_command).run())
-    add("switch", "run ovs-vswitchd", lambda _: Supervisor(node.switch_command).run())
+    add("switch", "run ovs-vswitchd", lambda _: node.Switch().run())
     add("controller", "run ovn-controller", lambda _: node.OvnController().run())
     add("status", "what the databases and their clusters are doing", lambda _: operate.show_status())
     file = "file of the backup"

@@ -1,4 +1,4 @@
-"""The containers of `ovs-ovn` on each node: Open vSwitch's database, its switch, and ovn-controller.
+"""The containers of `ovs-ovn` and `ovn-controller` on each node: ovsdb-server, ovs-vswitchd and ovn-controller.
 
 The switch forwards by itself when everything else is away, and nothing here ever restarts it: no check of these
 containers looks further than the process that it is about.
@@ -7,24 +7,34 @@ containers looks further than the process that it is about.
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
+import math
 import os
+import socket
+import time
 import uuid
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.ovn import tls
+from ovnbridge.ovn import tls, versions
 from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
+from ovnbridge.ovn.flows import BRIDGE, SavedFlows
 from ovnbridge.ovn.members import get, member_addresses
+from ovnbridge.ovn.reboot import remove_stale_bridges
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, reconnect, run, say
 
 SCHEMA: Final = "/usr/share/openvswitch/vswitch.ovsschema"
 _FOLLOW: Final = 10.0
 """Seconds between two looks at who the members of the databases are."""
+_COMPARE_SECONDS: Final = 60.0
+"""Seconds between two comparisons of versions that matched. Each costs SB a connection."""
+_RESTORE_SECONDS: Final = 60.0
+_RESTORING: Final = "flow-restore-wait"
 
 
 def run_directory() -> Path:
@@ -43,6 +53,29 @@ def _remote() -> str:
 
 def _vsctl(*words: str) -> str:
     return run("ovs-vsctl", f"--db={_remote()}", "--timeout=20", *words)
+
+
+def _set_or_remove(column: str, key: str, value: str) -> None:
+    """Set an entry of a map in the Open_vSwitch row; an empty value removes it."""
+    if value:
+        _vsctl("--no-wait", "set", "Open_vSwitch", ".", f"{column}:{key}={json.dumps(value)}")
+    else:
+        _vsctl("--no-wait", "remove", "Open_vSwitch", ".", column, key)
+
+
+def _version(control: Path) -> str:
+    return run("ovs-appctl", "-T", "2", "-t", control, "version")
+
+
+def _answers(control: Path) -> bool:
+    """Whether a daemon listens on a control socket, however busy it is."""
+    with socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(2)
+        return client.connect_ex(os.fspath(control)) not in (errno.ENOENT, errno.ECONNREFUSED)
+
+
+def _userspace() -> bool:
+    return os.environ.get("DATAPATH", "system") == "netdev"
 
 
 def _started(program: str) -> list[str]:
@@ -77,11 +110,12 @@ def switch_command() -> Sequence[str]:
         "ovn-openflow-probe-interval": os.environ.get("OVN_REMOTE_OPENFLOW_INTERVAL", "180"),
         "ovn-match-northd-version": "true",
     }
-    userspace = os.environ.get("DATAPATH", "system") == "netdev"
+    userspace = _userspace()
     if userspace:
         settings["ovn-bridge-datapath-type"] = "netdev"
     else:
         load_module()
+        remove_stale_bridges(_vsctl)
     offload = os.environ.get("HW_OFFLOAD", "false").lower()
     _vsctl("--no-wait", "set", "Open_vSwitch", ".", f"other_config:hw-offload={offload}", *_external(settings))
     if userspace and (interface := os.environ.get("TUNNEL_IFACE", "")):
@@ -121,12 +155,60 @@ def system_id() -> str:
     return file.read_text().strip()
 
 
+class Switch:
+    """ovs-vswitchd, whose flows survive a restart."""
+
+    def __init__(self) -> None:
+        self._flows = SavedFlows(run_directory())
+        self._restoring = False
+
+    def run(self) -> int:
+        """See `Supervisor.run`."""
+        return Supervisor(self.command, started=self.started, stopping=self.stopping).run()
+
+    def command(self) -> Sequence[str]:
+        """Prepare the database; returns the command line. Raises ToolError."""
+        command = switch_command()
+        self._restoring = self._flows.usable()
+        # With flow-restore-wait, ovs-vswitchd leaves the kernel's cached flows alone and accepts no controller.
+        _set_or_remove("other_config", _RESTORING, "true" if self._restoring else "")
+        return command
+
+    def started(self) -> None:
+        """Restore the flows, and the tunnel address of the userspace datapath. Raises ToolError."""
+        if self._restoring:
+            try:
+                wait_for(BRIDGE, self._flows.wait_for_bridge, 0.05, seconds=_RESTORE_SECONDS)
+                self._flows.restore()
+                say(f"restored the flows of {BRIDGE}")
+            except (ToolError, OSError) as error:
+                say(f"cannot restore the flows of {BRIDGE}; ovn-controller installs them again: {error}")
+            self._flows.discard()
+            wait_for("Open vSwitch's database", lambda: _set_or_remove("other_config", _RESTORING, ""))
+            self._restoring = False
+        if _userspace() and (interface := os.environ.get("TUNNEL_IFACE", "")):
+            wait_for("ovs-vswitchd", lambda: _version(run_directory() / "ovs-vswitchd.ctl"))
+            wait_for("br-phy", lambda: move_addresses(interface, "br-phy"), seconds=_RESTORE_SECONDS)
+
+    def stopping(self) -> None:
+        """Save the flows for the next ovs-vswitchd."""
+        if not self._restoring:
+            try:
+                say(f"saved {self._flows.save()} flows of {BRIDGE}")
+            except (ToolError, OSError) as error:
+                say(f"cannot save the flows of {BRIDGE}: {error}")
+
+
 class OvnController:
     """ovn-controller, which is told where the members of SB are whenever that changes."""
 
     def __init__(self) -> None:
         self._told: frozenset[str] = frozenset()
         self._certificate: NodeCertificate | None = None
+        self._release = ""
+        self._mismatch: str | None = None
+        self._compared = -math.inf
+        self._saved = -math.inf
 
     def run(self) -> int:
         """See `Supervisor.run`."""
@@ -134,14 +216,14 @@ class OvnController:
 
     def command(self) -> Sequence[str]:
         """Wait for the switch; returns ovn-controller's command line."""
-        control = run_directory() / "ovs-vswitchd.ctl"
-        wait_for("ovs-vswitchd", lambda: run("ovs-appctl", "-T", "2", "-t", control, "version"))
-        if interface := os.environ.get("TUNNEL_IFACE", ""):
-            wait_for("br-phy", lambda: move_addresses(interface, "br-phy"))
+        self._release = versions.release(run("ovn-controller", "--version"))
+        wait_for("ovs-vswitchd", self._have_switch, 0.5)
         if tls.of_node():
             self._certificate = NodeCertificate(system_id())
             wait_for("this node's certificate, which ovnbridge's controller signs", self._certificate.have, 1.0)
         wait_for("an address of the southbound database", self._follow_members, 1.0)
+        with contextlib.suppress(ToolError):  # ovn-controller also starts while SB is away
+            self._compare_versions()
         return [*_started("ovn-controller"), *tls.options(), _remote()]
 
     def look_after(self) -> bool:
@@ -152,7 +234,39 @@ class OvnController:
             if not connected:
                 self._certificate.check((address, NODES_PORT) for address in sorted(self._told))
             self._certificate.renew()
+        if not connected:
+            self._compared = -math.inf  # an upgrade of northd restarts the database too
+        elif self._mismatch != "" or time.monotonic() - self._compared > _COMPARE_SECONDS:
+            self._compare_versions()
         return False
+
+    def _have_switch(self) -> None:
+        """Raises ToolError until ovs-vswitchd runs in a pod that has no ovn-controller of its own.
+
+        The ovs-ovn pods of Kube-OVN and of ovnbridge 0.1.0 have one, and do not save their flows for us when they end.
+        """
+        directory = run_directory()
+        # The control socket of Kube-OVN's ovs-vswitchd has the process ID in its name.
+        sockets = (directory / "ovn-controller.ctl", *directory.glob("ovs-vswitchd.*.ctl"))
+        if not any(map(_answers, sockets)):
+            _version(directory / "ovs-vswitchd.ctl")
+            return
+        problem = "an older ovs-ovn pod still runs its own ovn-controller"
+        self._publish(problem)
+        if time.monotonic() - self._saved > _FOLLOW:
+            self._saved = time.monotonic()
+            SavedFlows(directory).save()
+        raise ToolError(problem)
+
+    def _compare_versions(self) -> None:
+        self._publish(versions.mismatch(self._release, versions.northd_version(_southbound_remotes(self._told))))
+        self._compared = time.monotonic()
+
+    def _publish(self, mismatch: str) -> None:
+        if mismatch != self._mismatch:
+            _set_or_remove("external_ids", versions.MISMATCH, mismatch)
+            self._mismatch = mismatch
+            say(mismatch or f"ovn-controller {self._release} matches ovn-northd")
 
     def _follow_members(self) -> None:
         """Write `ovn-remote` when there is a new member.
@@ -161,11 +275,15 @@ class OvnController:
         """
         addresses = southbound_addresses()
         if not self._told.issuperset(addresses):
-            port = NODES_PORT if tls.of_node() else SOUTHBOUND.port
-            remotes = ",".join(tls.remote(address, port) for address in addresses)
+            remotes = ",".join(_southbound_remotes(addresses))
             _vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external({"ovn-remote": remotes}))
             say(f"the southbound database is at {remotes}")
             self._told = frozenset(addresses)
+
+
+def _southbound_remotes(addresses: Iterable[str]) -> list[str]:
+    port = NODES_PORT if tls.of_node() else SOUTHBOUND.port
+    return [tls.remote(address, port) for address in addresses]
 
 
 def southbound_addresses() -> tuple[str, ...]:

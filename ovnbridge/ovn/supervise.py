@@ -8,20 +8,26 @@ from __future__ import annotations
 
 import contextlib
 import math
+import resource
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Sequence
 from types import FrameType
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from ovnbridge.ovn.tools import ToolError, say
 
 T = TypeVar("T")
+_OPEN_FILES: Final = 1 << 20
+"""Some runtimes have a hard limit of a billion, and daemons close each possible descriptor before they fork."""
 
 
 class Supervisor:
-    """Runs what `command` gives; `look_after` is called every `interval` seconds and may ask for a new start."""
+    """Runs what `command` gives; `look_after` is called every `interval` seconds and may ask for a new start.
+
+    `started` is called after each start of the daemon, and `stopping` before a signal is passed on to it.
+    """
 
     def __init__(
         self,
@@ -29,7 +35,11 @@ class Supervisor:
         look_after: Callable[[], bool] = lambda: False,
         *,
         interval: float = 5.0,
+        started: Callable[[], None] = lambda: None,
+        stopping: Callable[[], None] = lambda: None,
     ) -> None:
+        self._started = started
+        self._stopping = stopping
         self._command = command
         self._look_after = look_after
         self._interval = interval
@@ -40,10 +50,14 @@ class Supervisor:
         """Returns the daemon's exit status when it ends by itself or by a signal. Raises ToolError before its start."""
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, self._stop)
+        # containerd 2 starts containers with a soft limit of 1024 files, less than a database has clients.
+        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, _OPEN_FILES), hard))
         while True:
             self._process = None
             command = self._command()
             self._process = subprocess.Popen(command)
+            self._started()
             again = self._watch(self._process)
             if self._ending:
                 return 0
@@ -70,7 +84,10 @@ class Supervisor:
         if self._process is None:
             raise SystemExit(0)
         if self._process.poll() is None:
-            self._process.terminate()
+            try:
+                self._stopping()
+            finally:
+                self._process.terminate()
 
 
 def wait_for(what: str, ready: Callable[[], T], pause: float = 0.2, seconds: float = math.inf) -> T:

@@ -70,7 +70,7 @@ async def test_nodes_go_on_without_databases(cluster: Cluster) -> None:
     for server in servers:
         await server.kill(signal.SIGKILL)
     assert await _pings(cluster) == 0
-    probes = _liveness("ovs-ovn", "kube-ovn-cni")
+    probes = _liveness("ovs-ovn", "ovn-controller", "kube-ovn-cni")
     assert len(probes) == 4, "ovsdb-server, ovs-vswitchd, ovn-controller, and ovnbridge"
     for node in lab.node_names:
         run = lab.remote.paths.node(node) / "run"

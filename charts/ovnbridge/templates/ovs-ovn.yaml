@@ -1,34 +1,37 @@
-{{- /* Open vSwitch and ovn-controller of each node. An update restarts them only where somebody deletes the pod: pods of a
-       node whose switch is a process are cut off meanwhile. There is no preStop hook: at SIGTERM ovn-controller leaves the
-       node's chassis and flows alone, while `ovn-appctl exit` would remove them. */ -}}
-{{- $resources := get .Values "ovs-ovn" | toJson -}}
+{{- /* Open vSwitch of each node. At SIGTERM the container `switch` saves the flows, and the next one restores them. */ -}}
+{{- include "values" . -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: ovs-ovn
   namespace: {{ .Release.Namespace }}
-  labels: {app: ovs}
+  {{- include "metadata" (list $ "ovsOvn" "ovs") | nindent 2 }}
 spec:
+  {{- if eq (.Values.derived.switchStrategy | default "") "OnDelete" }}
   updateStrategy: {type: OnDelete}
+  {{- else }}
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1}}
+  {{- end }}
+  minReadySeconds: 10
   selector: {matchLabels: {app: ovs}}
   template:
     metadata:
-      labels: {app: ovs}
+      {{- include "metadata.pod" (list $ (list "ovsOvn") "ovs") | nindent 6 }}
     spec:
-      {{- include "of node" . | nindent 6 }}
-      priorityClassName: system-node-critical
-      nodeSelector: {kubernetes.io/os: linux}
-      serviceAccountName: ovn-ovs
-      terminationGracePeriodSeconds: 10
+      {{- include "switch.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: 60
       containers:
-        {{- range $part, $daemon := dict "switch-db" "ovsdb-server" "switch" "ovs-vswitchd" "controller" "ovn-controller" }}
+        {{- range $part, $daemon := dict "switch-db" "ovsdb-server" "switch" "ovs-vswitchd" }}
         - name: {{ $part }}
           {{- include "container" $ | nindent 10 }}
           command: [python3, -m, ovnbridge.ovn, {{ $part }}]
-          securityContext: {{ if eq $part "switch-db" }}{allowPrivilegeEscalation: false}{{ else }}{privileged: true}{{ end }}
+          {{- if eq $part "switch" }}
+          securityContext: {privileged: true}
+          {{- else }}
+          securityContext: {allowPrivilegeEscalation: false, seLinuxOptions: {type: spc_t}}
+          {{- end }}
           env:
-            {{- include "environment" $ | nindent 12 }}
-            - {name: OVN_NODE_CERTIFICATE, value: "true"}
+            {{- include "switch.environment" $ | nindent 12 }}
             - {name: TUNNEL_TYPE, value: {{ $.Values.networking.TUNNEL_TYPE }}}
             - {name: HW_OFFLOAD, value: {{ $.Values.func.HW_OFFLOAD | quote }}}
             - {name: OVN_REMOTE_PROBE_INTERVAL, value: {{ $.Values.networking.OVN_REMOTE_PROBE_INTERVAL | int | quote }}}
@@ -37,24 +40,16 @@ spec:
             - {name: DATAPATH, value: netdev}
             - {name: TUNNEL_IFACE, value: {{ $.Values.ovnbridge.tunnelInterface | quote }}}
             {{- end }}
-          resources: {{ $resources }}
+          resources: {{ include "resources" (list $ "ovs-ovn") }}
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: configuration, mountPath: /etc/openvswitch}
             {{- if eq $part "switch" }}
             - {name: modules, mountPath: /lib/modules, readOnly: true}
             {{- end }}
-            {{- if and (include "tls" $) (eq $part "controller") }}
-            - {name: tls, mountPath: /var/run/tls}
-            {{- end }}
-          {{- /* Often only until it has started: the runtime's way into a container costs more than the question. */}}
-          {{- $question := printf `{command: [ovs-appctl, -T, "5", -t, /run/openvswitch/%s.ctl, version]}` $daemon }}
-          startupProbe: {exec: {{ $question }}, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 300}
-          readinessProbe: {exec: {{ $question }}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 1}
-          livenessProbe: {exec: {{ $question }}, periodSeconds: 30, timeoutSeconds: 10, failureThreshold: 4}
+          {{- include "switch.probes" $daemon | nindent 10 }}
+          readinessProbe: {exec: {{ include "switch.question" $daemon }}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 1}
         {{- end }}
       volumes:
-        - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
-        - {name: configuration, hostPath: {path: {{ .Values.OPENVSWITCH_DIR }}, type: DirectoryOrCreate}}
+        {{- include "switch.volumes" . | nindent 8 }}
         - {name: modules, hostPath: {path: /lib/modules}}
-        {{- include "tls.node" . | indent 8 }}

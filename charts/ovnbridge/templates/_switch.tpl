@@ -1,0 +1,35 @@
+{{/* What the DaemonSets ovs-ovn and ovn-controller have in common. */}}
+
+{{- define "switch.pod" -}}
+{{ include "of node" . }}
+priorityClassName: system-node-critical
+{{ include "nodeSelector" (.Values.ovsOvn).nodeSelector }}
+{{- with (.Values.ovsOvn).affinity }}
+affinity: {{ toJson . }}
+{{- end }}
+serviceAccountName: ovn-ovs
+{{- end }}
+
+{{- define "switch.environment" -}}
+{{ include "environment" . }}
+- {name: OVN_NODE_CERTIFICATE, value: "true"}
+{{- include "extraEnv" (list . "ovsOvn") }}
+{{- end }}
+
+{{/*
+A command that asks a daemon for its version. The argument is the daemon's name. A daemon answers between two iterations of
+its main loop, and one iteration can take many seconds in a large cluster.
+*/}}
+{{- define "switch.question" -}}
+{command: [ovs-appctl, -T, "45", -t, /run/openvswitch/{{ . }}.ctl, version]}
+{{- end }}
+
+{{- define "switch.probes" -}}
+startupProbe: {exec: {{ include "switch.question" . }}, periodSeconds: 2, timeoutSeconds: 50, failureThreshold: 300}
+livenessProbe: {exec: {{ include "switch.question" . }}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
+{{- end }}
+
+{{- define "switch.volumes" -}}
+- {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
+- {name: configuration, hostPath: {path: {{ .Values.OPENVSWITCH_DIR }}, type: DirectoryOrCreate}}
+{{- end }}
