@@ -12,15 +12,22 @@ SIDE_BY_SIDE := -n 3 --dist loadfile --no-loadscope-reorder
 LONG := -m "slow or real_kubernetes or real_nodes"
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
 MATRICES := tests/pure tests/oracle
+OWN_PARTS := $(addprefix tests/,cluster conformance emulated faults install kernel)
+IMAGE := tools/with-image-programs
+IMAGE_PYTEST := $(IMAGE) python -m pytest
+# The parts of test-full; CONTRIBUTING.md describes them.
+PARTS := test-image test-kernel test-emulated test-cluster test-cluster-real test-faults test-components test-install \
+	test-upgrade test-conformance conformance test-matrices test-properties test-properties-live
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-matrices lint kube nodes conformance conformance-installed image manifests install-demo bench lock crds clean
+.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance-installed image manifests install-demo bench lock crds clean
 # Where the programs of real nodes are not built, their tests are not chosen.
 REAL_NODES = $(shell test -e "$$(kubernetes/build.sh --print)/e2e.test" || echo "and not real_nodes")
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
 	@echo "make test       all tests that fit in minutes      make test-full  also the long ones"
+	@echo "make test-kernel  one lab on the kernel datapath; CONTRIBUTING.md lists the other parts of test-full"
 	@echo "make lint       ruff, mypy --strict, layer contract"
 	@echo "make kube       build a real Kubernetes control plane from the Go module registry (cached)"
 	@echo "make image      the container image, without a container engine      make manifests  render the chart"
@@ -55,26 +62,56 @@ demo: system $(VENV)/.installed $(SHIM)
 test: system bytecode $(SHIM)
 	@$(PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes $(REAL_NODES)"
 
-# Tests of running programs mostly wait; the matrices compute meanwhile. A part that fails does not stop the others.
-test-full: system bytecode $(SHIM) image
-	@tools/system-packages prometheus qemu-system-x86 busybox-static cpio kmod
-	@kubernetes/build.sh conformance
-	@$(MAKE) --no-print-directory --keep-going --jobs=2 test-live test-matrices
+# All parts use the image's programs. A part that fails does not stop the others.
+test-full:
+	@$(MAKE) --no-print-directory --keep-going $(PARTS)
 	@echo "== all parts of test-full passed"
 
-test-live:
-	@failed=0; \
-	$(MAKE) --no-print-directory conformance || failed=1; \
-	$(PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) $(addprefix --ignore=,$(MATRICES)) || failed=1; \
-	$(PYTEST) $(SIDE_BY_SIDE) $(RANDOM_EXAMPLES) $(addprefix --ignore=,$(MATRICES)) || failed=1; \
-	exit $$failed
+test-tools: system $(VENV)/.installed $(SHIM)
+	@tools/system-packages prometheus qemu-system-x86 busybox-static cpio kmod
 
-test-matrices:
-	@echo "== the matrices run in the background; their progress is in build/matrices.log"
-	@failed=0; \
-	nice $(PYTEST) $(RANDOM_EXAMPLES) $(MATRICES) > build/matrices.log || failed=1; \
-	nice $(PYTEST) $(LONG) --timeout 3600 $(MATRICES) >> build/matrices.log || failed=1; \
-	cat build/matrices.log; exit $$failed
+test-image: test-tools
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes and not real_nodes"
+
+test-kernel: test-tools
+	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v tests/kernel
+
+test-emulated: test-tools
+	@$(IMAGE_PYTEST) $(LONG) tests/emulated
+
+test-cluster: test-tools
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "slow and not real_kubernetes and not real_nodes" tests/cluster
+
+test-cluster-real: test-tools nodes
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "real_kubernetes or real_nodes" tests/cluster
+
+test-faults: test-tools kube
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) tests/faults
+
+test-components: test-tools nodes
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) $(addprefix --ignore=,$(MATRICES) $(OWN_PARTS))
+
+test-install: test-tools nodes image
+	@$(IMAGE_PYTEST) $(LONG) tests/install --ignore=tests/install/test_upgrade.py
+
+test-upgrade: test-tools nodes image
+	@$(IMAGE_PYTEST) -s $(LONG) tests/install/test_upgrade.py
+
+test-conformance: test-tools
+	@kubernetes/build.sh conformance
+	@$(IMAGE_PYTEST) $(LONG) tests/conformance
+
+test-matrices: test-tools
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) --timeout 1800 $(MATRICES)
+
+test-properties: test-tools
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(RANDOM_EXAMPLES) $(MATRICES)
+
+test-properties-live: test-tools
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(RANDOM_EXAMPLES) $(addprefix --ignore=,$(MATRICES))
+
+test-live:
+	@$(MAKE) --no-print-directory --keep-going $(filter-out test-matrices test-properties,$(PARTS))
 
 lint: $(VENV)/.installed
 	@$(BIN)/ruff check ovnbridge lab tests tools bench
@@ -91,7 +128,7 @@ nodes: system
 
 conformance: system $(VENV)/.installed $(SHIM)
 	@kubernetes/build.sh conformance
-	@$(BIN)/python -m ovnbridge_lab.conformance --kube-proxy $(KUBE_PROXY)
+	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $(KUBE_PROXY)
 
 # The same tests, on nodes where this image and this chart were installed as a user installs them.
 conformance-installed: system $(VENV)/.installed $(SHIM) image

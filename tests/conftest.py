@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import sys
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -36,6 +37,25 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None, object, object]:
+    """A test fails when OVN logs a defect in one of its labs."""
+    try:
+        result = yield
+    except BaseException as error:
+        for line in _complaints():
+            error.add_note(f"OVN logged: {line}")
+        raise
+    if lines := _complaints():
+        pytest.fail("OVN logged:\n" + "\n".join(lines[:20]), pytrace=False)
+    return result
+
+
+def _complaints() -> list[str]:
+    module = sys.modules.get("ovnbridge_lab.complaints")  # most tests have no lab
+    return module.unreported() if module else []
 
 
 @pytest.fixture(autouse=True)

@@ -116,6 +116,13 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
         default="none",
         help="Services on nodes that run containers: kube-proxy, or ovnbridge itself (default)",
     )
+    parser.add_argument(
+        "--datapath",
+        choices=("userspace", "kernel"),
+        default="userspace",
+        help="of Open vSwitch; without the module openvswitch, a kernel lab runs in an emulated machine",
+    )
+    parser.add_argument("--tunnel", choices=("geneve", "vxlan"), default="geneve", help="the encapsulation")
     parser.add_argument("--ovs-root", default="", metavar="DIR", help="take OVS and OVN from this root directory")
     parser.add_argument("--network-cidr", default="10.16.0.0/16", metavar="CIDR[,CIDR]", help="addresses of pods")
     parser.add_argument(
@@ -167,6 +174,8 @@ def _make(values: argparse.Namespace) -> Lab:
         nodes_run=values.nodes_run,
         kube_proxy=values.kube_proxy,
         ovs_root=values.ovs_root or None,
+        datapath=values.datapath,
+        tunnel=values.tunnel,
         controller_args=values.controller_arg,
         cni_args=values.cni_arg,
         controller=not values.no_controller,
@@ -188,6 +197,7 @@ async def _start(lab: Lab) -> None:
 
 
 async def _up(values: argparse.Namespace) -> int:
+    _emulate_if_needed(values, shell=True)
     lab = _make(values)
     try:
         await _start(lab)
@@ -195,6 +205,14 @@ async def _up(values: argparse.Namespace) -> int:
     finally:
         await lab.stop()
     return 0
+
+
+def _emulate_if_needed(values: argparse.Namespace, *, shell: bool) -> None:
+    """Continue in an emulated machine when the lab needs a kernel module that this host lacks."""
+    from ovnbridge_lab import emulation
+
+    if values.datapath == "kernel" and not emulation.kernel_datapath():
+        emulation.repeat_command(values.name, shell=shell)
 
 
 def _leave_up(lab: Lab) -> None:
@@ -323,6 +341,7 @@ def _become(prefix: tuple[str, ...], command: list[str]) -> int:
 async def _run(values: argparse.Namespace) -> int:
     from ovnbridge_lab.show import run_manifests
 
+    _emulate_if_needed(values, shell=values.keep)
     lab = _make(values)
     await _start(lab)
     try:

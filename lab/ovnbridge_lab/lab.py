@@ -18,6 +18,7 @@ import msgspec
 from ovnbridge.model.resource import EVENT, POD, Resource
 from ovnbridge_lab import kubernetes as control_plane
 from ovnbridge_lab.client import Client, Object
+from ovnbridge_lab.complaints import Complaints
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.launch import Launcher
 from ovnbridge_lab.matrix import Matrix
@@ -96,6 +97,8 @@ class Lab:
         nodes_run: str = "stand-ins",
         kube_proxy: str = "none",
         network: Network | None = None,
+        datapath: str = "userspace",
+        tunnel: str = "geneve",
         progress: Callable[[dict[str, Any]], None] | None = None,
     ) -> None:
         self.options = LabOptions(
@@ -111,8 +114,11 @@ class Lab:
             nodes_run=nodes_run,
             kube_proxy=kube_proxy,
             network=network or Network(),
+            datapath=datapath,
+            tunnel=tunnel,
         )
         self._progress = progress
+        self._logs = Complaints()
         self._launcher: Launcher | None = None
         self._attached: Remote | None = None
         self._client: Client | None = None
@@ -126,19 +132,26 @@ class Lab:
         # Another version may have made the lab: what it does not know has its default, what we do not know is left out.
         lab.options = msgspec.convert(status["options"], LabOptions)
         lab._attached = remote
+        lab._logs = Complaints(remote.paths.logs, remote.paths.disk)
         return lab
 
     async def start(self) -> None:
         launcher = Launcher(self.options)
         self._launcher = launcher
         await launcher.start(self._progress)
+        self._logs = Complaints(launcher.paths.logs, launcher.paths.disk)
         self._attached = Remote(self.options.name)
 
     async def stop(self) -> None:
         """Ends it, and returns when nothing is left. A lab that was only attached stays up."""
         await self.close()
         if self._launcher is not None:
+            self.complaints()
             await self._launcher.stop()
+
+    def complaints(self) -> list[str]:
+        """Lines of OVN's logs that report a defect, from the lab's start on. They stay readable after its end."""
+        return self._logs.read()
 
     async def close(self) -> None:
         """Lets go of it."""
@@ -339,7 +352,16 @@ class Lab:
 
     async def appctl(self, node: str, target: str, *arguments: str) -> str:
         """ovs-appctl to `ovs-vswitchd` or `ovn-controller` of a node."""
-        return await self._tool(node, "ovs-appctl", "-t", target, *arguments)
+        fixed = self.remote.paths.node(node) / "run" / f"{target}.ctl"  # as `ovnbridge ovn switch` names it
+        return await self._tool(node, "ovs-appctl", "-t", str(fixed) if fixed.exists() else target, *arguments)
+
+    async def power_off(self, node: str) -> None:
+        """Kill a node's daemons and reset its kernel state, as a reboot does. Needs the kernel datapath."""
+        await self.remote.ask(f"/components/{node}/power-off", {})
+
+    async def power_on(self, node: str) -> None:
+        """Start the daemons of a node after `power_off`."""
+        await self.remote.ask(f"/components/{node}/power-on", {})
 
     async def _database(self, kind: str, program: str, arguments: Sequence[str]) -> str:
         if self.options.ovn == "raft3":

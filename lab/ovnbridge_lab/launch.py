@@ -27,6 +27,7 @@ import orjson
 import ovnbridge
 import ovnbridge_lab
 from ovnbridge_lab import paths as lab_paths
+from ovnbridge_lab.emulation import kernel_datapath
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.ovn import check_programs
@@ -84,6 +85,8 @@ class Launcher:
             if shutil.which(program) is None:
                 raise LabError(f"the {program} command is not installed")
         check_programs(self._options.ovs_root)
+        if self._options.datapath == "kernel" and not kernel_datapath():
+            raise LabError("this kernel has no module openvswitch: run the command inside tools/emulated")
         lock = lab_paths.claim(self.paths)
         try:
             reports = self._spawn(lock)

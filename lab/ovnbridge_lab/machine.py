@@ -38,7 +38,9 @@ done
 ip link set lo up
 cd /proc/sys/net
 for key in ipv4/ip_forward ipv6/conf/all/forwarding; do echo 1 > $key; done
-for key in ipv4/conf/all/rp_filter ipv4/conf/default/rp_filter; do echo 0 > $key; done
+# Nodes have the strict reverse path filter of RHEL and its relatives.
+case $1 in node*) filter=1 ;; *) filter=0 ;; esac
+for key in ipv4/conf/*/rp_filter; do echo $filter > $key; done
 for key in ipv6/conf/all/accept_dad ipv6/conf/default/accept_dad; do echo 0 > $key; done
 cd /
 echo ready
@@ -59,6 +61,7 @@ if ! mount -n -t overlay -o lowerdir=/,upperdir=/run/pods/upper,workdir=/run/pod
   cp /etc/hosts hosts
   mount -n --bind hosts root/etc/hosts
 fi
+if mountpoint -q /usr; then mount -n --bind /usr root/usr && mount -n -o remount,bind,ro root/usr; fi
 for directory in proc sys dev; do mount -n --rbind /$directory root/$directory; done
 mount -n -t tmpfs tmpfs root/tmp
 mount -n -t tmpfs tmpfs root/run
@@ -173,8 +176,13 @@ async def address_machines(options: LabOptions, holders: Mapping[str, Holder]) -
 async def address_bare_nodes(options: LabOptions) -> None:
     """Nodes of a lab without OVN: their address on eth0, and one of the external network on eth1."""
     for number, name in enumerate(options.node_names, 1):
-        lines = [f"link set {link} up" for link in ("eth0", "eth1")]
-        lines += [f"addr add {interface} dev eth0 nodad" for interface in options.node_interfaces(number)]
-        lines.append(f"addr add {options.external_host(100 + number)} dev eth1")
-        lines += [f"route add default via {address} dev eth0" for address in options.router_addresses]
-        await run("ip", "-netns", name, "-batch", "-", stdin="\n".join(lines) + "\n")
+        external = f"addr add {options.external_host(100 + number)} dev eth1\n"
+        await run("ip", "-netns", name, "-batch", "-", stdin=node_addressing(options, number) + external)
+
+
+def node_addressing(options: LabOptions, number: int) -> str:
+    """Input for `ip -batch`: what a node's own network configuration does at boot."""
+    lines = [f"link set {link} up" for link in ("eth0", "eth1")]
+    lines += [f"addr replace {interface} dev eth0 nodad" for interface in options.node_interfaces(number)]
+    lines += [f"route replace default via {address} dev eth0" for address in options.router_addresses]
+    return "\n".join(lines) + "\n"

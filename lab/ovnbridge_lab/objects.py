@@ -15,8 +15,9 @@ from ovnbridge_lab.cluster import API_PORT
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.moments import now
 from ovnbridge_lab.options import LabOptions
+from ovnbridge_lab.processes import SLOWDOWN
 
-_ESTABLISHED_TIMEOUT = 30.0
+_ESTABLISHED_TIMEOUT = 30.0 * SLOWDOWN
 _SERVICE_ACCOUNTS = ("ovn", "ovn-ovs", "kube-ovn-cni", "kube-ovn-app")
 
 

@@ -42,6 +42,9 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     """What runs the pods: stand-ins for kubelet and programs, or `containers`, with the real kubelet."""
     kube_proxy: str = "none"
     network: Network = Network()
+    datapath: str = "userspace"
+    """Of Open vSwitch: `userspace`, or `kernel`, which needs the module openvswitch."""
+    tunnel: str = "geneve"
 
     @property
     def real_nodes(self) -> bool:
@@ -64,7 +67,7 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
         return (*own, *self._with_prefix(10)[1:])
 
     def node_addresses(self, number: int) -> tuple[str, ...]:
-        """InternalIPs of `node<number>`, on br-phy: IPv4, and IPv6 when pods have it."""
+        """InternalIPs of `node<number>`, on br-phy or eth0: IPv4, and IPv6 when pods have it."""
         return self._underlay_hosts(100 + number)
 
     def node_interfaces(self, number: int) -> tuple[str, ...]:
@@ -138,6 +141,12 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
             raise LabError(f"nodes run {self.nodes_run!r}: stand-ins or containers")
         if self.kube_proxy not in {"none", "nftables", "iptables"}:
             raise LabError(f"kube-proxy {self.kube_proxy!r}: nftables, iptables or none")
+        if self.datapath not in {"userspace", "kernel"}:
+            raise LabError(f"datapath {self.datapath!r}: userspace or kernel")
+        if self.tunnel not in {"geneve", "vxlan"}:
+            raise LabError(f"tunnel {self.tunnel!r}: geneve or vxlan")
+        if self.datapath == "kernel" and self.ovs_root:
+            raise LabError("--datapath kernel does not work with --ovs-root; use tools/with-image-programs")
         if self.real_nodes and self.kubernetes != "real":
             raise LabError("nodes that run containers need a real control plane (--kubernetes real)")
         if not self.real_nodes and (self.ovn == "none" or self.kube_proxy != "none"):

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from ovnbridge_lab.errors import LabError
-from ovnbridge_lab.machine import Holder
+from ovnbridge_lab.machine import Holder, node_addressing
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.paths import LabPaths
-from ovnbridge_lab.processes import Component, run, wait_for_socket
+from ovnbridge_lab.processes import SLOWDOWN, Component, run, wait_for_socket
 
 NORTHBOUND_PORT = 6641
 SOUTHBOUND_PORT = 6642
@@ -27,7 +28,7 @@ _DATABASES = {
 }
 _PROGRAMS = ("ovsdb-tool", "ovsdb-server", "ovs-vswitchd", "ovs-vsctl", "ovn-northd", "ovn-controller", "ovn-nbctl")
 _QUIET = "-vconsole:off"
-_START_TIMEOUT = 30.0
+_START_TIMEOUT = 30.0 * SLOWDOWN
 
 
 def check_programs(ovs_root: str) -> None:
@@ -162,7 +163,7 @@ class Daemons:
         await wait_for_socket(socket, component, _START_TIMEOUT)
 
     async def start_node(self, name: str, number: int, holder: Holder) -> None:
-        """The switch database, the switch and ovn-controller, and the node's address on br-phy."""
+        """The switch database, the switch and ovn-controller, and the node's address: on br-phy, or on eth0."""
         directory = self._paths.node(name) / "run"
         environment = self.environment(self._paths.node(name))
         database = f"unix:{directory}/db.sock"
@@ -195,6 +196,11 @@ class Daemons:
         await server.start()
         await wait_for_socket(directory / "db.sock", server, _START_TIMEOUT)
         await switch_command("--no-wait", "init", "--", "set", "Open_vSwitch", ".", *self._start_settings(name, number))
+        if self._options.datapath == "kernel":
+            await run("ip", "-netns", name, "-batch", "-", stdin=node_addressing(self._options, number))
+            await self._register(self._product_switch(name, holder)).start()
+            await daemon("ovn-controller", database).start()
+            return
         await daemon("ovs-vswitchd", database, "--disable-system", label="vswitchd").start()
         await switch_command(*_switches("br-phy", "eth0"), "--", *_switches("br-ex", "eth1"))
         lines = [f"link set {link} up" for link in ("eth0", "eth1", "br-phy", "br-ex")]
@@ -203,8 +209,15 @@ class Daemons:
         await run("ip", "-netns", name, "-batch", "-", stdin="\n".join(lines) + "\n")
         await daemon("ovn-controller", database).start()
 
+    def _product_switch(self, name: str, holder: Holder) -> Component:
+        """ovs-vswitchd as the DaemonSet ovs-ovn runs it."""
+        directory, label = self._paths.node(name), f"vswitchd-{name}"
+        settings = {"OVS_DBDIR": str(directory / "etc"), "NODE_NAME": name, "TUNNEL_TYPE": self._options.tunnel}
+        command = holder.enter(sys.executable, "-m", "ovnbridge.ovn", "switch")
+        return Component(label, command, log=self._paths.log(label), environment=self.environment(directory) | settings)
+
     def _start_settings(self, name: str, number: int) -> list[str]:
-        """What Kube-OVN's start-ovs.sh sets, and the userspace datapath. The rest is the node role's to write."""
+        """What Kube-OVN's start-ovs.sh sets, and the datapath. The rest is the node role's to write."""
         identifiers = {
             "system-id": name,
             "hostname": name,
@@ -212,9 +225,10 @@ class Daemons:
             "ovn-remote-probe-interval": "10000",
             "ovn-openflow-probe-interval": "180",
             "ovn-match-northd-version": "true",
-            "ovn-encap-type": "geneve",
-            "ovn-bridge-datapath-type": "netdev",
+            "ovn-encap-type": self._options.tunnel,
         }
+        if self._options.datapath == "userspace":
+            identifiers["ovn-bridge-datapath-type"] = "netdev"
         if not self._options.cni:
             identifiers["ovn-encap-ip"] = self._options.node_addresses(number)[0]
         return [f'external_ids:{key}="{value}"' for key, value in identifiers.items()]

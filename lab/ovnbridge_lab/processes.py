@@ -17,7 +17,9 @@ from pathlib import Path
 
 from ovnbridge_lab.errors import LabError
 
-_STOP_GRACE = 5.0
+SLOWDOWN = float(os.environ.get("OVNBRIDGE_LAB_SLOWDOWN", "1"))
+"""Factor for the lab's time-outs. `tools/emulated` sets it, since an emulated processor is much slower."""
+_STOP_GRACE = 5.0 * SLOWDOWN
 _TAIL_BYTES = 4096
 _CRASHES = (-signal.SIGABRT, -signal.SIGSEGV)
 
@@ -149,10 +151,10 @@ async def complete(
         start_new_session=True,
     )
     try:
-        async with asyncio.timeout(timeout):
+        async with asyncio.timeout(timeout * SLOWDOWN):
             out, error = await process.communicate(None if stdin is None else stdin.encode())
     except TimeoutError:
-        raise LabError(f"{' '.join(command)}: no end after {timeout:g} s") from None
+        raise LabError(f"{' '.join(command)}: no end after {timeout * SLOWDOWN:g} s") from None
     finally:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):

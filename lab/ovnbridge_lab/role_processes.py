@@ -41,6 +41,7 @@ def network_flags(options: LabOptions) -> tuple[str, ...]:
         f"--node-switch-cidr={network.join}",
         f"--service-cluster-ip-range={network.services}",
         "--vpc-source-routes=false",  # the distribution's OVN has not Kube-OVN's patches
+        *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
         *options.controller_args,
     )
 
@@ -57,6 +58,7 @@ def node_agent(options: LabOptions, paths: LabPaths, name: str, number: int, hol
         f"--cni-bin-dir={paths.cni_binaries(name)}",
         f"--service-cluster-ip-range={options.network.services}",
         f"--kube-proxy-replacement={str(options.kube_proxy == 'none').lower()}",
+        *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
         *options.cni_args,
     )
     environment = _environment(f"kube-ovn-cni-{name}", name, options.node_addresses(number))

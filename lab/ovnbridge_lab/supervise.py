@@ -24,7 +24,7 @@ import orjson
 import structlog
 
 from ovnbridge.model.resource import POD
-from ovnbridge_lab import machine, outside, role_processes
+from ovnbridge_lab import machine, outside, power, role_processes
 from ovnbridge_lab.client import Client
 from ovnbridge_lab.cluster import Cluster, RealCluster
 from ovnbridge_lab.control import ControlServer
@@ -39,13 +39,13 @@ from ovnbridge_lab.objects import create_objects
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.ovn import Daemons
 from ovnbridge_lab.paths import LabPaths
-from ovnbridge_lab.processes import Component, wait_ready
+from ovnbridge_lab.processes import SLOWDOWN, Component, wait_ready
 from ovnbridge_lab.reach import reach
 from ovnbridge_lab.tasks import Tasks
 from ovnbridge_lab.workloads import start_workloads
 from ovnbridge_lab.workloads.names import ServiceNames
 
-_ROLES_TIMEOUT = 60.0
+_ROLES_TIMEOUT = 60.0 * SLOWDOWN
 
 
 class Supervisor:
@@ -240,6 +240,9 @@ class Supervisor:
         return {pod: words for kubelet in self._kubelets.values() for pod, words in kubelet.words().items()}
 
     async def component(self, name: str, action: str, number: int) -> None:
+        if action in {"power-off", "power-on"}:
+            await power.switch(self._options, self._components, self._holders, name, on=action == "power-on")
+            return
         if action not in {"kill", "start", "stop", "restart"}:
             raise LabError(f"unknown action {action}")
         if action == "restart":

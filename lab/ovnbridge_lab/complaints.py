@@ -1,0 +1,72 @@
+"""Finds the lines of OVN's and Open vSwitch's logs that report a defect. The daemons often go on after one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+_DEFECT: Final = re.compile(
+    r"\|EMER\||assertion .* failed|SIG(?:ABRT|SEGV) detected|killed \((?:Aborted|Segmentation)"
+    r"|ended with status -11|error parsing (?:match|actions)|tunnel (?:ids|keys) exhausted"
+)
+_KNOWN: Final = re.compile(r"lib/conntrack\.c:\d+: assertion .* failed")
+"""The one exception: the userspace connection tracker of Open vSwitch 3.1 fails this under load."""
+_DAEMONS: Final = re.compile(r"(?:[ns]b\d*|northd|(?:ovsdb|vswitchd|ovn-controller)-.*)\.log")
+_POD_LOGS: Final = "*/var/log/pods/kube-system_ov[ns]-*/*/*.log"
+
+_readers: Final[list[Complaints]] = []
+
+
+def is_complaint(line: str) -> bool:
+    """Whether a line of a daemon's log reports a defect."""
+    return bool(_DEFECT.search(line)) and not _KNOWN.search(line)
+
+
+class Complaints:
+    """Reads the logs of one lab, each line once: those of its daemons, and of OVN's pods on real nodes."""
+
+    def __init__(self, logs: Path | None = None, disk: Path | None = None) -> None:
+        self._logs, self._disk = logs, disk
+        self._offsets: dict[Path, int] = {}
+        self._found: list[str] = []
+        self._reported = 0
+        if logs is not None:
+            _readers.append(self)
+
+    def read(self) -> list[str]:
+        """All complaints so far, each with the name of its log."""
+        for file in self._files():
+            try:
+                with file.open("rb") as log:
+                    log.seek(self._offsets.get(file, 0))
+                    text, end, _ = log.read().rpartition(b"\n")
+            except FileNotFoundError:  # the kubelet removed it
+                continue
+            self._offsets[file] = self._offsets.get(file, 0) + len(text) + len(end)
+            lines = text.decode(errors="replace").splitlines()
+            self._found += [f"{file.name}: {line}" for line in lines if is_complaint(line)]
+        return list(self._found)
+
+    def unreported(self) -> list[str]:
+        """The complaints since the last call."""
+        new, self._reported = self.read()[self._reported :], len(self._found)
+        return new
+
+    @property
+    def ended(self) -> bool:
+        """Whether the lab is gone."""
+        return self._logs is None or not self._logs.exists()
+
+    def _files(self) -> Iterator[Path]:
+        if self._logs is not None and self._disk is not None:
+            yield from (file for file in self._logs.glob("*.log") if _DAEMONS.fullmatch(file.name))
+            yield from self._disk.glob(_POD_LOGS)
+
+
+def unreported() -> list[str]:
+    """The complaints since the last call, of all labs that this process has started or attached to."""
+    lines = [line for reader in _readers for line in reader.unreported()]
+    _readers[:] = [reader for reader in _readers if not reader.ended]
+    return lines
