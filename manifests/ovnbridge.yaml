@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (c795608f322b0023) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (f97d1080afa6b271) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6659,11 +6659,8 @@ spec:
             - --cni-conf-name=01-kube-ovn.conflist
             - --iface=
             - --network-type=geneve
-            - --default-provider-name=provider
-            - --default-interface-name=
             - --service-cluster-ip-range=10.96.0.0/12
             - --cluster-router=ovn-cluster
-            - --node-switch=join
             - --set-vxlan-tx-off=false
             - --enable-tproxy=false
             - --enable-ovn-ipsec=false

@@ -57,8 +57,7 @@ async def get(lab: Lab, *words: str) -> Any:
 async def rolled_out(lab: Lab) -> None:
     """Wait for every replica. `helm --wait` accepts as many unready pods as a rolling update may have."""
     for name in (await lab.kubectl("-n", "kube-system", "get", "deploy,ds", "-o", "name")).split():
-        if (await get(lab, "-n", "kube-system", name))["spec"].get("updateStrategy", {}).get("type") != "OnDelete":
-            await lab.kubectl("-n", "kube-system", "rollout", "status", name, "--timeout=240s", timeout=250)
+        await lab.kubectl("-n", "kube-system", "rollout", "status", name, "--timeout=240s", timeout=250)
 
 
 async def pods_reach_each_other(lab: Lab, prefix: str, subnet: str) -> None:

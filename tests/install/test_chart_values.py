@@ -140,6 +140,13 @@ def test_a_value_that_cannot_work_fails_by_name(chart: Chart, values: dict[str, 
     assert message in chart.render(nested(values)).error
 
 
+def test_values_choose_the_nodes_and_the_update_strategy_of_open_vswitch(chart: Chart) -> None:
+    rendered = chart.render(nested({"ovs-ovn.updateStrategy.type": "OnDelete", "ovsOvn.nodeSelector": {"net": "ovn"}}))
+    assert rendered.find("ovs-ovn")["spec"]["updateStrategy"] == {"type": "OnDelete"}
+    for name in ("ovs-ovn", "ovn-controller"):
+        assert rendered.pods[name]["nodeSelector"] == {"kubernetes.io/os": "linux", "net": "ovn"}
+
+
 def test_the_string_false_disables_a_component(chart: Chart) -> None:
     rendered = chart.render({"ovnbridge": {"webhook": "false", "pinger": "false", "monitor": "false"}})
     assert not {one["metadata"]["name"] for one in rendered.objects} & {
