@@ -15,16 +15,19 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
+from ovnbridge.compile import tunnel_keys
 from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, config_maps
 from ovnbridge.controller.figures import publish
 from ovnbridge.engine.desired import RowKey, UnitKey
+from ovnbridge.engine.items import Event, ObjectItem
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import Connection
 from ovnbridge.kube.figures import figures as kubernetes_figures
 from ovnbridge.kube.lease import Elector, Leadership
 from ovnbridge.kube.writer import Writer
+from ovnbridge.model import unsupported
 from ovnbridge.model.crd.kinds import STATUS_WITH_OBJECT
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation
@@ -58,6 +61,12 @@ log = logger(__name__)
 
 _WRITE_SECONDS = 5.0
 _TABLES = {unit.name: unit.table for unit in FEATURES.units}
+
+
+def _sent(items: Iterable[ObjectItem]) -> list[ObjectItem]:
+    """Return the items whose events count as sent. After a takeover, no controller has sent those about limits."""
+    again = (unsupported.REASON, tunnel_keys.REASON)
+    return [item for item in items if not (isinstance(item, Event) and item.reason in again)]
 
 
 class LeadershipLost(Exception):
@@ -179,7 +188,7 @@ class Controller:
         self.leading, self._writer = True, writer
         try:
             wanted = self.state.engine.desired
-            writer.baseline((key, wanted.items(*key)) for key in wanted.object_keys() if not self._waits(*key))
+            writer.baseline((key, _sent(wanted.items(*key))) for key in wanted.object_keys() if not self._waits(*key))
             rows = Sinks(north, south)
             self.state.reactor.attach(rows=rows, objects=writer, actual_rows=self.state.owned_rows)
             async with asyncio.TaskGroup() as tasks:
