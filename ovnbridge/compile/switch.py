@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import dhcp, localnet, multicast, subnet_acl, subnet_conflict
+from ovnbridge.compile import dhcp, localnet, multicast, router_nodes, subnet_acl, subnet_conflict
 from ovnbridge.compile import subnet as subnets
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
@@ -125,6 +125,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
         # The name may have been an external port's; the default VPC's own is another feature's (spec D.18).
         members=() if view.name == opts.external_gateway_switch else ("gateway_chassis",),
     )
+    yield from router_nodes.rows(reader, view, lrp)
     yield uplink_port(lsp, view.name, lrp, reader.query(balanced, view.name))
     if not view.logical and view.vpc == opts.cluster_router:
         return  # an underlay subnet of the default VPC is entered by its U2O policies

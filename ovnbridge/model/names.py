@@ -22,6 +22,8 @@ LONGEST_NAME: Final = 253
 """Of an object's name."""
 
 NODE_ALLOCATED: Final = "ovn.kubernetes.io/allocated"
+ROUTER_NODES: Final = "ovnbridge.io/router-nodes"
+"""Annotation of an underlay Subnet: the nodes that may host its router port, the preferred one first."""
 ENCRYPTS: Final = "ovn.kubernetes.io/encrypts_tunnels"
 """Annotation of a Node whose agent has keys for encrypted tunnels, and a kernel and a daemon to use them."""
 NON_TUNNEL_IPS: Final = "ovnbridge.io/non-tunnel-ips"

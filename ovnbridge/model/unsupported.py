@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
 
-from ovnbridge.model.names import annotation
+from ovnbridge.model.names import ROUTER_NODES, annotation
 
 REASON: Final = "NotSupported"
 """Reason of the event and of the condition."""
@@ -299,8 +299,8 @@ SETTINGS: Final = (
         "Subnet",
         "spec.u2oInterconnection or spec.logicalGateway",
         "every node sends frames with the router's MAC address into the VLAN",
-        "Allow that address to move between the nodes' ports on the physical switches",
-        lambda subnet, _: _routed_underlay(subnet),
+        f"If the physical switches block an address that moves, set the annotation {ROUTER_NODES}",
+        lambda subnet, _: _routed_underlay(subnet) and not subnet.metadata.annotation(ROUTER_NODES),
     ),
     Setting(
         "Subnet",

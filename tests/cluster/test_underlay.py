@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import random
+import re
 import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -259,6 +260,43 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     await until(lambda: static(1), what="the router's entry back")
     await lab.kubectl("patch", "subnet", "flat", "--type=merge", "-p", '{"spec": {"u2oInterconnection": false}}')
     await until(lambda: static(0), what="the entry gone with the router")
+    await lab.kubectl("delete", "pod", *addresses)
+    for kind, name in (("subnet", "flat"), ("vlan", "v0"), ("provider-network", "net1")):
+        await lab.kubectl("delete", kind, name)
+    await moved(lab, "eth1")
+
+
+async def test_a_router_port_on_one_node_uses_its_mac_address_on_one_switch_port(lab: Lab) -> None:
+    apart = {"vlan": "v0", "excludeIps": [WIRE, *HOSTS.values()]}
+    subnet = made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, u2oInterconnection=True, **apart)
+    pods = [pod(f"{subnet}-{node}", node, subnet=subnet) for subnet in ("flat", "ovn-default") for node in HOSTS]
+    await apply(lab, NETWORK, made("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
+    addresses = {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
+    mac = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionMAC}")
+    pairs = [(f"ovn-default-{node}", to) for node in HOSTS for to in ("flat-node1", "flat-node2")]
+
+    async def sent_by(*nodes: str) -> bool:
+        """Return whether all pings are answered and exactly these nodes send frames with the router's address."""
+        await lab.node_exec("fabric", "nft", "flush chain netdev count frames")
+        for node in HOSTS:
+            rule = f'add rule netdev count frames iifname "x-{node}" ether saddr {mac} counter'
+            await lab.node_exec("fabric", "nft", rule)
+        for source, target in pairs:
+            if (await lab.exec(source, "ping", "-c2", "-i0.1", "-w2", addresses[target], check=False)).returncode:
+                return False
+        counted = (await lab.node_exec("fabric", "nft", "list chain netdev count frames")).stdout
+        return tuple(re.findall(r'"x-(\w+)".* packets [1-9]', counted)) == nodes
+
+    hook = "type filter hook ingress devices = { x-node1, x-node2 } priority 0;"
+    await lab.node_exec("fabric", "nft", f"add table netdev count; add chain netdev count frames {{ {hook} }}")
+    await until(lambda: sent_by("node1", "node2"), timeout=30, what="frames from both nodes")
+    for nodes in ("node2,node1", "node1,node2"):
+        await lab.kubectl("annotate", "--overwrite", "subnet", "flat", f"ovnbridge.io/router-nodes={nodes}")
+        active = nodes.partition(",")[0]
+        await until(lambda active=active: sent_by(active), timeout=30, what=f"frames from {active} alone")
+    await lab.kubectl("annotate", "subnet", "flat", "ovnbridge.io/router-nodes-")
+    await until(lambda: sent_by("node1", "node2"), timeout=30, what="frames from both nodes again")
+    await lab.node_exec("fabric", "nft", "delete table netdev count")
     await lab.kubectl("delete", "pod", *addresses)
     for kind, name in (("subnet", "flat"), ("vlan", "v0"), ("provider-network", "net1")):
         await lab.kubectl("delete", kind, name)

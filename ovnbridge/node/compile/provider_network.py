@@ -19,6 +19,7 @@ from ovnbridge.model.address import valid_mac
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.kernel import STATIC_MAC
+from ovnbridge.model.names import ROUTER_NODES
 from ovnbridge.model.ovn import VENDOR, Columns, Key
 from ovnbridge.model.resource import PROVIDER_NETWORK, SUBNET, VLAN
 from ovnbridge.node.compile.options import DATAPATH
@@ -164,6 +165,8 @@ def _router_mac(reader: Reader, name: str) -> Iterator[Item]:
     the wire would drop what the wire sends to the router here (spec B13)."""
     subnet, patch = reader.get(Subnet, name), localnet_patch_port(name)
     if subnet is None or not subnet.spec.u2o_interconnection or not reader.get(_PATCH_PORTS, patch):
+        return
+    if subnet.metadata.annotation(ROUTER_NODES):  # one node has the address, and the others must reach it by the wire
         return
     vlan, mac = reader.get(Vlan, subnet.spec.vlan), subnet.status.u2o_interconnection_mac
     if vlan is not None and valid_mac(mac):
