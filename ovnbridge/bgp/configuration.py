@@ -93,8 +93,18 @@ def neighbour(settings: Settings, peer: str) -> list[str]:
     if settings.both_families:
         about.append("capability extended-nexthop")
     if settings.bfd is not None:
-        about.append(f"bfd {settings.bfd.multiplier} {settings.bfd.min_rx} {settings.bfd.min_tx}")
+        about.append(_bfd(settings.bfd))
     return [f"router bgp {settings.local_as}", *(f"neighbor {peer} {text}" for text in about)]
+
+
+def bfd(settings: Settings, peer: str, *, enabled: bool) -> list[str]:
+    """Return the lines that turn BFD on or off for a configured neighbour."""
+    line = f"neighbor {peer} {_bfd(settings.bfd)}" if enabled and settings.bfd else f"no neighbor {peer} bfd"
+    return [f"router bgp {settings.local_as}", line]
+
+
+def _bfd(timers: Bfd) -> str:
+    return f"bfd {timers.multiplier} {timers.min_rx} {timers.min_tx}"
 
 
 def next_hops(settings: Settings, hops: Mapping[str, NextHop], before: Mapping[str, NextHop]) -> Iterator[str]:

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from ovnbridge.bgp import configuration
 from ovnbridge.bgp.configuration import NextHop, Settings
+from ovnbridge.model.address import shortest
 from ovnbridge.observe.log import logger
 from ovnbridge.settings import Unusable
 
@@ -28,6 +29,7 @@ _USER: Final = "frr"
 _ANSWER_SECONDS: Final = 30.0
 _START_SECONDS: Final = 10.0
 _END_SECONDS: Final = 3.0
+_IDLE_SECONDS: Final = 3.0
 _LIMIT: Final = 1 << 26
 
 
@@ -94,7 +96,7 @@ def _without_secrets(line: str) -> str:
 
 
 class Engine:
-    """bgpd, and with BFD zebra and bfdd, which it needs then."""
+    """Runs bgpd; also zebra for BFD or for both address families on one session, and bfdd for BFD."""
 
     def __init__(self, settings: Settings, directory: Path, programs: str = PROGRAMS) -> None:
         self._settings = settings
@@ -104,6 +106,8 @@ class Engine:
         self._bgpd: Vty | None = None
         self._bfdd: Vty | None = None
         self._hops: dict[str, NextHop] = {}
+        self._idle_since: dict[str, float] = {}
+        self._without_bfd: set[str] = set()
 
     @property
     def up(self) -> bool:
@@ -128,6 +132,8 @@ class Engine:
                 changed.clear()
                 await self._compare(wanted())
                 await self._tell_next_hops(dict(hops()))
+                if self._settings.bfd is not None:
+                    await self._restart_idle_sessions()
                 await self._pause(changed)
         finally:
             await self._stop()
@@ -149,6 +155,26 @@ class Engine:
                 if self._hops.get(peer) != hop:
                     log.info("next hop set", neighbour=peer, v4=hop.v4, v6=hop.v6)
             self._hops = hops
+
+    async def _restart_idle_sessions(self) -> None:
+        """Turn BFD off for a neighbour that stays Idle, and on again when its session is established.
+
+        FRR 10.3 does not start a BGP session while BFD is down, and many routers start BFD only after BGP.
+        """
+        assert self._bgpd is not None
+        now, sessions = asyncio.get_running_loop().time(), await self.sessions()
+        states = {peer: sessions.get(shortest(peer), {}).get("bgpState") for peer in self._settings.neighbours}
+        self._idle_since = {peer: self._idle_since.get(peer, now) for peer, state in states.items() if state == "Idle"}
+        for peer, state in states.items():
+            if peer in self._without_bfd:
+                if state == "Established":
+                    await self._bgpd.configure(configuration.bfd(self._settings, peer, enabled=True))
+                    self._without_bfd.remove(peer)
+            elif now - self._idle_since.get(peer, now) >= _IDLE_SECONDS:
+                log.info("BGP session is idle, connecting without BFD first", neighbour=peer)
+                await self._bgpd.configure(configuration.bfd(self._settings, peer, enabled=False))
+                await self._bgpd.show(f"clear bgp {peer}")
+                self._without_bfd.add(peer)
 
     async def _pause(self, changed: asyncio.Event) -> None:
         """Wait for a change, for 5 s at most, or for the end of a child, which raises VtyError."""
@@ -185,14 +211,15 @@ class Engine:
         shutil.rmtree(directory, ignore_errors=True)
         directory.mkdir(parents=True, mode=0o700)
         shutil.chown(directory, _USER, _USER)
-        if settings.bfd is not None:
+        # FRR 10 rejects IPv6 routes on an IPv4 session unless zebra reports a local IPv6 address.
+        with_zebra = settings.bfd is not None or settings.both_families
+        if with_zebra:
             await self._child("zebra")
             await _resolve_via_default(await self._connected("zebra"))
+        if settings.bfd is not None:
             await self._child("bfdd")
             self._bfdd = await self._connected("bfdd")
-            await self._child("bgpd", "-n", *(() if settings.passive else ("-p", "0")))
-        else:
-            await self._child("bgpd", "-n", "-Z", *(() if settings.passive else ("-p", "0")))
+        await self._child("bgpd", "-n", *(() if with_zebra else ("-Z",)), *(() if settings.passive else ("-p", "0")))
         self._bgpd = await self._connected("bgpd")
 
     async def _child(self, name: str, *arguments: str) -> None:
@@ -224,7 +251,7 @@ class Engine:
             if vty is not None:
                 vty.close()
         self._bgpd = self._bfdd = None
-        self._hops = {}
+        self._hops, self._idle_since, self._without_bfd = {}, {}, set()
         for name in reversed(self._children):
             child = self._children[name]
             if child.returncode is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import re
 import shutil
 import sys
@@ -60,6 +61,7 @@ def speaker(lab: Lab, node: str, *flags: str, neighbours: str = "172.30.0.1") ->
         *("env", f"POD_IP={address}", f"POD_IPS={address}", f"NODE_NAME={node}"),
         *(sys.executable, "-m", "ovnbridge", "--role=speaker", f"--kubeconfig={lab.remote.paths.nodes_kubeconfig}"),
         *(f"--neighbor-address={neighbours}", f"--neighbor-as={FAR_AS}", f"--cluster-as={OUR_AS}"),
+        *([f"--frr-dir={directory}"] if (directory := os.environ.get("OVNBRIDGE_TEST_FRR_DIR")) else []),
         *("--auth-password=secret", "--communities=64512:7", "--ebgp-multihop=2", *flags),
     )
 

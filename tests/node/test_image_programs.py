@@ -9,6 +9,7 @@ import asyncio
 import os
 import shlex
 import subprocess
+import sys
 import tempfile
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -146,3 +147,13 @@ async def test_the_nft_of_the_host_reads_the_rules_of_services(
         assert not keeper.problems
         listed = run("nft", "list", "ruleset")
     assert all(f"10.16.0.{n}:80" in listed for n in (2, 3, 4))
+
+
+@pytest.mark.timeout(600)
+def test_the_speaker_tests_pass_with_the_frr_of_the_image(frr: Path) -> None:
+    """They cover dynamic neighbours with BFD, both address families on one session, and graceful restart."""
+    root = Path(__file__).parents[2]
+    command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "tests/cluster/test_speaker.py"]
+    environment = os.environ | {"OVNBRIDGE_TEST_FRR_DIR": str(frr)}
+    done = subprocess.run(command, cwd=root, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout
