@@ -228,7 +228,11 @@ def test_equal_routes_share_the_load(ovn: Ovn) -> None:
         at("b", "s1", "10.17.0.12"),
         at("c", "s1", "10.17.0.13", "n-2"),
     )
-    assert any("198.51.100.0/24" in f["match"] and "select(1, 2)" in f["actions"] for f in ovn.flows("v1"))
+    (chosen,) = {f["actions"] for f in ovn.flows("v1") if "198.51.100.0/24" in f["match"] and "select(" in f["actions"]}
+    assert "(1, 2)" in chosen
+    assert ('hash_fields="ip_src"' in chosen) == ovn.database.schema.has_column(
+        "Logical_Router_Static_Route", "selection_fields"
+    )
     assert ovn.trace("a.app", OUTSIDE).ports in {("b.app",), ("c.app",)}
 
 
