@@ -189,6 +189,7 @@ def test_a_route_is_used_while_its_bfd_session_is_up(ovn: Ovn) -> None:
     """Two next hops, each with a session that somebody made; ovn-controller's part is played here."""
     hops = {"10.30.0.254": "gw.app", "10.31.0.12": "a2.app"}
     sessions = {hop: f"0000000{number}-0000-4000-8000-000000000000" for number, hop in enumerate(hops)}
+    cluster = cluster_of(ovn, *tenants({}, {}))  # ovn-northd 26.03.1 crashes on a session whose port does not exist
     for hop, (port, uuid) in zip(hops, zip(("va-a-1", "va-a-2"), sessions.values())):
         row = {"logical_port": port, "dst_ip": hop}
         ovn.database.transact([{"op": "insert", "table": "BFD", "uuid": uuid, "row": row}])
@@ -196,7 +197,7 @@ def test_a_route_is_used_while_its_bfd_session_is_up(ovn: Ovn) -> None:
         {"cidr": "198.51.100.0/24", "nextHopIP": hop, "bfdId": uuid, "ecmpMode": "ecmp_symmetric_reply"}
         for hop, uuid in sessions.items()
     ]
-    cluster = cluster_of(ovn, *tenants({"staticRoutes": routes}, {}))
+    cluster.apply(*tenants({"staticRoutes": routes}, {})[:1]).run()
     for state, first in (("down", False), ("up", True), ("down", False)):
         ovn.bfd("10.30.0.254", state)
         ovn.bfd("10.31.0.12", "down" if state == "up" else "up")
