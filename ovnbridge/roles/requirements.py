@@ -22,7 +22,7 @@ from ovnbridge.settings import Unusable
 
 log = logger(__name__)
 
-MINIMUM_KUBERNETES: Final = (1, 30)
+MINIMUM_KUBERNETES: Final = (1, 32)
 MINIMUM_KERNEL: Final = (5, 4)
 
 
