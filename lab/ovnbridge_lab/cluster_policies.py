@@ -85,6 +85,9 @@ async def _main(values: argparse.Namespace) -> int:
         await lab.stop()
     print(f"{table({'cluster policies': found}, passing.names)}\n\nlog: {values.log}")
     before = set(passing.names)
+    if complaints := lab.complaints():
+        print("OVN logged defects:", *complaints, sep="\n")
+        return 1
     if values.accept:
         passing.add(found)
     return 1 if any(result.outcome == "failed" and result.name in before for result in found) else 0

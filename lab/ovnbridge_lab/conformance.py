@@ -198,6 +198,9 @@ async def _main(values: argparse.Namespace) -> int:
             crashed = list(crashes(lab.remote.paths.logs))
         await lab.stop()
     print(f"\n{table(found, passing.names)}\n\nlogs and JUnit reports: {values.report}", *crashed, sep="\n")
+    if complaints := lab.complaints():
+        print("OVN logged defects:", *complaints, sep="\n")
+        return 1
     every = [result for tests in found.values() for result in tests]
     before = passing.names
     new = [result for result in every if result.outcome == "passed" and result.name not in before]

@@ -115,7 +115,7 @@ def version_mismatches(facts: Facts) -> Iterator[Finding]:
     """Nodes whose ovn-controller processes no change, because its version is not northd's."""
     for name, node in sorted(facts.all("Node").items()):
         if mismatch := node.metadata.annotation(VERSION_MISMATCH):
-            message = f"{mismatch}: no new pod starts there, and Services and policies are not updated"
+            message = f"{mismatch}: new pods and changes of Services and policies may wait there"
             action = "finish the rollout of ovn-central, ovs-ovn and ovn-controller with one image"
             yield Finding("ovn-version-mismatch", "error", (f"Node {name}",), message, action)
 

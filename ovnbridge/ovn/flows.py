@@ -69,6 +69,12 @@ class SavedFlows:
         """Raises ToolError until ovs-vswitchd serves the bridge."""
         self._ofctl("dump-aggregate", self._bridge)
 
+    def bridge_is_empty(self) -> bool:
+        """Whether the bridge is missing, or has at most the flow that drops everything. Raises ToolError."""
+        if not Path(self._bridge.removeprefix("unix:")).exists():
+            return True
+        return bool(re.search(r"flow_count=[01]\b", self._ofctl("dump-aggregate", self._bridge)))
+
     def restore(self) -> None:
         """Install the saved state. Flows refer to the other parts, so they come last. Raises ToolError."""
         if tlv := (self._directory / "tlv").read_text():

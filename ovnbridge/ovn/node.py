@@ -207,6 +207,8 @@ class OvnController:
         self._certificate: NodeCertificate | None = None
         self._release = ""
         self._mismatch: str | None = None
+        self._ahead: bool | None = None
+        """Whether ovn-controller works although northd is older."""
         self._compared = -math.inf
         self._saved = -math.inf
 
@@ -222,8 +224,10 @@ class OvnController:
             self._certificate = NodeCertificate(system_id())
             wait_for("this node's certificate, which ovnbridge's controller signs", self._certificate.have, 1.0)
         wait_for("an address of the southbound database", self._follow_members, 1.0)
-        with contextlib.suppress(ToolError):  # ovn-controller also starts while SB is away
+        try:
             self._compare_versions()
+        except ToolError:  # ovn-controller starts all the same, but its rollout must wait
+            self._publish("ovn-controller has not reached the southbound database to compare its version")
         return [*_started("ovn-controller"), *tls.options(), _remote()]
 
     def look_after(self) -> bool:
@@ -250,6 +254,8 @@ class OvnController:
         sockets = (directory / "ovn-controller.ctl", *directory.glob("ovs-vswitchd.*.ctl"))
         if not any(map(_answers, sockets)):
             _version(directory / "ovs-vswitchd.ctl")
+            if _vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}"):
+                raise ToolError("it restores its flows")
             return
         problem = "an older ovs-ovn pod still runs its own ovn-controller"
         self._publish(problem)
@@ -259,7 +265,16 @@ class OvnController:
         raise ToolError(problem)
 
     def _compare_versions(self) -> None:
-        self._publish(versions.mismatch(self._release, versions.northd_version(_southbound_remotes(self._told))))
+        northd = versions.northd_version(_southbound_remotes(self._told))
+        mismatch = versions.mismatch(self._release, northd)
+        # The version check protects installed flows. A bridge without any, as after a reboot, forwards nothing until
+        # northd is upgraded, so there a newer ovn-controller goes first, as in OVN's rolling upgrade.
+        ahead = bool(mismatch) and versions.newer(self._release, northd)
+        ahead = ahead and (bool(self._ahead) or SavedFlows(run_directory()).bridge_is_empty())
+        if ahead != self._ahead:
+            _set_or_remove("external_ids", "ovn-match-northd-version", str(not ahead).lower())
+            self._ahead = ahead
+        self._publish(mismatch)
         self._compared = time.monotonic()
 
     def _publish(self, mismatch: str) -> None:

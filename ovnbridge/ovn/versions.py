@@ -7,6 +7,7 @@ reports that only in its log, so ovnbridge compares them too and publishes the r
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -37,6 +38,12 @@ def northd_version(remotes: Iterable[str]) -> str:
 def release(version_output: str) -> str:
     """The release in what `ovn-controller --version` prints."""
     return version_output.splitlines()[0].split()[-1]
+
+
+def newer(one: str, other: str) -> bool:
+    """Whether a release such as 26.03.1 follows another, which may have a suffix such as +g1a2b3c."""
+    numbers = [[int(part) for part in re.findall(r"\d+", text)[:3]] for text in (one, other)]
+    return numbers[0] > numbers[1]
 
 
 def mismatch(controller: str, northd: str) -> str:

@@ -75,6 +75,7 @@ class Node:
         self.vsctl("add-br", "br-int", "--", "set", "Bridge", "br-int", "datapath_type=netdev", "fail_mode=secure")
         for command, argument in PIPELINE.items():
             self.run("ovs-ofctl", "-O", "OpenFlow15", command, "br-int", argument)
+        self.run("ovs-ofctl", "add-flow", "br-int", "table=9,actions=drop")
         return self.pipeline()
 
     def pipeline(self):
@@ -103,6 +104,8 @@ class Node:
 def node():
     with TemporaryDirectory() as directory:  # a socket's path must be short
         node = Node(Path(directory))
+        if "--unixctl" not in node.run("ovn-controller", "--help"):
+            node.emulate_unixctl()
         node.container("switch-db", "prlimit", "--nofile=256:")
         node.vsctl("--no-wait", "init")
         yield node
@@ -138,8 +141,6 @@ def test_a_daemon_may_open_more_files_than_the_soft_limit_of_its_container(node)
 
 def test_ovn_controller_takes_over_from_the_pod_of_kube_ovn(node):
     """Kube-OVN's ovs-vswitchd has its process ID in the name of its socket, and ends without saving flows for us."""
-    if "--unixctl" not in node.run("ovn-controller", "--help"):
-        node.emulate_unixctl()
     older = node.start("ovs-vswitchd", "--disable-system", "--pidfile")
     before = node.add_pipeline()
     node.container("controller")
@@ -162,6 +163,25 @@ def test_ovn_controller_takes_over_from_the_pod_of_kube_ovn(node):
     assert node.setting("external_ids:ovn-version-mismatch") == expected
     node.set_northd_version(own)
     until("the mismatch is gone", lambda: not node.setting("external_ids:ovn-version-mismatch"))
+
+
+@pytest.mark.parametrize(("northd", "works"), [("21.03.0-20.16.1-56.0", True), ("99.03.0-99.0.0-99.0", False)])
+def test_a_node_without_flows_does_not_wait_for_an_older_northd(node, northd, works):
+    node.start_southbound()
+    node.set_northd_version(northd)
+    node.vsctl("--no-wait", "set", "Open_vSwitch", ".", "external_ids:ovn-encap-ip=127.0.0.1")
+    node.container("switch")
+    node.container("controller")
+
+    def registered():
+        return bool(node.run("ovn-sbctl", "--db=tcp:127.0.0.1:6642", "--bare", "--columns=name", "list", "Chassis"))
+
+    def refused():
+        return "mismatch with northd version - 99" in (node.directory / "log").read_text()
+
+    until("ovn-controller registers its chassis, or refuses to", lambda: registered() or refused())
+    assert registered() == works
+    assert northd.partition("-")[0] in node.setting("external_ids:ovn-version-mismatch")
 
 
 def test_only_provider_bridges_of_the_kernel_datapath_are_removed_after_a_reboot(node):

@@ -1,0 +1,205 @@
+"""Upgrade and takeover on two real nodes, across versions of OVN, while a pod pings one on the other node.
+
+Each test prints the pings that were lost (`pytest -s`). The nodes have the userspace datapath, where a restart of
+ovs-vswitchd interrupts traffic.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import sys
+import time
+from contextlib import asynccontextmanager
+
+import pytest
+import yaml
+from ovnbridge_lab.processes import run
+from test_chart_on_nodes import NODES, bare_nodes, get, pods_reach_each_other, rolled_out
+from test_kubectl_ko import IMAGE
+
+from tests.support import earlier_release
+from tests.support.chart import CHART, HELM
+from tests.support.parity import SHARED
+from tests.support.waiting import until
+
+pytestmark = [
+    pytest.mark.real_nodes,
+    pytest.mark.slow,
+    pytest.mark.asyncio,
+    pytest.mark.timeout(1500),
+    pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
+]
+RECORDED = SHARED / "reference" / "parity" / "03-services"
+SYSTEM = ("-n", "kube-system")
+EARLIER_IMAGE = "docker.io/ovnbridge/ovnbridge:0.1.0"
+SERVER = ["python3", "-m", "http.server", "8080"]
+AS_KUBE_OVN = "--set=networking.ENABLE_SSL=false,ovnbridge.tenancy=open,ovnbridge.portSecurity=false"
+
+
+async def helm(lab, command, chart, *arguments):
+    values = ("-f", str(chart / "examples" / "no-kernel-module.yaml"))
+    words = (str(HELM), command, "ovnbridge", str(chart), *SYSTEM, f"--kubeconfig={lab.kubeconfig}", *values)
+    return await run(*words, *arguments, timeout=700)
+
+
+def server(name, node, **metadata):
+    container = {"name": "server", "image": EARLIER_IMAGE, "command": SERVER}
+    spec = {"nodeName": node, "containers": [container], "terminationGracePeriodSeconds": 0}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, **metadata}, "spec": spec}
+
+
+async def create(lab, *objects):
+    await lab.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", input=yaml.safe_dump_all(objects))
+
+
+async def addresses(lab, namespace):
+    """The address and the restarts of each pod."""
+    pods = (await get(lab, "-n", namespace, "pods"))["items"]
+    return {
+        one["metadata"]["name"]: (one["status"]["podIP"], one["status"]["containerStatuses"][0]["restartCount"])
+        for one in pods
+    }
+
+
+@asynccontextmanager
+async def pinging(lab, what, namespace, source, address):
+    """Ping 20 times a second while the block runs, and print what was lost."""
+    inside = ("-n", namespace, "exec", source, "--")
+    await lab.kubectl(*inside, "ping", "-c1", "-w60", address)
+    ping = asyncio.create_task(lab.kubectl(*inside, "ping", "-i0.05", "-w900", address, timeout=920))
+    await asyncio.sleep(3)
+    started = time.monotonic()
+    try:
+        yield
+    except BaseException:
+        ping.cancel()
+        print(await lab.kubectl("get", "pods", "-A", "-o", "wide"))
+        selector = "app in (ovs,ovn-controller,ovn-central,kube-ovn-controller,kube-ovn-cni)"
+        print(await lab.kubectl(*SYSTEM, "logs", "-l", selector, "--all-containers", "--prefix", "--tail=25"))
+        raise
+    seconds = time.monotonic() - started
+    await asyncio.sleep(3)
+    await lab.kubectl(*inside, "pkill", "-INT", "ping")
+    output = await ping
+    sent = int(re.search(r"(\d+) packets transmitted", output)[1]) - 20  # the last second's may be on their way
+    answered = {int(number) for number in re.findall(r"icmp_seq=(\d+) ttl", output)}
+    lost = [number for number in range(1, sent + 1) if number not in answered]
+    print(f"\n{what}: {seconds:.0f} s, {len(lost)} of {sent} pings lost")
+    assert sent in answered, "the pods do not reach each other any more"
+
+
+async def ovn_versions(lab):
+    """The releases of northd and of each ovn-controller, as the running daemons report them."""
+    found = set()
+    for app, container, control in (
+        ("ovn-central", "northd", "/run/ovn/ovn-northd.ctl"),
+        ("ovs", "switch", "/run/openvswitch/ovn-controller.ctl"),
+    ):
+        for pod in (await lab.kubectl(*SYSTEM, "get", "pod", "-l", f"app={app}", "-o", "name")).split():
+            answer = await lab.kubectl(
+                *SYSTEM, "exec", pod, "-c", container, "--", "ovs-appctl", "-t", control, "version"
+            )
+            found.add(answer.split()[1])
+    return found
+
+
+async def on_the_new_version(lab):
+    (version,) = await ovn_versions(lab)
+    assert version.startswith("26.03.")
+
+    async def no_mismatch():
+        return "ovnbridge.io/ovn-version-mismatch" not in json.dumps(await get(lab, "nodes"))
+
+    await until(no_mismatch, "no Node reports a version mismatch", 60)
+
+
+async def test_helm_upgrade_from_the_previous_release():
+    earlier = await asyncio.to_thread(earlier_release.image)
+    async with bare_nodes("upgrade") as lab:
+        await lab.load_images(earlier)
+        await helm(lab, "install", earlier_release.CHART)
+        await lab.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=300s", timeout=310)
+        for workload in ("deploy/kube-ovn-webhook", "ds/kube-ovn-cni"):
+            await lab.kubectl(*SYSTEM, "rollout", "status", workload, "--timeout=200s", timeout=210)
+        await create(lab, *(server(f"old-{node}", node) for node in NODES))
+        await lab.wait_pods("default", timeout=200)
+        before = await addresses(lab, "default")
+        assert await ovn_versions(lab) == {earlier_release.OVN}
+
+        async with pinging(lab, "helm upgrade", "default", "old-node1", before["old-node2"][0]):
+            await helm(lab, "upgrade", CHART, "--wait", "--timeout=600s")
+            await rolled_out(lab)
+
+        assert await addresses(lab, "default") == before
+        await on_the_new_version(lab)
+        await pods_reach_each_other(lab, "new", "10.16.")
+
+
+def recorded(objects, plural, kind, version, *names):
+    """Recorded objects, without what belongs to the API server that they were read from."""
+    for one in objects[plural]:
+        if one["metadata"]["name"] in names:
+            kept = {key: one["metadata"][key] for key in one["metadata"].keys() & KEPT}
+            yield {**one, "apiVersion": version, "kind": kind, "metadata": kept}
+
+
+KEPT = {"name", "namespace", "labels", "annotations", "finalizers"}
+
+
+async def start_as_kube_ovn_left_it(lab):
+    """Run OVN 25.03 and the node agents of the previous release on Kube-OVN's recorded NB, with no controller."""
+    objects = json.loads((RECORDED / "k8s.json").read_text())
+    (lab.directory / "nb.db").write_bytes((RECORDED / "nb.db").read_bytes())
+    await lab.node_exec("node1", "install", "-D", str(lab.directory / "nb.db"), "/etc/origin/ovn/ovnnb_db.db")
+    for node in recorded(objects, "nodes", "Node", "v1", *NODES):
+        name, annotations = node["metadata"]["name"], node["metadata"]["annotations"]
+        await lab.kubectl("annotate", "node", name, *(f"{key}={value}" for key, value in annotations.items()))
+        identity = f"mkdir -p /etc/origin/openvswitch && echo chassis-{name} > /etc/origin/openvswitch/system-id.conf"
+        await lab.node_exec(name, "sh", "-c", identity)
+    manifest = yaml.safe_load_all(await helm(lab, "template", earlier_release.CHART, AS_KUBE_OVN))
+    left_out = ("Deployment", "ValidatingWebhookConfiguration")
+    await create(lab, *(one for one in manifest if one and one["kind"] not in left_out))
+    await lab.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    await create(
+        lab,
+        *recorded(objects, "namespaces", "Namespace", "v1", "sv"),
+        *recorded(objects, "vpcs", "Vpc", "kubeovn.io/v1", "ovn-cluster"),
+        *recorded(objects, "subnets", "Subnet", "kubeovn.io/v1", "join", "ovn-default", "sv-1"),
+        *recorded(objects, "ips", "IP", "kubeovn.io/v1", "node-node1", "node-node2", "s1.sv", "s2.sv"),
+        *recorded(objects, "services", "Service", "v1", "plain"),
+    )
+    await until(lambda: lab.kubectl("-n", "sv", "get", "serviceaccounts", "-o", "name"), "the default account")
+    pods = recorded(objects, "pods", "Pod", "v1", "s1", "s2")
+    await create(lab, *(server(node=pod["spec"]["nodeName"], **pod["metadata"]) for pod in pods))
+    await lab.wait_pods("sv", timeout=300)
+
+
+async def service_answers(lab):
+    fetch = "import urllib.request as u; print(u.urlopen('http://10.96.1.1', timeout=20).status)"
+    return await lab.kubectl("-n", "sv", "exec", "s1", "--", "python3", "-c", fetch) == "200\n"
+
+
+@pytest.mark.skipif(not RECORDED.is_dir(), reason="no recorded database of Kube-OVN")
+async def test_takeover_of_a_database_that_kube_ovn_wrote():
+    earlier = await asyncio.to_thread(earlier_release.image)
+    async with bare_nodes("takeover") as lab:
+        await lab.load_images(earlier)
+        await start_as_kube_ovn_left_it(lab)
+        before = await addresses(lab, "sv")
+        assert before == {"s1": ("10.50.0.11", 0), "s2": ("10.50.0.12", 0)}
+        assert await ovn_versions(lab) == {earlier_release.OVN}
+        assert await service_answers(lab)
+
+        async with pinging(lab, "takeover", "sv", "s1", "10.50.0.12"):
+            uninstall = (sys.executable, "-m", "ovnbridge", "uninstall", "--yes", "--keep-pods")
+            await run(*uninstall, environment={"KUBECONFIG": str(lab.kubeconfig)}, timeout=400)
+            await create(lab, *filter(None, yaml.safe_load_all(await helm(lab, "template", CHART, AS_KUBE_OVN))))
+            await rolled_out(lab)
+
+        assert await addresses(lab, "sv") == before
+        await on_the_new_version(lab)
+        assert await service_answers(lab)
+        await pods_reach_each_other(lab, "new", "10.16.")
+        await lab.kubectl("exec", "new-node1", "--", "ping", "-c1", "-w20", "10.50.0.12")
