@@ -8,7 +8,7 @@ from typing import Final
 from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.node import node_names
 from ovnbridge.compile.options import external_id, ours, router_mac
-from ovnbridge.compile.ownership import name_of, port_scope
+from ovnbridge.compile.ownership import name_of, port_scope, vpc_scope
 from ovnbridge.compile.rows import marked, router_port
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnet import node_ready
@@ -84,6 +84,7 @@ def bfd_port(reader: Reader, vpc: Vpc) -> Iterator[Item]:
         return
     router = vpc.metadata.name
     name = bfd_port_name(router)
+    yield Hold(_sessions_scope(name))
     if not _possible(reader, vpc):
         yield Hold(port_scope(name))
         return
@@ -116,6 +117,24 @@ def port_of(row: ActualRow) -> str:
 def own_group(row: ActualRow) -> bool:
     """Whether an HA_Chassis_Group or HA_Chassis is that of a VPC's BFD port."""
     return ours(row) and port_of(row).startswith(bfd_port_name(""))
+
+
+def own_session(row: ActualRow) -> bool:
+    """Whether a BFD row is an egress gateway's session on a VPC's BFD port.
+
+    It stays while the port does. It must go with the port: ovn-northd 26.03 crashes on a session without one.
+    """
+    return ours(row) and str(row.columns.get("logical_port", "")).startswith(bfd_port_name(""))
+
+
+def session_scopes(row: ActualRow) -> tuple[str, ...]:
+    """The scopes that keep such a session."""
+    port = str(row.columns.get("logical_port", ""))
+    return (_sessions_scope(port), vpc_scope(port.removeprefix(bfd_port_name("")))) if own_session(row) else ()
+
+
+def _sessions_scope(port: str) -> str:
+    return f"bfd-sessions:{port}"
 
 
 def bfd_status(reader: Reader, vpc: Vpc) -> BfdPortStatus:

@@ -219,7 +219,7 @@ FEATURE = Feature(
         "Load_Balancer": _own_load_balancer,
         "HA_Chassis_Group": bfd.own_group,
         "HA_Chassis": bfd.own_group,
-        "BFD": lambda row: only_marked(row, failover.MARKS),  # so do the sessions of egress gateways
+        "BFD": lambda row: only_marked(row, failover.MARKS) or bfd.own_session(row),
     },
     scopes={
         "Logical_Router": lambda row, _: (vpc_scope(name_of(row)),),
@@ -227,6 +227,7 @@ FEATURE = Feature(
         "Logical_Router_Static_Route": lambda _, router: (vpc_scope(str(router)),),
         "Logical_Router_Policy": lambda row, router: (vpc_scope(str(router)),) if only_marked(row) else (),
         "Address_Set": lambda row, _: () if subnet_of(row) else (vpc_scope(external_id(row, "vpc")),),
+        "BFD": lambda row, _: bfd.session_scopes(row),
         "HA_Chassis_Group": _group_scopes,
         "HA_Chassis": _group_scopes,
     },

@@ -65,6 +65,8 @@ class Site:
         self.add("Logical_Router_Policy", ("Logical_Router", router, "policies"), ids=ids, **columns)
 
     def bfd(self, port: str, *targets: str, **ids: str) -> None:
+        if port.startswith("bfd@") and port not in self.labels("Logical_Router_Port"):
+            return  # Kube-OVN creates sessions only on a BFD port that exists
         for target in targets:
             self.add("BFD", ids=ids, logical_port=port, dst_ip=target, min_rx=1000, min_tx=1000, detect_mult=3)
 

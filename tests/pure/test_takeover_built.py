@@ -503,6 +503,20 @@ def test_the_rows_are_looked_at(
     assert {o["operation"] for o in found} <= {"update", "mutate"}, "no row is made anew"
 
 
+@pytest.mark.parametrize("enabled", [True, False])
+def test_the_sessions_of_an_egress_gateway_go_with_their_port(
+    enabled: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """ovn-northd 26.03.1 crashes on a BFD row whose port does not exist."""
+    site = Built()
+    peered_vpcs_and_bfd(site)
+    ids = {"vpc-egress-gateway": "default/gateway", "af": "4"}
+    site.add("BFD", {"logical_port": "bfd@vpc1", "dst_ip": "10.78.0.4", "external_ids": ids})
+    site.one("vpcs", "vpc1")["spec"]["bfdPort"]["enabled"] = enabled
+    deleted = {o.get("table") for o in plan(site, tmp_path, capsys) if o["operation"] == "delete"}
+    assert deleted & {"BFD", "Logical_Router_Port"} == (set() if enabled else {"BFD", "Logical_Router_Port"})
+
+
 def test_an_active_gateway_from_before_ecmp_is_corrected_once(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
