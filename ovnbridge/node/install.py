@@ -126,7 +126,8 @@ def enable_forwarding(pod_ips: Iterable[str]) -> list[str]:
     for name, value in wanted.items():
         path = Path("/proc/sys/net", name)
         try:
-            if path.read_text().strip() != value:
+            # Loose mode (2) accepts what pods send, and the agent sets it for `u2oInterconnection`.
+            if path.read_text().strip() not in (value, "2"):
                 path.write_text(value)
         except OSError as error:
             failed.append(f"{name}: {error.strerror}")

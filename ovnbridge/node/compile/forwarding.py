@@ -65,6 +65,13 @@ def _sysctls(reader: Reader, _: str) -> Iterator[Item]:
             yield sysctl(f"net.ipv4.conf.{NODE_INTERFACE}.rp_filter", "2")
 
 
+def _asymmetric(reader: Reader, name: str) -> Iterator[Item]:
+    """With `u2oInterconnection`, a pod's packets reach the node on any NIC, and the route back leads to ovn0."""
+    subnet = reader.get(Subnet, name)
+    if subnet is not None and subnet.spec.u2o_interconnection and options(reader).primary:
+        yield sysctl("net.ipv4.conf.all.rp_filter", "2")
+
+
 def _node_link(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
     return ("", row["ifindex"] or None) if row["name"] == NODE_INTERFACE else (row["name"], None)
 
@@ -80,6 +87,10 @@ def _rules() -> Iterator[str]:
 FEATURE = Feature(
     name="forwarding",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
-    units=(Unit("forwarding", OPTIONS, _forwarding), Unit("sysctls", OPTIONS, _sysctls)),
+    units=(
+        Unit("forwarding", OPTIONS, _forwarding),
+        Unit("sysctls", OPTIONS, _sysctls),
+        Unit("asymmetric-routes", "Subnet", _asymmetric),
+    ),
     facts=(Fact("Interface", _NODE_LINK, _node_link),),
 )
