@@ -125,7 +125,12 @@ class Uninstaller:
         await self._end(_CENTRAL)
         if "ovnbridge" in image:  # Kube-OVN's rules stay until our agents have made theirs
             await self._clean_nodes(image, "--keep-pods")
+        switch = await self._app(*_SWITCH)
         await self._delete(_SWITCH, propagation="Orphan")  # the next DaemonSet of that name adopts its pods
+        # It counts its generations from 1 too, and would take pods of the same number for up to date.
+        for pod in await self._pods({switch or "ovs"}):
+            outdated = {"metadata": {"labels": {"pod-template-generation": None}}}
+            await self._patch(POD, self._namespace, pod["metadata"]["name"], outdated)
         await self._delete(*_OWN)
 
     async def _image(self) -> str:

@@ -93,7 +93,7 @@ async def test_who_comes_next_finds_pods_and_addresses(custom: Connection, image
         made["spec"]["template"]["spec"]["containers"][0]["image"] = image
         await connection.create(kind, SYSTEM, made)
     switch = {
-        "metadata": {"name": "ovs-ovn-1", "labels": {"app": "ovs-ovn"}},
+        "metadata": {"name": "ovs-ovn-1", "labels": {"app": "ovs-ovn", "pod-template-generation": "1"}},
         "spec": {"containers": [{"name": "ovs", "image": image}]},
     }
     await connection.create(POD, SYSTEM, switch)
@@ -106,6 +106,8 @@ async def test_who_comes_next_finds_pods_and_addresses(custom: Connection, image
     for kind in (DEPLOYMENT, DAEMON_SET):
         assert (await connection.list(kind, SYSTEM))["items"] == []
     assert [one["metadata"]["name"] for one in (await connection.list(POD, SYSTEM))["items"]] == ["ovs-ovn-1"]
+    labels = (await connection.get(POD, SYSTEM, "ovs-ovn-1"))["metadata"]["labels"]
+    assert labels == {"app": "ovs-ovn"}, "a new DaemonSet of generation 1 would never replace the pod"
     assert (await connection.get(SUBNET, "", "s"))["spec"]["cidrBlock"] == "10.1.0.0/16"
 
 
