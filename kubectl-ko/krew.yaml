@@ -4,7 +4,7 @@ kind: Plugin
 metadata:
   name: ko
 spec:
-  version: v0.1.0
+  version: v0.2.0
   homepage: https://github.com/ovnbridge/ovnbridge
   shortDescription: See and repair a cluster's OVN network
   description: Runs ovn-nbctl, ovs-vsctl, tcpdump, traces and the doctor in the pods where they belong.

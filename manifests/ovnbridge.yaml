@@ -6650,7 +6650,7 @@ spec:
       serviceAccountName: kube-ovn-cni
       containers:
         - name: cni
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=cni]
           args:
@@ -6733,7 +6733,7 @@ spec:
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [chown, -R, "65534:65534", /etc/ovn]
           securityContext:
@@ -6743,7 +6743,7 @@ spec:
           volumeMounts: [{name: databases, mountPath: /etc/ovn}]
       containers:
         - name: nb
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, db, nb]
           securityContext:
@@ -6789,7 +6789,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 50
         - name: northd
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, northd]
           securityContext:
@@ -6827,7 +6827,7 @@ spec:
             timeoutSeconds: 50
             failureThreshold: 4
         - name: relay
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, relay]
           securityContext:
@@ -6865,7 +6865,7 @@ spec:
             timeoutSeconds: 50
             failureThreshold: 4
         - name: sb
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, db, sb]
           securityContext:
@@ -6911,7 +6911,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 50
         - name: monitor
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=monitor]
           args:
@@ -6972,7 +6972,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: controller
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, controller]
           securityContext: {privileged: true}
@@ -7038,7 +7038,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: switch
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch]
           securityContext: {privileged: true}
@@ -7070,7 +7070,7 @@ spec:
           livenessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
           readinessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 1}
         - name: switch-db
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch-db]
           securityContext: {allowPrivilegeEscalation: false, seLinuxOptions: {type: spc_t}}
@@ -7124,7 +7124,7 @@ spec:
       serviceAccountName: kube-ovn-pinger
       containers:
         - name: pinger
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=pinger]
           args:
@@ -7197,7 +7197,7 @@ spec:
             - {labelSelector: {matchLabels: {app: kube-ovn-controller}}, topologyKey: kubernetes.io/hostname}
       containers:
         - name: controller
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=controller]
           args:
@@ -7237,7 +7237,7 @@ spec:
             - --non-primary-cni-mode=false
             - --tenancy=strict
             - --port-security=true
-            - --image=localhost/ovnbridge/ovnbridge:0.1.0
+            - --image=localhost/ovnbridge/ovnbridge:0.2.0
             - --secure-serving=false
             - --enable-metrics=true
             - --vpc-source-routes=false  # OVN as its project publishes it needs none
@@ -7308,7 +7308,7 @@ spec:
       serviceAccountName: kube-ovn-webhook
       containers:
         - name: webhook
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=webhook]
           args:

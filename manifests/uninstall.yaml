@@ -24,5 +24,5 @@ spec:
       restartPolicy: Never
       containers:
         - name: uninstall
-          image: localhost/ovnbridge/ovnbridge:0.1.0
+          image: localhost/ovnbridge/ovnbridge:0.2.0
           command: [ovnbridge, uninstall, --yes]

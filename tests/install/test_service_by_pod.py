@@ -86,7 +86,7 @@ async def install_multus(lab: Lab, node: str) -> None:
 
 async def test_the_pod_forwards_what_arrives_at_its_second_network() -> None:
     """The host outside reaches the address through its router, and is answered by the Service's pod."""
-    flags = ("--enable-lb-svc=true", "--image=localhost/ovnbridge/ovnbridge:0.1.0")
+    flags = ("--enable-lb-svc=true", "--image=localhost/ovnbridge/ovnbridge:0.2.0")
     async with Lab("lb-svc", nodes=2, kubernetes="real", nodes_run="containers", controller_args=flags) as lab:
         await lab.load_images(IMAGE)
         for node in lab.node_names:
