@@ -68,7 +68,7 @@ async def pinging(lab, what, namespace, source, address):
     """Ping 20 times a second while the block runs, and print what was lost."""
     inside = ("-n", namespace, "exec", source, "--")
     await lab.kubectl(*inside, "ping", "-c1", "-w60", address)
-    ping = asyncio.create_task(lab.kubectl(*inside, "ping", "-i0.05", "-w900", address, timeout=920))
+    ping = asyncio.create_task(lab.kubectl(*inside, "timeout", "900", "ping", "-i0.05", address, timeout=920))
     await asyncio.sleep(3)
     started = time.monotonic()
     try:
@@ -81,7 +81,7 @@ async def pinging(lab, what, namespace, source, address):
         raise
     seconds = time.monotonic() - started
     await asyncio.sleep(3)
-    await lab.kubectl(*inside, "pkill", "-INT", "ping")
+    await lab.kubectl(*inside, "pkill", "-INT", "-x", "ping")
     output = await ping
     sent = int(re.search(r"(\d+) packets transmitted", output)[1]) - 20  # the last second's may be on their way
     answered = {int(number) for number in re.findall(r"icmp_seq=(\d+) ttl", output)}
