@@ -13,8 +13,9 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+import posixpath
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -47,6 +48,14 @@ _AGENTS: Final = tuple((DAEMON_SET, name) for name in ("kube-ovn-cni", "kube-ovn
 _SWITCH: Final = (DAEMON_SET, "ovs-ovn")
 _OVN_CONTROLLER: Final = (DAEMON_SET, "ovn-controller")
 _CENTRAL: Final = ((DEPLOYMENT, "ovn-central"), (DAEMON_SET, "ovn-central"))
+_MOUNTS: Final = {
+    "/etc/openvswitch": "configuration",
+    "/etc/ovn": "databases",
+    os.fspath(KEYS): "keys",
+    **dict.fromkeys(("/host/etc/cni/net.d", "/etc/cni/net.d", "/host/net.d"), "net-d"),
+    **dict.fromkeys(("/host/opt/cni/bin", "/opt/cni/bin", "/host/bin"), "plug-ins"),
+}
+"""The cleaner's volume for each path at which a container of ovnbridge or Kube-OVN mounts a directory of the host."""
 _ROLES: Final = "rbac.authorization.k8s.io"
 _CLUSTER_ROLE = Resource(_ROLES, "v1", "clusterroles", "ClusterRole", False)
 _CLUSTER_BINDING = Resource(_ROLES, "v1", "clusterrolebindings", "ClusterRoleBinding", False)
@@ -97,10 +106,11 @@ class Uninstaller:
         self._connection = connection
         self._namespace = namespace
         self._say = say
+        self._directories: dict[str, str] = {}
 
     async def run(self) -> None:
         """Remove everything; a second run does the rest of a first one. Raises ApiError, TimeoutError."""
-        image = await self._image()
+        image, self._directories = await self._image(), await self._host_directories()
         await self._delete((_HOOK, "kube-ovn-webhook"))
         await self._end([_PINGER])
         await self._end(_WRITERS)
@@ -117,7 +127,7 @@ class Uninstaller:
 
         Raises ApiError, TimeoutError.
         """
-        image = await self._image()
+        image, self._directories = await self._image(), await self._host_directories()
         await self._delete((_HOOK, "kube-ovn-webhook"), (_POLICY_BINDING, "kube-ovn-cni"), (_POLICY, "kube-ovn-cni"))
         await self._end([_PINGER])
         await self._end(_WRITERS)
@@ -145,6 +155,22 @@ class Uninstaller:
                     raise
         return ""
 
+    async def _host_directories(self) -> dict[str, str]:
+        """The directories that the installed workloads use on the nodes, by the cleaner's volume names."""
+        found: dict[str, str] = {}
+        for kind, name in ((DAEMON_SET, CLEANER), *_AGENTS, _SWITCH, *_CENTRAL):
+            try:
+                pod = (await self._connection.get(kind, self._namespace, name))["spec"]["template"]["spec"]
+            except ApiError as error:
+                if error.status != 404:
+                    raise
+                continue
+            paths = {one["name"]: one["hostPath"]["path"] for one in pod.get("volumes", ()) if "hostPath" in one}
+            for mount in (mount for one in pod["containers"] for mount in one.get("volumeMounts", ())):
+                if mount["mountPath"] in _MOUNTS and mount["name"] in paths:
+                    found[_MOUNTS[mount["mountPath"]]] = paths[mount["name"]]
+        return found
+
     async def _end(self, workloads: Sequence[tuple[Resource, str]]) -> None:
         """Delete workloads and wait until their pods are gone."""
         self._say(f"ending {', '.join(sorted({name for _, name in workloads}))}")
@@ -169,7 +195,9 @@ class Uninstaller:
     async def _clean_nodes(self, image: str, *options: str) -> None:
         self._say("cleaning the nodes")
         await self._delete((DAEMON_SET, CLEANER))
-        await self._connection.create(DAEMON_SET, self._namespace, cleaner(image, *options))
+        await self._connection.create(
+            DAEMON_SET, self._namespace, cleaner(image, *options, directories=self._directories)
+        )
 
         async def numbers() -> dict[str, Any]:
             return dict((await self._connection.get(DAEMON_SET, self._namespace, CLEANER)).get("status") or {})
@@ -247,15 +275,21 @@ def is_mark(key: str) -> bool:
     return domain.endswith(("ovn.kubernetes.io", "provider-network.kubernetes.io", "kube-ovn.io"))
 
 
-def cleaner(image: str, *options: str) -> dict[str, Any]:
-    """A pod on each node that cleans it, and then waits to be deleted; `options` are more of `uninstall --node`."""
+def cleaner(image: str, *options: str, directories: Mapping[str, str] | None = None) -> dict[str, Any]:
+    """A pod on each node that cleans it, and then waits to be deleted; `options` are more of `uninstall --node`.
+
+    `directories` replace the default directories of the host, by volume name.
+    """
+    directories = directories or {}
+    origin = posixpath.dirname(directories.get("configuration", "/etc/origin/openvswitch"))  # /etc may be read-only
     places = {
         "run": "/run/openvswitch",
         "configuration": "/etc/origin/openvswitch",
-        "databases": "/etc/origin/ovn",
-        "keys": "/etc/origin/ovs_ipsec_keys",
+        "databases": f"{origin}/ovn",
+        "keys": f"{origin}/ovs_ipsec_keys",
         "net-d": "/etc/cni/net.d",
         "plug-ins": "/opt/cni/bin",
+        **directories,
     }
     inside = {
         **places,

@@ -19,6 +19,7 @@ from ovnbridge.model.resource import (
     SUBNET,
 )
 from ovnbridge.operations.uninstall import CLEANER, Uninstaller, cleaner, is_mark
+from tests.support.waiting import until
 
 SYSTEM = "kube-system"
 
@@ -77,6 +78,26 @@ async def test_nothing_is_left(custom: Connection, left: str) -> None:
     with pytest.raises(ApiError):
         await connection.get(SERVICE_ACCOUNT, SYSTEM, "ovn")
     await Uninstaller(connection, SYSTEM, told.append).run()  # a second run finds nothing to do
+
+
+async def test_the_cleaner_uses_the_directories_of_the_installation(custom: Connection) -> None:
+    """Talos has a read-only /etc, so a pod that mounts /etc/origin never starts."""
+    switch = workload("ovs-ovn", "ovs")
+    pod = switch["spec"]["template"]["spec"]
+    pod["volumes"] = [{"name": "conf", "hostPath": {"path": "/var/lib/openvswitch"}}]
+    pod["containers"][0]["volumeMounts"] = [{"name": "conf", "mountPath": "/etc/openvswitch"}]
+    await custom.create(DAEMON_SET, SYSTEM, switch)
+    uninstall = asyncio.create_task(Uninstaller(custom, SYSTEM, print).run())
+
+    async def cleaners() -> list[dict[str, Any]]:
+        return [one for one in (await custom.list(DAEMON_SET, SYSTEM))["items"] if one["metadata"]["name"] == CLEANER]
+
+    (found,) = await until(cleaners)
+    await clean_when_asked(custom)
+    await uninstall
+    paths = {volume["hostPath"]["path"] for volume in found["spec"]["template"]["spec"]["volumes"]}
+    assert "/var/lib/openvswitch" in paths
+    assert [path for path in paths if path.startswith("/etc")] == ["/etc/cni/net.d"]
 
 
 @pytest.mark.parametrize("image", ["registry/ovnbridge:1", "kubeovn/kube-ovn:v1.13.0"])
