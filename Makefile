@@ -73,8 +73,10 @@ test-tools: system $(VENV)/.installed $(SHIM)
 test-image: test-tools
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes and not real_nodes"
 
+# The first command caches pytest's bytecode, which an emulated processor would compile for minutes.
 test-kernel: test-tools
-	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v tests/kernel
+	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only tests/kernel > /dev/null
+	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 tests/kernel
 
 test-emulated: test-tools
 	@$(IMAGE_PYTEST) $(LONG) tests/emulated

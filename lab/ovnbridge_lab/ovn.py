@@ -97,7 +97,7 @@ class Daemons:
             environment=environment,
         )
         await self._register(northd).start()
-        settings = ("options:northd_probe_interval=5000", "options:use_logical_dp_groups=true")
+        settings = (f"options:northd_probe_interval={5000 * SLOWDOWN:.0f}", "options:use_logical_dp_groups=true")
         await run(
             *self.command(holder, "ovn-nbctl", f"--db={self._local_remotes('nb')}", "--timeout=20"),
             *("init", "--", "set", "NB_Global", ".", *settings),
@@ -213,6 +213,7 @@ class Daemons:
         """ovs-vswitchd as the DaemonSet ovs-ovn runs it."""
         directory, label = self._paths.node(name), f"vswitchd-{name}"
         settings = {"OVS_DBDIR": str(directory / "etc"), "NODE_NAME": name, "TUNNEL_TYPE": self._options.tunnel}
+        settings["OVN_REMOTE_PROBE_INTERVAL"] = f"{10000 * SLOWDOWN:.0f}"
         command = holder.enter(sys.executable, "-m", "ovnbridge.ovn", "switch")
         return Component(label, command, log=self._paths.log(label), environment=self.environment(directory) | settings)
 
@@ -222,7 +223,7 @@ class Daemons:
             "system-id": name,
             "hostname": name,
             "ovn-remote": self._options.remotes(SOUTHBOUND_PORT),
-            "ovn-remote-probe-interval": "10000",
+            "ovn-remote-probe-interval": f"{10000 * SLOWDOWN:.0f}",
             "ovn-openflow-probe-interval": "180",
             "ovn-match-northd-version": "true",
             "ovn-encap-type": self._options.tunnel,

@@ -14,7 +14,7 @@ from ovnbridge_lab.machine import Holder
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.ovn import NORTHBOUND_PORT, SOUTHBOUND_PORT
 from ovnbridge_lab.paths import LabPaths
-from ovnbridge_lab.processes import Component
+from ovnbridge_lab.processes import SLOWDOWN, Component
 
 CONFLIST = "01-kube-ovn.conflist"
 _NAMESPACE = "kube-system"
@@ -27,10 +27,21 @@ def controller(options: LabOptions, paths: LabPaths, holder: Holder) -> Componen
         f"--ovn-nb-addr={options.remotes(NORTHBOUND_PORT)}",
         f"--ovn-sb-addr={options.remotes(SOUTHBOUND_PORT)}",
         f"--kubeconfig={paths.nodes_kubeconfig}",
+        *(_patient_flags() if SLOWDOWN > 1 else ()),
         *network_flags(options),
     )
     environment = _environment("kube-ovn-controller-lab", "node1", (address,))
     return _role("controller", "controller", arguments, environment, paths, holder)
+
+
+def _patient_flags() -> list[str]:
+    """The controller's default time-outs, stretched for an emulated processor."""
+    lease = {"lease-duration": 30, "renew-deadline": 20, "retry-period": 6}
+    database = {"con-timeout": 3, "inactivity-timeout": 10}
+    return [
+        *(f"--leader-elect-{name}={seconds * SLOWDOWN:.0f}s" for name, seconds in lease.items()),
+        *(f"--ovsdb-{name}={seconds * SLOWDOWN:.0f}" for name, seconds in database.items()),
+    ]
 
 
 def network_flags(options: LabOptions) -> tuple[str, ...]:
