@@ -27,6 +27,7 @@ from ovnbridge_lab.nodes.layout import Layout
 from ovnbridge_lab.nodes.node import find_node_binaries
 from ovnbridge_lab.options import LabOptions, Network
 from ovnbridge_lab.ovn import file_stem
+from ovnbridge_lab.paths import LabPaths
 from ovnbridge_lab.processes import Completed, complete
 from ovnbridge_lab.remote import Remote
 
@@ -132,7 +133,8 @@ class Lab:
         # Another version may have made the lab: what it does not know has its default, what we do not know is left out.
         lab.options = msgspec.convert(status["options"], LabOptions)
         lab._attached = remote
-        lab._logs = Complaints(remote.paths.logs, remote.paths.disk)
+        paths = LabPaths(name)
+        lab._logs = Complaints(paths.logs, paths.disk)
         return lab
 
     async def start(self) -> None:
