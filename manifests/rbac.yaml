@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (f97d1080afa6b271) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (250d19fe63c4d62c) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
