@@ -39,8 +39,10 @@ def node_access(reader: Reader, name: str) -> Iterator[Item]:
             if way is EGRESS and has_tiers(reader):
                 action = "pass"  # the baseline decides, which comes next; what security groups drop there does not
                 if reader.keys("SecurityGroup"):
-                    member = f"(inport == @{DENY_ALL} || inport == @{DENY_LAST})"
-                    yield _row(reader, group, way, GROUP_ALWAYS, f"{member} && {match}", "allow-related", LAST)
+                    # Each group has its own ACL: OVN cannot parse a group's name on a switch without its ports.
+                    for members in (DENY_ALL, DENY_LAST):
+                        rule = f"inport == @{members} && {match}"
+                        yield _row(reader, members, way, GROUP_ALWAYS, rule, "allow-related", LAST)
             yield _row(reader, group, way, NODE_ACCESS, match, action, MIDDLE)
 
 
