@@ -81,7 +81,16 @@ async def test_a_job_names_what_fails_and_ends_with_its_status() -> None:
         await lab.node_exec("node2", "ip", "link", "set", "eth0", "down")
         await lab.component("ovn-controller-node1").stop()
         await lab.vsctl(
-            "node1", "add-port", "br-int", "lost", "--", "set", "Interface", "lost", "external_ids:iface-id=lost"
+            "node1",
+            "--no-wait",
+            "add-port",
+            "br-int",
+            "lost",
+            "--",
+            "set",
+            "Interface",
+            "lost",
+            "external_ids:iface-id=lost",
         )
         status, said = await job()
         assert (status, said) == (
