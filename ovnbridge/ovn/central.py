@@ -16,6 +16,7 @@ from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUN
 from ovnbridge.ovn.members import latest, members_at_start, own_address
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import reconnect, run, say
+from ovnbridge.ovn.versions import newer
 
 QUIET: Final = ("-vconsole:info", "-vsyslog:off", "-vfile:off")
 _CERTIFICATES: Final = "certificates, which ovnbridge's controller makes"
@@ -187,11 +188,6 @@ def superfluous(status: raft.Status, members: Sequence[str]) -> list[raft.Server
     replaced = [one for one in status.servers if one.silent > status.election and one.address in heard]
     silent = [one for one in status.servers if one.silent > raft.patience()]
     return replaced + [one for one in silent if members and raft.host(one.address) not in members]
-
-
-def newer(one: str, other: str) -> bool:
-    """Compare versions as 7.3.0."""
-    return tuple(map(int, one.split("."))) > tuple(map(int, other.split(".")))
 
 
 def listen_addresses() -> tuple[str, ...]:

@@ -41,7 +41,7 @@ def release(version_output: str) -> str:
 
 
 def newer(one: str, other: str) -> bool:
-    """Whether a release such as 26.03.1 follows another, which may have a suffix such as +g1a2b3c."""
+    """Whether a release (26.03.1) or schema version (7.3.0) follows another. A suffix such as +g1a2b is ignored."""
     numbers = [[int(part) for part in re.findall(r"\d+", text)[:3]] for text in (one, other)]
     return numbers[0] > numbers[1]
 
