@@ -224,13 +224,18 @@ async def test_the_address_outlives_the_bridge_and_the_agent(lab: Lab) -> None:
         await moved(lab, "eth1")
 
 
-async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
-    """`u2oInterconnection`: a router between both; machines on the wire may use it too, and get one answer each."""
+async def interconnected_pods(lab: Lab) -> dict[str, str]:
+    """Start an overlay pod and a pod of a subnet with `u2oInterconnection` on each node; returns their addresses."""
     apart = {"vlan": "v0", "excludeIps": [WIRE, *HOSTS.values()]}
     subnet = made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, u2oInterconnection=True, **apart)
     pods = [pod(f"{subnet}-{node}", node, subnet=subnet) for subnet in ("flat", "ovn-default") for node in HOSTS]
     await apply(lab, NETWORK, made("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
-    addresses = {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
+    return {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
+
+
+async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
+    """`u2oInterconnection`: a router between both; machines on the wire may use it too, and get one answer each."""
+    addresses = await interconnected_pods(lab)
     router = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionIP}")
     await lab.node_exec("fabric", "ip", "route", "add", "10.16.0.0/16", "via", router)
     ping = ("ping", "-c5", "-i0.1", "-W2")
@@ -267,11 +272,7 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
 
 
 async def test_a_router_port_on_one_node_uses_its_mac_address_on_one_switch_port(lab: Lab) -> None:
-    apart = {"vlan": "v0", "excludeIps": [WIRE, *HOSTS.values()]}
-    subnet = made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, u2oInterconnection=True, **apart)
-    pods = [pod(f"{subnet}-{node}", node, subnet=subnet) for subnet in ("flat", "ovn-default") for node in HOSTS]
-    await apply(lab, NETWORK, made("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
-    addresses = {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
+    addresses = await interconnected_pods(lab)
     mac = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionMAC}")
     pairs = [(f"ovn-default-{node}", to) for node in HOSTS for to in ("flat-node1", "flat-node2")]
 
