@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (250d19fe63c4d62c) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (e753b8579faeb6cc) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6223,6 +6223,9 @@ rules:
   - apiGroups: [kubeovn.io]
     resources: [ips]
     verbs: [get, patch]
+  - apiGroups: [networking.k8s.io]
+    resources: [servicecidrs]
+    verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [events]
     verbs: [create, list]

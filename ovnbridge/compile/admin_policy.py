@@ -320,7 +320,7 @@ def _node_addresses(reader: Reader, wanted: Terms) -> tuple[str, ...]:
     for name in reader.query(node_names):
         node, view = reader.get(Node, name), reader.query(node_view, name)
         if node is not None and view is not None and satisfied(wanted, node.metadata.all_labels()):
-            found += [part for part in view.internal.split(",") if part]
+            found += view.addresses
     return tuple(found)
 
 

@@ -358,6 +358,7 @@ FEATURE = Feature(
     ),
     indexes=(
         *network_policy_sets.INDEXES,
+        network_policy_nodes.SUBNETS_WITH_ACLS,
         *catalogues(TARGETS, NETWORK_POLICY.kind, _targets),
         *catalogues(PEERS, NETWORK_POLICY.kind, _peers),
     ),

@@ -1,12 +1,13 @@
-"""What policies cannot deny (spec D.4): a pod and its node reach each other, for probes and what runs on the host, and
-a pod reaches itself by a Service. Only a cluster-wide policy can keep pods from their node.
+"""Traffic that NetworkPolicies, SecurityGroups and private subnets do not deny.
 
-Only while there is a policy: without one there is no ACL.
+A pod and its node reach each other, and a pod reaches itself through a Service. Only a cluster-wide policy can keep
+pods from their node. These ACLs turn connection tracking on, so they exist only while some other ACL may drop packets.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from ovnbridge.compile.network_policy_match import EGRESS, INGRESS, Way
 from ovnbridge.compile.network_policy_order import GROUP_ALWAYS, LAST, MIDDLE, NODE_ACCESS, has_tiers, tier
@@ -17,24 +18,38 @@ from ovnbridge.compile.rows import acl
 from ovnbridge.compile.security_group import DENY_ALL, DENY_LAST
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Item
+from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.names import node_group
 from ovnbridge.model.ovn import Ref
+
+SUBNETS_WITH_ACLS: Final = Index(
+    "subnets-with-acls", "Subnet", lambda subnet: ("",) if subnet.spec.private or subnet.spec.acls else ()
+)
+
+
+def any_acl(reader: Reader) -> bool:
+    """Whether a policy, a security group or a subnet asks for ACLs (memoised question)."""
+    return bool(reader.query(any_policy) or reader.keys("SecurityGroup") or reader.by(SUBNETS_WITH_ACLS.name, ""))
 
 
 def node_access(reader: Reader, name: str) -> Iterator[Item]:
     """The unit of a node."""
     node = reader.query(node_view, name)
-    if node is None or not (reader.query(any_policy) or reader.keys("SecurityGroup")):
+    if node is None or not reader.query(any_acl):
         return
     group = node_group(name)
     yield from _itself(reader, group)
     for version, internal, join in zip((4, 6), address.split(node.internal), address.split(node.join)):
         if not join:  # nothing of this family gets from the node to its pods
             continue
+        addresses = [one for one in node.addresses if address.family(one) == version]
         for way in (INGRESS, EGRESS):
             pods = "dst" if way is INGRESS else "src"
-            own = f"ip{version}.{way.remote} == {{{', '.join(filter(None, (internal, join)))}}}"
+            # Connections that the node forwards, as from a node port, have the join address as their source. The agent
+            # gives the node's own connections its InternalIP, if there is one of this family.
+            exempt = addresses if way is INGRESS and internal else [*addresses, join]
+            own = f"ip{version}.{way.remote} == {{{', '.join(exempt)}}}"
             match, action = f"{own} && ip{version}.{pods} == ${group}_ip{version}", "allow-related"
             if way is EGRESS and has_tiers(reader):
                 action = "pass"  # the baseline decides, which comes next; what security groups drop there does not

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 import msgspec
 
@@ -15,7 +16,7 @@ from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Event, Item
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
@@ -23,13 +24,18 @@ from ovnbridge.model.kube import Node
 from ovnbridge.model.names import NON_TUNNEL_IPS, annotation, node_group, node_port_name
 from ovnbridge.model.resource import NODE, SUBNET
 
+_INTERNAL_IPS: Final = "node-internal-ips"
+
 
 class NodeView(msgspec.Struct, frozen=True):
     """A node as other units see it; `internal` and `join` are `v4,v6`."""
 
     name: str
     internal: str
+    """The first InternalIP of each family."""
     join: str
+    addresses: tuple[str, ...] = ()
+    """Every InternalIP and ExternalIP."""
 
 
 def node_names(reader: Reader) -> tuple[str, ...]:
@@ -44,7 +50,23 @@ def node_view(reader: Reader, name: str) -> NodeView | None:
         return None
     lease = own_lease(reader, node_port_name(name), "", name)
     join = address.join(lease.spec.v4_ip_address, lease.spec.v6_ip_address) if lease is not None else ""
-    return NodeView(name, _internal(node), join)
+    return NodeView(name, _internal(node), join, _addresses(node, "InternalIP", "ExternalIP"))
+
+
+def _addresses(node: Node, *types: str) -> tuple[str, ...]:
+    entries = (entry for entry in node.status.addresses or () if entry.type in types)
+    return tuple(dict.fromkeys(address.shortest(one.address) for one in entries if address.host_family(one.address)))
+
+
+def _secondary(node: Node) -> list[str]:
+    """The InternalIPs that are not the first of their family."""
+    first = [address.shortest(one) for one in _internal(node).split(",")]
+    return [one for one in _addresses(node, "InternalIP") if one not in first]
+
+
+def _routed(reader: Reader, node: Node) -> list[str]:
+    """The secondary InternalIPs that identify this node. Some, such as that of docker0, are the same on many nodes."""
+    return [one for one in _secondary(node) if len(reader.by(_INTERNAL_IPS, one)) == 1]
 
 
 def _internal(node: Node) -> str:
@@ -57,12 +79,12 @@ def _internal(node: Node) -> str:
 
 
 def node_addresses(reader: Reader) -> frozenset[str]:
-    """All nodes' internal addresses: never given to pods of the default VPC by chance (memoised question)."""
+    """All nodes' addresses: never given to pods of the default VPC by chance (memoised question)."""
     found: set[str] = set()
     for name in reader.query(node_names):
         view = reader.query(node_view, name)
         if view is not None:
-            found.update(part for part in view.internal.split(",") if part)
+            found.update(view.addresses)
     return frozenset(found)
 
 
@@ -109,17 +131,17 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
                 annotation("port_name"): port,
             },
         )
-    yield from _policies(name, _internal(node), join_ip, opts)
+    yield from _policies(name, [*_internal(node).split(","), *_routed(reader, node)], join_ip, opts)
 
 
-def _policies(name: str, internal: str, join: str, opts: Options) -> Iterator[Item]:
+def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> Iterator[Item]:
     """Traffic to a node's own address, and its pods' to a DNS server that runs on every node, leaves through that node
     (priority 30000). As in Kube-OVN there is neither for a family of which the node has no address."""
     hops: dict[int, str] = dict(zip((4, 6), address.split(join)))
     group = node_group(name)
     wanted: dict[str, tuple[int, dict[str, str]]] = {}
     known = set()
-    for part in internal.split(","):
+    for part in internal:
         if version := address.family(part):
             known.add(version)
             wanted[f"ip{version}.dst == {part}"] = (version, {})
@@ -135,13 +157,15 @@ def _policies(name: str, internal: str, join: str, opts: Options) -> Iterator[It
 
 def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:
     told = node.metadata.annotation(NON_TUNNEL_IPS).split(",")
-    return [("", own) for own in _internal(node).split(",") if own and own in told]
+    first = [("", own) for own in _internal(node).split(",") if own and own in told]
+    return [*first, *(("secondary", own) for own in _secondary(node))]
 
 
 def _published(reader: Reader, _: str) -> Iterator[Item]:
     """Agents do not watch other Nodes. What their tunnels do not tell of them, they read on the join Subnet."""
     name = options(reader).node_switch
-    join, text = reader.get(Subnet, name), ",".join(reader.by(NON_TUNNEL_IPS, ""))
+    secondary = (one for one in reader.by(NON_TUNNEL_IPS, "secondary") if len(reader.by(_INTERNAL_IPS, one)) == 1)
+    join, text = reader.get(Subnet, name), ",".join((*reader.by(NON_TUNNEL_IPS, ""), *secondary))
     if join is not None and (text or join.metadata.annotation(NON_TUNNEL_IPS)):
         yield Annotations("Subnet", name, {NON_TUNNEL_IPS: text or None})
 
@@ -150,6 +174,9 @@ FEATURE = Feature(
     name="node",
     kinds=(Kind(NODE, Node), Kind(SUBNET, Subnet)),
     units=(Unit("node", "Node", _node), Unit("non-tunnel-ips", "Options", _published)),
-    indexes=(Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),),
+    indexes=(
+        Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),
+        Index(_INTERNAL_IPS, "Node", lambda node: _addresses(node, "InternalIP")),
+    ),
     owns={"Port_Group": marked_with("node"), "Logical_Router_Policy": marked_with("node")},
 )

@@ -73,7 +73,7 @@ def _excluded(view: SubnetView, nodes: list[NodeView]) -> Iterator[Item]:
     """Nodes' own addresses, which underlay pods reach through the physical network."""
     for version in (4, 6):
         name = _exclude_set(view, version)
-        found = frozenset(part for node in nodes if (part := split(node.internal)[0 if version == 4 else 1]))
+        found = frozenset(one for node in nodes for one in node.addresses if family(one) == version)
         yield address_set(name, {"subnet": view.name, "isU2ORoutePolicy": "true"}, found)
 
 

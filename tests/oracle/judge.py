@@ -9,7 +9,7 @@ from dataclasses import replace
 from ovnbridge.compile.options import Options
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
 from ovnbridge.settings import parse
-from tests.oracle import addresses, database, ecmp, ledger, left, pods, subnets, vpcs
+from tests.oracle import addresses, database, ecmp, ledger, left, node_acls, pods, subnets, vpcs
 from tests.oracle.northbound import rows
 from tests.oracle.statement import statement
 from tests.oracle.world import OVN, PLURALS, Drawn, Flags, Json, Lease, World, name, notes, spec, status
@@ -59,7 +59,8 @@ def problems(cluster: Cluster, users: World, *, untouched: bool = False, before:
     expected = left.leave(users, mine)
     found += _objects(cluster, expected)
     want = database.texts(database.content(rows(expected, mine)))
-    found += database.differences(database.texts(ecmp.folded(cluster.database.content)).values(), want.values())
+    have = database.texts(node_acls.without(ecmp.folded(cluster.database.content)))
+    found += database.differences(have.values(), want.values())
     return found + (list(_not_lowest(users, mine)) if untouched else [])
 
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.cli import main
-from tests.oracle import database, ecmp, edits, history, judge, ledger, left, others
+from tests.oracle import database, ecmp, edits, history, judge, ledger, left, node_acls, others
 from tests.oracle.generate import world
 from tests.oracle.northbound import rows
 from tests.oracle.rows import Row
@@ -64,7 +64,8 @@ def plan(objects: Json, nb: Path, flags: list[str], capsys: pytest.CaptureFixtur
     out, err = capsys.readouterr()
     assert out, err
     report = json.loads(out)
-    report["operations"] = ecmp.other_operations([o for o in report["operations"] if "corrected_once" not in o])
+    operations = [o for o in report["operations"] if "corrected_once" not in o]
+    report["operations"] = node_acls.other_operations(ecmp.other_operations(operations))
     return report
 
 

@@ -18,13 +18,11 @@ from ovnbridge.model.resource import NODE, POD, SERVICE
 from ovnbridge.model.service import OTHER_PROXY, by_asked_node
 from ovnbridge.node import plan
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
-from ovnbridge.node.compile.outgoing import ALL_BITS, MASQUERADE_MARK
+from ovnbridge.node.compile.outgoing import ALL_BITS, HAIRPINS, MASQUERADE_MARK, PODS_HERE
 from ovnbridge.node.compile.rows import chain, element, member, nft_set, route, rule
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, ranges
 from ovnbridge.node.names import NODE_INTERFACE
 
-PODS_HERE: Final = "pods-here"
-"""Sets of the addresses of this node's pods: `pods-here4`, `pods-here6`."""
 _PORTS: Final = "local-node-ports"
 _BALANCED: Final = "balanced"
 """Sets of the subnets whose pods OVN's load balancers serve."""
@@ -44,6 +42,7 @@ _EVERYTHING: Final = {"4": "0.0.0.0/0", "6": "::/0"}
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
     for ending, word in FAMILIES:
         yield nft_set(f"{PODS_HERE}{ending}", f"typeof {word} daddr;")
+        yield nft_set(f"{HAIRPINS}{ending}", f"typeof {word} saddr . {word} daddr;")
     if not options(reader).primary:
         return
     yield nft_set(_PORTS, f"typeof {PORT};")
@@ -103,6 +102,7 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
         return
     for found in pod.status.pod_ips or ():
         yield member(f"{PODS_HERE}{family(found.ip)}", element(found.ip))
+        yield member(f"{HAIRPINS}{family(found.ip)}", element(found.ip, found.ip))
 
 
 FEATURE = Feature(

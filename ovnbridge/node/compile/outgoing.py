@@ -14,7 +14,7 @@ from typing import Final
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.address import host_family
+from ovnbridge.model.address import host_family, shortest
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
@@ -23,10 +23,15 @@ from ovnbridge.node import plan
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, prefixes, ranges, ranges_of
+from ovnbridge.node.names import NODE_INTERFACE
 
 MASQUERADE_MARK: Final = 0x4000
 """Packets with this bit get the address of this node; kube-proxy uses the same one."""
 ALL_BITS: Final = 0xFFFFFFFF
+PODS_HERE: Final = "pods-here"
+"""Sets of the addresses of this node's pods: `pods-here4`, `pods-here6`."""
+HAIRPINS: Final = "hairpins"
+"""The same addresses, each as source and destination."""
 _HIDE: Final = "masquerade fully-random"
 _TRANSLATE: Final = "translate"
 
@@ -40,7 +45,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     for ending, word in FAMILIES:
         yield nft_map(f"exceptions{ending}", f"typeof {word} saddr : verdict; flags interval;")
         yield nft_map(f"sources{ending}", f"typeof {word} saddr : {word} saddr; flags interval;")
-    yield chain("outgoing", _rules(), hook="nat postrouting 95")
+    yield chain("outgoing", [*_own_connections(this_node(reader)), *_rules()], hook="nat postrouting 95")
     sources = [f"snat {word} to {word} saddr map @sources{ending} fully-random" for ending, word in FAMILIES]
     yield chain(_TRANSLATE, [*sources, _HIDE])
     yield chain("resets", _resets(), hook="filter postrouting -150")
@@ -52,8 +57,29 @@ def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
     join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
     if node is None or join is None:
         return ()
-    own = plan.internal_ips(node).values()
+    own = {shortest(one.address) for one in node.status.addresses or ()}
     return tuple(ip for ip in join.metadata.annotation(NON_TUNNEL_IPS).split(",") if host_family(ip) and ip not in own)
+
+
+def _own_connections(node: Node | None) -> Iterator[str]:
+    """Rules that give the InternalIP, in place of the join address, to this node's connections to its own pods.
+
+    Policies exempt the InternalIP and apply to the join address, which connections that the node forwards get.
+    A pod that reaches itself through the node is exempt too.
+    """
+    port = plan.node_port(node) if node is not None else None
+    if node is None or port is None:
+        return
+    internal, words = plan.internal_ips(node), dict(FAMILIES)
+    for join in (text.partition("/")[0] for text in port.addresses):
+        ending = family(join)
+        if own := internal.get(int(ending)):
+            word = words[ending]
+            here = f'oifname "{NODE_INTERFACE}" {word} daddr @{PODS_HERE}{ending}'
+            snat = f"meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} snat {word} to {own}"
+            yield f"{here} ct status dnat fib saddr type local {snat}"
+            yield f"{here} {word} saddr {join} {snat}"
+            yield f"{here} {word} saddr . {word} daddr @{HAIRPINS}{ending} {snat}"
 
 
 def _rules() -> Iterator[str]:

@@ -22,8 +22,8 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import family
 from ovnbridge.model.kernel import HEALTH_PORT
-from ovnbridge.model.kube import EndpointSlice, Node, Service, ServicePort
-from ovnbridge.model.resource import ENDPOINT_SLICE, NODE, SERVICE
+from ovnbridge.model.kube import EndpointSlice, Node, Service, ServiceCIDR, ServicePort
+from ovnbridge.model.resource import ENDPOINT_SLICE, NODE, SERVICE, SERVICE_CIDR
 from ovnbridge.model.service import (
     HEADLESS,
     OTHER_PROXY,
@@ -37,8 +37,9 @@ from ovnbridge.model.service import (
     service_of,
     slice_ports,
 )
-from ovnbridge.node.compile.node_ports import PODS_HERE, PORT
+from ovnbridge.node.compile.node_ports import PORT
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, this_node
+from ovnbridge.node.compile.outgoing import PODS_HERE
 from ovnbridge.node.compile.rows import (
     chain,
     disjoint,
@@ -68,7 +69,8 @@ def _shared(reader: Reader, _: str) -> Iterator[Item]:
         yield nft_map(f"node-ports{number}", f"typeof {PORT} : verdict;")
         yield nft_set(f"refused{number}", f"typeof {word} daddr . {PORT};")
         yield nft_set(f"refused-ports{number}", f"typeof {PORT};")
-    redirect = [*_from_elsewhere(options(reader).service_cidrs), *_lookup()]
+    cidrs = [*options(reader).service_cidrs, *(cidr for found in reader.all(ServiceCIDR) for cidr in found.spec.cidrs)]
+    redirect = [*_from_elsewhere(cidrs), *_lookup()]
     yield chain("services-incoming", redirect, hook="nat prerouting -105")
     yield chain("services-own", redirect, hook="nat output -105")
     yield chain("services-refused-incoming", _refusals(), hook="filter prerouting -110")
@@ -254,7 +256,12 @@ def _one_of(statements: list[str]) -> Iterator[str]:
 
 FEATURE = Feature(
     name="service",
-    kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice), Kind(NODE, Node)),
+    kinds=(
+        Kind(SERVICE, Service),
+        Kind(ENDPOINT_SLICE, EndpointSlice),
+        Kind(NODE, Node),
+        Kind(SERVICE_CIDR, ServiceCIDR, optional=True),
+    ),
     units=(
         Unit("service-rules", OPTIONS, _shared),
         Unit("service-health", OPTIONS, _node),
