@@ -20,7 +20,7 @@ PARTS := test-image test-kernel test-emulated test-cluster test-cluster-real tes
 	test-upgrade test-conformance conformance test-matrices test-properties test-properties-live
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance-installed image manifests install-demo bench lock crds clean
+.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance-installed image manifests install-demo bench lock crds annotations clean
 # Where the programs of real nodes are not built, their tests are not chosen.
 REAL_NODES = $(shell test -e "$$(kubernetes/build.sh --print)/e2e.test" || echo "and not real_nodes")
 
@@ -36,6 +36,7 @@ help:
 	@echo "make conformance KUBE_PROXY=none  the same without it (also: iptables; default: nftables)"
 	@echo "make bench      measure; figures go to build/bench.json"
 	@echo "make lock       refresh both lists of locked packages make crds       regenerate manifests/crds"
+	@echo "make annotations  regenerate docs/annotations.md"
 
 system:
 	@tools/system-packages
@@ -121,6 +122,7 @@ lint: $(VENV)/.installed
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_crds.py --check
+	@$(BIN)/python tools/generate_annotations.py --check
 
 kube:
 	@kubernetes/build.sh
@@ -148,6 +150,9 @@ lock: $(VENV)/.installed
 
 crds: $(VENV)/.installed
 	@$(BIN)/python tools/generate_crds.py
+
+annotations: $(VENV)/.installed
+	@$(BIN)/python tools/generate_annotations.py
 
 # Two real nodes, this image and chart, an application; torn down.
 install-demo: system $(VENV)/.installed $(SHIM) image

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (e753b8579faeb6cc) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9ca9d519c76ea2e7) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (e753b8579faeb6cc) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9ca9d519c76ea2e7) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -158,6 +158,37 @@ webhooks:
     matchConditions:
       - name: not-the-controller
         expression: request.userInfo.username != 'system:serviceaccount:kube-system:ovn'
+    failurePolicy: Ignore
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    timeoutSeconds: 5
+    clientConfig:
+      service: {namespace: kube-system, name: kube-ovn-webhook, path: /validating, port: 443}
+  # kube-proxy serves the externalIPs and endpoints of every stored object, so only a refusal here stops them.
+  - name: service-validating.kube-ovn.io
+    rules:
+      - operations: [CREATE, UPDATE]
+        apiGroups: [""]
+        apiVersions: [v1]
+        resources: [services]
+      - operations: [CREATE, UPDATE]
+        apiGroups: [discovery.k8s.io]
+        apiVersions: [v1]
+        resources: [endpointslices]
+    matchConditions:
+      - name: not-the-controller
+        expression: request.userInfo.username != 'system:serviceaccount:kube-system:ovn'
+      - name: not-the-api-server
+        expression: request.userInfo.username != 'system:apiserver'
+      - name: chooses-addresses
+        expression: >-
+          request.resource.resource != 'services' || has(object.spec.externalIPs) || object.spec.type == 'LoadBalancer' ||
+          has(object.metadata.annotations) &&
+          object.metadata.annotations.exists(key, key.matches('[.]kubernetes[.]io/(bgp|logical_(router|switch)|(router|switch)_lb_vip)$'))
+      - name: not-selected-by-kubernetes
+        expression: >-
+          !(request.userInfo.username in ['system:serviceaccount:kube-system:endpointslice-controller', 'system:kube-controller-manager'] &&
+          object.metadata.?labels[?'endpointslice.kubernetes.io/managed-by'].orValue('') == 'endpointslice-controller.k8s.io')
     failurePolicy: Ignore
     admissionReviewVersions: [v1]
     sideEffects: None

@@ -16,6 +16,8 @@ from ovnbridge.compile.announcement import BGP, CLUSTER, LOCAL, POLICIES
 from ovnbridge.compile.workload import alive
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.grants import INDEX as GRANTS
+from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import World
@@ -79,6 +81,8 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
         return
     notes = pod.metadata.all_annotations()
     own = notes.get(BGP, "")
+    if own in POLICIES and not reader.query(published_grants, pod.metadata.namespace).may_announce():
+        own = ""
     for name, addresses in notes.items():
         if not name.endswith(_PROVIDER_END):
             continue
@@ -92,6 +96,8 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service, speaker = reader.get(Service, key), _speaker(reader)
     if service is None or speaker.gateway or service.metadata.annotation(BGP) != "true":
+        return
+    if not reader.query(published_grants, service.metadata.namespace).may_announce():
         return
     if speaker.cluster_ips:
         yield from _announced(*_hosts(service.spec.cluster_ips or (service.spec.cluster_ip,)))
@@ -115,6 +121,7 @@ FEATURE: Final = Feature(
         Kind(IPTABLES_EIP, IptablesEIP, optional=True),
         Kind(POD, Pod),
     ),
+    indexes=(GRANTS,),
     units=(
         Unit("subnet", "Subnet", _subnet),
         Unit("pod", "Pod", _pod),

@@ -17,7 +17,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnet import DISTRIBUTED, SubnetView, has_gateways, subnet_view
-from ovnbridge.compile.tenancy import further_problem
+from ovnbridge.compile.tenancy import further_problem, restricted
 from ovnbridge.compile.vip import allowed_pairs
 from ovnbridge.compile.workload import alive, holder
 from ovnbridge.engine.engine import Reader, Unit
@@ -62,7 +62,8 @@ def _policies(reader: Reader, name: str) -> Iterator[Item]:
         if pod is None or node is None:
             continue
         gateway = address.shortest(pod.metadata.annotation(annotation("north_gateway")))
-        ways = (gateway,) if address.host_family(gateway) else address.split(node.join)
+        chosen = address.host_family(gateway) and not reader.query(restricted, pod.metadata.namespace)
+        ways = (gateway,) if chosen else address.split(node.join)
         for text in _used(reader, pod, view):
             for hop in filter(None, ways):
                 if address.host_family(hop) == address.host_family(text):

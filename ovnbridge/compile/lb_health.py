@@ -11,12 +11,13 @@ from typing import Final
 
 from ovnbridge.compile.lease import lease_of, vip_lease
 from ovnbridge.compile.options import external_id, has_column, unknown
+from ovnbridge.compile.service_tenancy import permitted_slice
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.items import Absent, Item, Member, Object, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.address import Vip
-from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.kube import Service
 from ovnbridge.model.names import annotation, port_name
 from ovnbridge.model.ovn import Ref, Value
 
@@ -77,7 +78,7 @@ def _pods(reader: Reader, service: Service) -> Iterator[tuple[str, str, str]]:
     """Address, port and subnet of each backend that is a pod, IPv4 only."""
     meta = service.metadata
     for key in reader.by("service-slices", meta.key):
-        found = reader.get(EndpointSlice, key)
+        found = permitted_slice(reader, key)
         for endpoint in (found.endpoints or ()) if found is not None else ():
             target = endpoint.target_ref
             if target is None or target.kind != "Pod" or host_family(endpoint.addresses[0]) != 4:

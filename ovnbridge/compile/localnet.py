@@ -8,7 +8,8 @@ from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.nets import allocated_providers
 from ovnbridge.compile.rows import switch_port
-from ovnbridge.compile.subnet import SubnetView
+from ovnbridge.compile.subnet import SubnetView, subnet_view
+from ovnbridge.compile.tenancy import further_problem
 from ovnbridge.compile.vip import allowed_pairs, vip_of
 from ovnbridge.compile.workload import holder
 from ovnbridge.engine.engine import Reader
@@ -52,7 +53,7 @@ def virtual_ports(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterato
 def _parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
     """Ports in a subnet of the pods that may take an address, sorted (memoised question): it is in their annotation
     `port_vips`, or a Vip has it that their annotation `aaps` names."""
-    found = set()
+    found, view = set(), reader.query(subnet_view, subnet)
     for key in sorted({*reader.by("pod-port-vips", vip), *_paired(reader, subnet, vip)}):
         pod = reader.get(Pod, key)
         if pod is None:
@@ -60,8 +61,9 @@ def _parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
         given, space = dict(_port_vips(pod)), pod.metadata.namespace
         own, _ = holder(reader, pod)
         pairs = allowed_pairs(reader, pod.metadata.annotation(annotation("aaps")), space, subnet)
+        may = view is not None and not further_problem(reader, space, view, (vip,))
         for provider in {OVN_PROVIDER, *given, *allocated_providers(pod.metadata.all_annotations())}:
-            if vip in pairs or vip in given.get(provider, ()):
+            if vip in pairs or (may and vip in given.get(provider, ())):
                 owner = port_name(own, space, provider)
                 lease = lease_of(reader, owner)
                 if lease is not None and lease.spec.subnet == subnet:

@@ -48,6 +48,7 @@ from ovnbridge.compile.network_policy_sets import (
 from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.rows import acl, meter, port_group
 from ovnbridge.compile.selector import NOTHING, Selection, catalogues, terms
+from ovnbridge.compile.tenancy import most_log_lines
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
@@ -202,6 +203,7 @@ def _everywhere(reader: Reader, key: str) -> Iterator[_Policy]:
         return
     notes = policy.metadata.all_annotations()
     trial, rate = notes.get(TRIAL) == "true", _rate(notes.get(LOG_RATE, ""))
+    rate = min(rate, most_log_lines(reader, policy.metadata.namespace))
     log: dict[str, Value] = {}
     if trial or notes.get(LOG) == "true":
         name = acl_name(f"dry-run {key}" if trial else key)

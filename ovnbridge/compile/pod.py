@@ -23,7 +23,14 @@ from ovnbridge.compile.request import Asked, annotation_faults, asked
 from ovnbridge.compile.reservation import reservation_fault
 from ovnbridge.compile.rows import router_policy, switch_port
 from ovnbridge.compile.subnet import DISTRIBUTED, SubnetView, subnet_view
-from ovnbridge.compile.tenancy import choice_faults, restricted
+from ovnbridge.compile.tenancy import (
+    choice_faults,
+    node_faults,
+    refused_groups,
+    refused_wishes,
+    restricted,
+    static_problem,
+)
 from ovnbridge.compile.u2o import ungrouped
 from ovnbridge.compile.vip import vip_with_port
 from ovnbridge.compile.workload import VIRTUAL_MACHINE, alive, holder, serving_pod
@@ -31,6 +38,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import STANDS, Annotations, Event, Fault, Hold, Item, Member, annotation_fault, warning
+from ovnbridge.ipam import AddressRequest
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.underlay import Vlan
@@ -57,6 +65,8 @@ _WAY_OUT = 29250
 """Priority of the policies of pods with a way out of their own (annotations eip, snat, north_gateway)."""
 _NEW = ("options:requested-chassis",)
 """Not added to the existing port of a running pod: a takeover would rewrite every pod's port."""
+_FORWARDING = ("addresses", "port_security")
+"""The columns that annotation layer2_forward changes."""
 _OF_SUBNET = ("logical_router", "vlan_id", "provider_network")
 """Annotations that pods of some subnets have."""
 
@@ -132,11 +142,16 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], notes: dict[str,
     ):
         items.append(me.wrong(*faults))
         return
+    if wished and (faults := list(node_faults(reader, pod.metadata.namespace, net, wished))):
+        items.append(me.wrong(*faults))
     request = asked(reader, what)
     if lease is None and (vip := vip_with_port(reader, owner, me.own)):
         request = f"its port would be {owner}, which is the port of vip {vip}: one of the two needs another name"
     if isinstance(request, str):
         items.append(me.warning("AcquireAddressFailed", request))
+        return
+    if request is not None and not (runs and lease is not None) and (fault := _static_fault(reader, what, request)):
+        items.append(me.wrong(fault))
         return
     recorded = lease_value(lease) if lease is not None else None
     held = claimed(reader, ("Pod", me.key), owner, request, recorded=recorded) if request is not None else None
@@ -161,6 +176,18 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], notes: dict[str,
     notes.update(_annotations(me, net, lease, place))
 
 
+def _static_fault(reader: Reader, what: Asked, request: AddressRequest) -> Fault | None:
+    """Return why the pod's namespace may not request one of its static addresses. An existing lease stays valid."""
+    if not request.addresses or request.shares or not reader.query(restricted, request.namespace):
+        return None
+    held = _addresses(what.lease).split(",") if what.lease is not None else ()
+    for host in (host for group in request.addresses for host in group.split(",") if host not in held):
+        for subnet in request.subnets if address.host_family(host) else ():
+            if problem := static_problem(reader, request.namespace, subnet, host):
+                return annotation_fault(annotation("ip_address", what.net.provider), problem)
+    return None
+
+
 def _reservation(reader: Reader, owner: str, lease: IP | None) -> str:
     """What is wrong with the reservation that a pod waits for, "" when nothing is or there is none."""
     if lease is not None:
@@ -176,7 +203,9 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
     vips, problem = further_addresses(reader, pod, wished, view)
     own = dhcp.own_options(wished) if wished else {}
     security = frozenset[str]()
-    forwards = wished.get("layer2_forward") == "true"
+    # Only a running pod gets here with refused annotations. Its rows keep what they have and gain nothing.
+    refused = refused_wishes(reader, pod.metadata.namespace, net, wished)
+    forwards = wished.get("layer2_forward") == "true" and "layer2_forward" not in refused
     if wished.get("port_security") == "true" or (me.opts.port_security and not forwards):
         security = frozenset(" ".join((element, *vips)) for element in addresses)
     row = switch_port(
@@ -189,15 +218,18 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
             **dhcp.port_columns(view, owner, own, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
         },
         _external_ids(me, wished, view, vips),
-        initial=_NEW if what.runs else (),
+        initial=(*_NEW, *_FORWARDING) if "layer2_forward" in refused else _NEW if what.runs else (),
     )
     items: list[Item] = [*dhcp.port_rows(reader, view, owner, own, me.opts), row] if own else [row]
+    if refused:
+        items.append(me.wrong(*refused.values()))
     if problem:
         name = annotation("port_vips", net.provider)
         items.append(me.wrong(annotation_fault(name, f"annotation {name}: {problem}")))
     node, port = pod.spec.node_name, Ref("Logical_Switch_Port", owner)
     if groups := wished.get("security_groups"):
-        items += security_group.members(reader, me.key, port, groups, security or addresses)
+        kept = refused_groups(reader, pod.metadata.namespace, groups) if "security_groups" in refused else ()
+        items += _groups(reader, me, port, groups, kept, security or addresses)
     if not node:
         return items
     in_default = _of_default_vpc(view, me.opts)
@@ -209,13 +241,27 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
         own_way = _translated(me) or bool(_north_gateway(me))
         # Under strict tenancy the annotations eip and snat do not take a pod out of its gateway's port group.
         stays = not own_way or (not _north_gateway(me) and reader.query(restricted, me.pod.metadata.namespace))
-        if view.gateway_type == DISTRIBUTED and stays:
-            items.append(Member("Port_Group", me.opts.gateway_group(view.name, node), "ports", port))
+        barred = bool(_north_gateway(me)) and reader.query(restricted, pod.metadata.namespace)
+        if view.gateway_type == DISTRIBUTED and (stays or barred):
+            group = me.opts.gateway_group(view.name, node)
+            items.append(Member("Port_Group", group, "ports", port, None if stays else STANDS))
         if net.primary and own_way:
-            items += _way_out(me, lease, view)
+            items += _way_out(me, lease, view, barred=barred)
     elif ungrouped(view, me.opts):
         items.append(Member("Port_Group", subnet_node_group(view.name, node), "ports", port))
     return items
+
+
+def _groups(
+    reader: Reader, me: _Pod, port: Ref, names: str, kept: tuple[str, ...], addresses: frozenset[str]
+) -> Iterator[Item]:
+    """Yield the port's memberships in security groups. It stays in the groups `kept`, and does not join them."""
+    joined = ",".join(name for name in listed(names) if name not in kept)
+    wanted = list(security_group.members(reader, me.key, port, joined, addresses))
+    yield from wanted
+    for item in security_group.members(reader, me.key, port, ",".join(kept), addresses) if kept else ():
+        if isinstance(item, Member) and item not in wanted:
+            yield msgspec.structs.replace(item, entry=STANDS)
 
 
 def _chassis(reader: Reader, me: _Pod) -> Mapping[str, Value]:
@@ -246,7 +292,7 @@ def _north_gateway(me: _Pod) -> str:
     return address.shortest(me.wishes.get("north_gateway", ""))
 
 
-def _way_out(me: _Pod, lease: IP, view: SubnetView) -> Iterator[Item]:
+def _way_out(me: _Pod, lease: IP, view: SubnetView, *, barred: bool) -> Iterator[Item]:
     """The policy of a pod with a gateway of its own, for its address of that family (spec D.2.3, D.3). Those of EIPs,
     which are IPv4 only, are not compiled here."""
     gateway = _north_gateway(me)
@@ -254,7 +300,7 @@ def _way_out(me: _Pod, lease: IP, view: SubnetView) -> Iterator[Item]:
         yield Hold(Ref("Logical_Router_Policy", (view.vpc, _WAY_OUT, f"ip4.src == {lease.spec.v4_ip_address}")))
         return
     version = address.host_family(gateway)
-    if version is None:  # which has been told with the other annotations
+    if version is None or barred:  # which has been told with the other annotations
         for own in _addresses(lease).split(","):
             yield Hold(Ref("Logical_Router_Policy", (view.vpc, _WAY_OUT, f"ip{address.family(own)}.src == {own}")))
     elif own := lease.spec.v4_ip_address if version == 4 else lease.spec.v6_ip_address:

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.options import options
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.vlan import vlan_view
 from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
@@ -69,7 +70,7 @@ def _state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: str) -> _
         return _State(node, ready=False, message=problem)
     for key in reader.by("node-agent", node):
         agent = reader.get(Pod, key)
-        if agent is not None:
+        if agent is not None and agent.metadata.namespace == options(reader).namespace:  # anybody can set the label
             return _State(node, ready=False, message=agent.metadata.annotation(f"{name}{_SUFFIX}err_mesg"))
     return _State(node, ready=None, message=f"no {_AGENT} on the node")
 

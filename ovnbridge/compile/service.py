@@ -12,6 +12,7 @@ from typing import Final
 from ovnbridge.compile import lb_health, service_topology, vpc_lb
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
+from ovnbridge.compile.service_tenancy import permitted_service, permitted_slice
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Item, Member
@@ -88,7 +89,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 def _balanced(reader: Reader, key: str) -> Service | None:
     """A Service that has entries in OVN."""
-    service = reader.get(Service, key)
+    service = permitted_service(reader, key)
     if service is None or not options(reader).enable_lb or unknown(reader, "EndpointSlice"):
         return None
     return None if service.metadata.label(OTHER_PROXY) or not any(_addresses(service)) else service
@@ -162,7 +163,7 @@ def _of_rule(
 
 def _slice_ports(reader: Reader, key: str) -> tuple[SlicePort, ...]:
     """The ports of an EndpointSlice (memoised question): one changed endpoint of thousands has one slice read again."""
-    found = reader.get(EndpointSlice, key)
+    found = permitted_slice(reader, key)
     return slice_ports(found) if found is not None else ()
 
 
@@ -203,7 +204,7 @@ def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
 def _some_endpoints(reader: Reader, service: str) -> Iterator[Endpoint]:
     """The first endpoint of each slice: enough to know where a Service's pods are."""
     for key in reader.by("service-slices", service):
-        found = reader.get(EndpointSlice, key)
+        found = permitted_slice(reader, key)
         if found is not None and found.endpoints:
             yield found.endpoints[0]
 

@@ -21,6 +21,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.service_pod import served_by_pod
 from ovnbridge.compile.subnet import node_ready
 from ovnbridge.compile.subnet_spec import described
+from ovnbridge.compile.tenancy import balancer_fault
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Fault, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -81,7 +82,8 @@ def _wish(reader: Reader, service: Service) -> AddressRequest | Fault | None:
             return Fault("metadata.annotations", f"IPPool {pool!r} does not exist or is not valid", waits=True)
         subnet = facts.subnet
     if subnet:
-        return AddressRequest(subnets=(subnet,), pool=pool, addresses=(wanted,) if wanted else ())
+        fault = balancer_fault(reader, service, subnet, pool)
+        return fault or AddressRequest(subnets=(subnet,), pool=pool, addresses=(wanted,) if wanted else ())
     if service.spec.load_balancer_class != CLASS:
         return None
     message = f"there is no pool: name a subnet in the annotation {SUBNET_NOTE}, or an IPPool in {POOL_NOTE}"

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.deployment import deployment
+from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.nets import NETWORKS
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.subnet import SubnetView, subnet_view
@@ -19,10 +20,10 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Absent, Fault, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
-from ovnbridge.model.address import family, host_family, host_port, split
+from ovnbridge.model.address import family, host_family, host_port
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Deployment, LoadBalancerIngress, LoadBalancerStatus, Pod, Service, ServiceStatus
-from ovnbridge.model.names import OVN_PROVIDER, annotation
+from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
 from ovnbridge.model.resource import POD, SERVICE, SUBNET
 
 NOTE: Final = annotation("attachmentprovider")
@@ -85,11 +86,13 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _addresses(reader: Reader, service: str, provider: str) -> list[str]:
-    """What the running pod has on the attached network."""
+    """The running pod's lease on the attached network. Any user of the namespace can write the pod's annotations."""
     for key in reader.by(_INDEX, service):
         pod = reader.get(Pod, key)
         if pod is not None and pod.status.phase == "Running" and not pod.metadata.deleting:
-            return [ip for ip in split(pod.metadata.annotation(annotation("ip_address", provider))) if ip]
+            name, namespace = pod.metadata.name, pod.metadata.namespace
+            if (lease := own_lease(reader, port_name(name, namespace, provider), namespace, name)) is not None:
+                return [ip for ip in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if ip]
     return []
 
 

@@ -17,13 +17,14 @@ from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.node import node_names, node_view
 from ovnbridge.compile.options import TOPOLOGY_ALL, TOPOLOGY_OFF, has_column, options, ours
 from ovnbridge.compile.rows import marked
+from ovnbridge.compile.service_tenancy import permitted_slice
 from ovnbridge.compile.vpc_lb import NearBalancer
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import host_family
-from ovnbridge.model.kube import Endpoint, EndpointHints, EndpointSlice, Node, Service, ServicePort
+from ovnbridge.model.kube import Endpoint, EndpointHints, Node, Service, ServicePort
 from ovnbridge.model.resource import NODE, SERVICE
 from ovnbridge.model.service import FAMILIES, Backend, by_asked_node, cluster_addresses, serves
 
@@ -146,7 +147,7 @@ def _endpoints(reader: Reader, service: Service, port: ServicePort, version: int
     ready: _Found = []
     last: _Found = []
     for key in reader.by("service-slices", service.metadata.key):
-        found = reader.get(EndpointSlice, key)
+        found = permitted_slice(reader, key)
         if found is None or FAMILIES.get(found.address_type) != version:
             continue
         wanted = (port.name, port.protocol)

@@ -1,8 +1,9 @@
-"""What the pods of a namespace may choose for themselves (`--tenancy`): subnets, Vips, further addresses, gateways.
+"""What a namespace is entitled to (`--tenancy`): subnets, IPPools, Vips, security groups and static addresses.
 
 Kube-OVN lets whoever may create pods choose everything. With `--tenancy=strict` a namespace is entitled to its own
-subnets, to those of its VPC that are nobody else's, and to what an administrator lists. Asked by the pod's unit, so the
-webhook says the same. A pod that runs keeps what it has.
+subnets, to those of its VPC that are nobody else's, and to what an administrator lists. The pod's unit asks here, so
+the webhook gives the same answer. A running pod keeps what it has, and gains nothing by an edit of its annotations.
+`model/annotations.py` lists every input with its rule. `service_tenancy` has the rules for Services.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
+from ovnbridge.compile.announcement import POLICIES
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.ippool import pool_facts
 from ovnbridge.compile.lease import vip_subnet
@@ -17,29 +19,45 @@ from ovnbridge.compile.namespace import namespace_subnets
 from ovnbridge.compile.nets import NETWORKS, Net, attached_subnet
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnet import SubnetView, subnet_view
+from ovnbridge.compile.subnet_spec import described
 from ovnbridge.compile.vpc import vpc_of_namespace
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IPPool, Vip
+from ovnbridge.model.crd.security import SecurityGroup
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.kube import Namespace
-from ovnbridge.model.names import annotation
+from ovnbridge.model.grants import (
+    ALLOW_BGP,
+    EVERYTHING,
+    EXTERNAL_IPS,
+    MIRROR_TARGETS,
+    NETWORK_ADMIN,
+    NOTHING,
+    Grants,
+    grants_of,
+)
+from ovnbridge.model.kube import Namespace, Service
+from ovnbridge.model.mirror import tunnel
+from ovnbridge.model.names import OVN_PROVIDER, annotation
 
 NAMESPACES: Final = "ovnbridge.io/namespaces"
-"""Annotation of a Subnet or Vip: namespaces that may use it besides those that may anyway; `*` for all."""
+"""Annotation of a Subnet, Vip or SecurityGroup: further namespaces that may use it; `*` for all."""
 SUBNETS: Final = "ovnbridge.io/subnets"
 """Annotation of a Namespace: subnets that its pods may choose besides."""
-NETWORK_ADMIN: Final = "ovnbridge.io/network-admin"
-"""Label of a Namespace whose pods may choose everything, as with `--tenancy=open`."""
+
+
+def granted(reader: Reader, namespace: str) -> Grants:
+    """Return what an administrator grants a namespace (memoised question)."""
+    if options(reader).tenancy != STRICT:
+        return EVERYTHING
+    found = reader.get(Namespace, namespace)
+    return grants_of(found) if found is not None else NOTHING
 
 
 def restricted(reader: Reader, namespace: str) -> bool:
     """Whether the pods of a namespace may not choose everything (memoised question)."""
-    if options(reader).tenancy != STRICT:
-        return False
-    found = reader.get(Namespace, namespace)
-    return found is None or found.metadata.label(NETWORK_ADMIN) != "true"
+    return not granted(reader, namespace).unrestricted
 
 
 def choice_faults(
@@ -69,18 +87,122 @@ def _problems(
     if not wishes:
         return
     if pool := wishes.get("ip_pool", "").strip():
-        yield annotation("ip_pool", net.provider), _pool_problem(reader, namespace, pool)
+        yield annotation("ip_pool", net.provider), pool_problem(reader, namespace, pool)
     if vip := wishes.get("vip", "") if net.primary else "":
         yield annotation("vip"), _vip_problem(reader, namespace, vip)
+    for suffix, problem in _port_problems(reader, namespace, net, wishes):
+        yield annotation(suffix, net.provider), problem
+
+
+def refused_wishes(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> dict[str, Fault]:
+    """Return the annotations that would change the port of a running pod and are not permitted, by suffix."""
+    if not wishes or not reader.query(restricted, namespace):
+        return {}
+    found = _port_problems(reader, namespace, net, wishes)
+    return {suffix: annotation_fault(annotation(suffix, net.provider), problem) for suffix, problem in found}
+
+
+def _port_problems(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    reserved = f"is for namespaces with the label {NETWORK_ADMIN}=true"
     if wishes.get("north_gateway"):
-        yield _reserved("north_gateway", net)
+        yield "north_gateway", f"annotation {annotation('north_gateway', net.provider)} {reserved}"
     if wishes.get("layer2_forward") == "true":
-        yield _reserved("layer2_forward", net)
+        yield "layer2_forward", f"annotation {annotation('layer2_forward', net.provider)} {reserved}"
+    if groups := refused_groups(reader, namespace, wishes.get("security_groups", "")):
+        advice = f"an administrator can list it in annotation {NAMESPACES} of the SecurityGroup"
+        yield "security_groups", f"namespace {namespace} may not use security group {', '.join(groups)}: {advice}"
 
 
-def _reserved(suffix: str, net: Net) -> tuple[str, str]:
-    name = annotation(suffix, net.provider)
-    return name, f"annotation {name} is for namespaces with the label {NETWORK_ADMIN}=true"
+def refused_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]:
+    """Return the listed security groups that exist and do not name the namespace.
+
+    Other groups trust the addresses of a group's members, and its rules take precedence over NetworkPolicies.
+    """
+    found = ((name, reader.get(SecurityGroup, name)) for name in listed(names))
+    return tuple(
+        name for name, group in found if group and not _allows(group.metadata.annotation(NAMESPACES), namespace)
+    )
+
+
+def node_faults(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> Iterator[Fault]:
+    """Yield the annotations of a pod that speakers and node agents ignore for lack of a grant."""
+    if net.primary and wishes.get("bgp") in POLICIES and (problem := bgp_problem(reader, namespace)):
+        yield annotation_fault(annotation("bgp"), problem)
+    target = tunnel(wishes.get("mirror", ""))
+    if target is not None and not reader.query(granted, namespace).may_mirror_to(target["remote_ip"]):
+        advice = f"an administrator can list the address in annotation {MIRROR_TARGETS} of the Namespace"
+        message = f"namespace {namespace} may not mirror packets to {target['remote_ip']}: {advice}"
+        yield annotation_fault(annotation("mirror", net.provider), message)
+
+
+def bgp_problem(reader: Reader, namespace: str) -> str:
+    """Return why speakers ignore the annotation `bgp` in a namespace, or ""."""
+    if reader.query(granted, namespace).may_announce():
+        return ""
+    advice = f"an administrator can set annotation {ALLOW_BGP}=true on the Namespace"
+    return f"namespace {namespace} may not use annotation {annotation('bgp')}: {advice}"
+
+
+def most_log_lines(reader: Reader, namespace: str) -> int:
+    """Return how many lines a second a NetworkPolicy may log. All namespaces share the disks of the nodes."""
+    return 1000 if reader.query(restricted, namespace) else 2**32 - 1
+
+
+def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of_service: bool = False) -> str:
+    """Return why a namespace may not request this address of a subnet, or "".
+
+    The ledger knows only the addresses that it allocated. Machines outside the cluster have excluded ones. A pod can
+    displace such a machine only on a physical network, but a Service's address is served on every switch.
+    """
+    view = reader.query(subnet_view, subnet)
+    if view is None or not address.contains(view.cidr_block, host):
+        return ""
+    if reader.query(granted, namespace).may_take(host) or has_alone(reader, namespace, subnet):
+        return ""
+    if view.provider.removesuffix(f".{OVN_PROVIDER}").rpartition(".")[2] == namespace != OVN_PROVIDER:
+        return ""  # the subnet of one of the namespace's attachments
+    if (of_service or view.vlan or not view.is_ovn) and is_excluded(view, host):
+        advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of Namespace {namespace}"
+        return f"{host} is in excludeIps of subnet {subnet}: {advice}"
+    version, number = address.host_family(host), address.number_of(host)
+    for name in reader.by("ippool-subnet", subnet):
+        pool, facts = reader.get(IPPool, name), reader.query(pool_facts, name)
+        foreign = pool is not None and pool.spec.namespaces and namespace not in pool.spec.namespaces
+        if foreign and facts is not None and any(v == version and lo <= number <= hi for v, lo, hi in facts.ranges):
+            return f"{host} is in ippool {name}, which is for other namespaces: request another address"
+    return ""
+
+
+def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> Fault | None:
+    """Return why a Service of type LoadBalancer may not get its address from this subnet or IPPool."""
+    namespace, wanted = service.metadata.namespace, service.spec.load_balancer_ip
+    if not reader.query(restricted, namespace):
+        return None
+    if (pool or subnet) != options(reader).service_address_pool:  # the flag's pool is for all namespaces
+        problem = pool_problem(reader, namespace, pool) if pool else reader.query(subnet_problem, namespace, subnet)
+        if problem:
+            return Fault("metadata.annotations", problem)
+    problem = static_problem(reader, namespace, subnet, wanted, of_service=True) if wanted else ""
+    return Fault("spec.loadBalancerIP", problem) if problem else None
+
+
+def is_excluded(view: SubnetView, host: str) -> bool:
+    """Return whether an address is in a subnet's `excludeIps`."""
+    version, number = address.host_family(host), address.number_of(host)
+    spans = filter(None, map(address.span, view.exclude_ips))
+    return any(v == version and low <= number <= high for v, low, high in spans)
+
+
+def has_alone(reader: Reader, namespace: str, subnet: str) -> bool:
+    """Return whether a subnet is bound to this namespace and to no other."""
+    found = reader.query(described, subnet)
+    return found is not None and found.spec.namespaces == (namespace,) and not found.spec.namespace_selectors
+
+
+def namespace_vpcs(reader: Reader, namespace: str) -> tuple[str, ...]:
+    """Return the VPC of a namespace and those of its subnets, sorted (memoised question)."""
+    views = (reader.query(subnet_view, name) for name in reader.query(namespace_subnets, namespace))
+    return tuple(sorted({reader.query(vpc_of_namespace, namespace), *(v.vpc for v in views if v is not None)}))
 
 
 def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
@@ -95,15 +217,13 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
     if space is not None and _allows(space.metadata.annotation(SUBNETS), name):
         return ""
     spec, view = found.spec, reader.query(subnet_view, name)
-    views = (reader.query(subnet_view, other) for other in own)
-    vpcs = {reader.query(vpc_of_namespace, namespace), *(v.vpc for v in views if v is not None)}
     somebodys = spec.namespaces or spec.namespace_selectors or spec.private
-    if view is not None and view.vpc in vpcs and not somebodys:
+    if view is not None and view.vpc in reader.query(namespace_vpcs, namespace) and not somebodys:
         return ""
     return f"namespace {namespace} may not use subnet {name}: an administrator can list it in annotation {NAMESPACES}"
 
 
-def _pool_problem(reader: Reader, namespace: str, name: str) -> str:
+def pool_problem(reader: Reader, namespace: str, name: str) -> str:
     """Why a namespace may not use an IPPool; a text that names none is a list of addresses."""
     pool, facts = reader.get(IPPool, name), reader.query(pool_facts, name)
     if pool is None or facts is None:
@@ -132,17 +252,17 @@ def further_problem(reader: Reader, namespace: str, view: SubnetView, texts: Ite
     """
     if not reader.query(restricted, namespace):
         return ""
-    found = reader.get(Subnet, view.name)
-    alone = found is not None and found.spec.namespaces == (namespace,) and not found.spec.namespace_selectors
+    alone = has_alone(reader, namespace, view.name)
     for text in texts:
-        if not alone and not _of_vip(reader, namespace, view.name, text):
+        if not alone and not has_vip(reader, namespace, view.name, text):
             return f"{text} is no address of a Vip for namespace {namespace} in subnet {view.name}"
         if not address.contains(view.cidr_block, text) or text in address.split(view.gateway):
             return f"{text} is not for pods of subnet {view.name}"
     return ""
 
 
-def _of_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
+def has_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
+    """Return whether a Vip that the namespace may use has this address of a subnet."""
     found = (reader.get(Vip, name) for name in reader.by("vip-address", f"{subnet}|{text}"))
     return any(v is not None and vip_subnet(v) == subnet and vip_entitled(v, namespace) for v in found)
 

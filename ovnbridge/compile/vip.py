@@ -16,14 +16,17 @@ from ovnbridge.compile.lease import (
     iptables_eip_owner,
     lease_of,
     others_lease,
+    own_lease,
     vip_lease,
     vip_owner,
     vip_subnet,
 )
+from ovnbridge.compile.nets import allocated_providers
 from ovnbridge.compile.options import ROUTER_MAC
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnet import SubnetView, subnet_view
 from ovnbridge.compile.subnet_spec import described
+from ovnbridge.compile.tenancy import restricted, vip_entitled
 from ovnbridge.compile.unsupported import with_condition
 from ovnbridge.compile.workload import alive, holder
 from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
@@ -195,7 +198,7 @@ def _user(reader: Reader, name: str, vip: Vip) -> str:
     users: dict[str, tuple[str, str]] = {}
     for key in reader.by("pod-vip", name):
         pod = reader.get(Pod, key)
-        if pod is not None and alive(pod) and not pod.spec.host_network and _may_take(pod, vip):
+        if pod is not None and alive(pod) and not pod.spec.host_network and _may_take(reader, pod, vip):
             own, _ = holder(reader, pod)
             users[port_name(own, pod.metadata.namespace)] = (pod.metadata.creation_timestamp, key)
     if present in users or not users:
@@ -203,8 +206,10 @@ def _user(reader: Reader, name: str, vip: Vip) -> str:
     return "" if vip.metadata.deleting else min(users, key=lambda owner: users[owner])
 
 
-def _may_take(pod: Pod, vip: Vip) -> bool:
-    """Whether a pod has no address yet, or the Vip's: one that runs with another does not change it any more."""
+def _may_take(reader: Reader, pod: Pod, vip: Vip) -> bool:
+    """Whether a pod is entitled to the Vip and has no other address: a running pod does not change its address."""
+    if not vip_entitled(vip, pod.metadata.namespace) and reader.query(restricted, pod.metadata.namespace):
+        return False
     runs = pod.metadata.annotation(annotation("allocated")) == "true"
     held = address.shortest(pod.metadata.annotation(annotation("ip_address")))
     return not runs or held == address.join(vip.status.v4_ip, vip.status.v6_ip)
@@ -288,18 +293,16 @@ def _parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:
         if any(labels.get(label) != value for label, value in wanted.items()):
             continue
         own, _ = holder(reader, pod)
-        yield from _ports(pod, own, subnet)
+        yield from _ports(reader, pod, own, subnet)
 
 
-def _ports(pod: Pod, own: str, subnet: str) -> Iterator[str]:
-    """A pod's ports in a subnet, as its annotations tell."""
-    suffix = annotation("logical_switch", "")
-    notes = pod.metadata.all_annotations()
-    for key in sorted(notes):
-        if key.endswith(suffix) and notes[key] == subnet:
-            provider = key.removesuffix(suffix)
-            if notes.get(annotation("allocated", provider)) == "true":
-                yield port_name(own, pod.metadata.namespace, provider)
+def _ports(reader: Reader, pod: Pod, own: str, subnet: str) -> Iterator[str]:
+    """A pod's ports in a subnet. The annotations say which leases to look at."""
+    namespace = pod.metadata.namespace
+    for provider in sorted(allocated_providers(pod.metadata.all_annotations())):
+        lease = own_lease(reader, port := port_name(own, namespace, provider), namespace, own)
+        if lease is not None and lease.spec.subnet == subnet:
+            yield port
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:

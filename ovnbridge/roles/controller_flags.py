@@ -117,7 +117,7 @@ _DECLARED: Final = (
     Flag(
         "tenancy",
         OPEN,
-        "what pods may choose by annotations: any subnet and address (open, as Kube-OVN), or what their namespace is"
+        "what pods and Services may choose: any subnet and address (open, as Kube-OVN), or what their namespace is"
         " entitled to (strict, for new clusters; docs/security.md)",
         choices=(OPEN, STRICT),
     ),

@@ -3,6 +3,7 @@
 `review` first lets the controller's compile units look at the candidate; a fault that they find in the object itself
 is a refusal. Otherwise come the features' checks. Only changes of the spec are judged: metadata, status and objects
 that are being deleted always pass, so that finalizers can go and a broken object can be repaired step by step.
+Services and EndpointSlices are the exception (`_EVERY_EDIT`).
 """
 
 from __future__ import annotations
@@ -25,6 +26,9 @@ from ovnbridge.validation import workload
 from ovnbridge.validation.speculate import Speculation
 
 _INDEXES: Final = tuple(dict.fromkeys(chain(FEATURES.indexes, *(check.indexes for check in FEATURES.checks))))
+_EVERY_EDIT: Final = frozenset({"Service", "EndpointSlice"})
+"""Kinds that also take effect by their metadata, and while they are being deleted. An edit is refused only for a fault
+that it adds."""
 _LAST: Final = "9999-12-31T23:59:59Z"
 
 
@@ -65,12 +69,17 @@ class Judge:
             if request.operation != CREATE:
                 return ()
             request = workload.as_pod(request)
-        if request.operation not in (CREATE, DELETE) and not request.changes_spec:
+        edited = request.kind in _EVERY_EDIT and request.old is not None
+        if request.operation not in (CREATE, DELETE) and not (edited or request.changes_spec):
             return ()
         self.settle()
         value = None if request.operation == DELETE else _newest(request.value)
         reader = Speculation(self._engine, _INDEXES, request.kind, request.key, value)
         found = dict.fromkeys(_compiled(reader, request) if value is not None else ())
+        if found and edited:
+            before = Speculation(self._engine, _INDEXES, request.kind, request.key, _newest(request.old))
+            known = set(_compiled(before, request))
+            found = {denial: None for denial in found if denial not in known}
         if not found:
             checks = (check for check in FEATURES.checks if check.kind == request.kind)
             found = dict.fromkeys(denial for check in checks for denial in check.run(reader, request))

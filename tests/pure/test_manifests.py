@@ -119,7 +119,8 @@ def test_what_is_sent_to_the_webhook() -> None:
     own = {path.stem for path in (MANIFESTS / "crds").glob("*.yaml")}
     sent = reviewed(of_controller=False)
     assert sent >= {"ips", "security-groups", "switch-lb-rules", "router-lb-rules"}
-    assert sent - own == workloads | policies, "no Nodes, Services or other kinds that the cluster needs to run"
+    of_tenants = {"services", "endpointslices"}  # only those that choose addresses: see the matchConditions
+    assert sent - own == workloads | policies | of_tenants, "no Nodes or other kinds that the cluster needs to run"
     guarded = {"subnets", "vpcs", "vips", "ippools", "vlans", "provider-networks"}
     assert reviewed(of_controller=True) == workloads | guarded
 

@@ -7,6 +7,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from tests.pure.test_services import ready, service
 from tests.support.cluster import Cluster, Json, subnet
+from tests.support.everything import attachment
 
 NOTE = "ovn.kubernetes.io/attachmentprovider"
 BY_POD = Options(enable_lb_svc=True, image="example/ovnbridge:1", service_address_pool="outside")
@@ -21,9 +22,12 @@ def balanced(attachment: str = "macvlan.kube-system", **spec: object) -> Json:
 def runs(address: str, phase: str = "Running") -> Json:
     """The Deployment's pod, as it is once it has its addresses."""
     labels = {"app": "lb-svc-web", "namespace": "app", "service": "web"}
-    notes = {"macvlan.kube-system.kubernetes.io/ip_address": address}
+    notes = {
+        "k8s.v1.cni.cncf.io/networks": "kube-system/macvlan",
+        "macvlan.kube-system.kubernetes.io/ip_address": address,
+    }
     meta = {"name": "lb-svc-web-x", "namespace": "app", "labels": labels, "annotations": notes}
-    return {"kind": "Pod", "metadata": meta, "spec": {"hostNetwork": True}, "status": {"phase": phase}}
+    return {"kind": "Pod", "metadata": meta, "spec": {}, "status": {"phase": phase}}
 
 
 def ingress(cluster: Cluster) -> list[str]:
@@ -32,7 +36,8 @@ def ingress(cluster: Cluster) -> list[str]:
 
 
 def test_a_service_has_the_address_of_its_pod() -> None:
-    cluster = ready(PLACE, balanced(loadBalancerIP="192.0.2.50"), options=BY_POD)
+    macvlan = attachment("kube-system/macvlan", '{"type":"macvlan","ipam":{"type":"kube-ovn"}}')
+    cluster = ready(PLACE, macvlan, balanced(loadBalancerIP="192.0.2.50"), options=BY_POD)
     made = cluster.api.objects[MADE]
     template = made["spec"]["template"]
     assert template["metadata"]["labels"] == {"app": "lb-svc-web", "namespace": "app", "service": "web"}

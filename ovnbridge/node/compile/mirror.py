@@ -8,17 +8,18 @@ machine that gets the copies through a tunnel, with the number that it knows the
 from __future__ import annotations
 
 import hashlib
-import ipaddress
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.grants import INDEX as GRANTS
+from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.kube import Pod
+from ovnbridge.model.mirror import tunnel
 from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Atom, Columns, Ref
 from ovnbridge.model.resource import POD
@@ -27,27 +28,13 @@ from ovnbridge.node.compile.rows import link, port
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
 from ovnbridge.node.names import INTEGRATION_BRIDGE, owners, provider_of
 
+__all__ = ["FEATURE", "MIRROR", "tunnel"]
+
 MIRROR: Final = "m0"
 _HERE: Final = "true"
 _TUNNEL: Final = "copy-"
 """How names of tunnels and their mirrors begin."""
-_ELSEWHERE: Final = re.compile(r"(gre|erspan)://(\[[0-9a-fA-F:.]+\]|[0-9.]+)/([0-9]{1,10})")
-_LARGEST: Final = {"gre": 2**32 - 1, "erspan": 1023}
-"""What the numbers of both kinds have room for."""
 _ASKING: Final = "mirrored-pods"
-
-
-def tunnel(text: str) -> Mapping[str, str] | None:
-    """Type and options of the tunnel that an annotation asks for; None if it does not say one."""
-    match = _ELSEWHERE.fullmatch(text)
-    try:
-        address = str(ipaddress.ip_address(match[2].strip("[]"))) if match else ""
-    except ValueError:
-        return None
-    if match is None or int(match[3]) > _LARGEST[match[1]]:
-        return None
-    more = {"erspan_ver": "1", "erspan_idx": match[3]} if match[1] == "erspan" else {}
-    return {"type": match[1], "remote_ip": address, "key": match[3], **more}
 
 
 def _asks(pod: Pod) -> tuple[str, ...]:
@@ -62,7 +49,9 @@ def _copied(reader: Reader) -> Mapping[str, set[Atom]]:
         for name in (name for owner in owners([pod]) for name in reader.by(PORTS_OF, owner)):
             if found := reader.get(PodPort, name):
                 asked = pod.metadata.annotation(annotation("mirror", provider_of(found.ids)))
-                copied.setdefault(asked, set()).add(Ref("Port", name))
+                target, grants = tunnel(asked), reader.query(published_grants, pod.metadata.namespace)
+                if target is None or grants.may_mirror_to(target["remote_ip"]):
+                    copied.setdefault(asked, set()).add(Ref("Port", name))
     return copied
 
 
@@ -104,6 +93,6 @@ FEATURE = Feature(
     name="mirror",
     kinds=(Kind(POD, Pod),),
     units=(Unit("mirror", OPTIONS, _mirrors),),
-    indexes=(Index(_ASKING, "Pod", _asks),),
+    indexes=(Index(_ASKING, "Pod", _asks), GRANTS),
     owns={"Mirror": _own, "Port": _to_elsewhere},
 )

@@ -17,6 +17,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.grants import INDEX as GRANTS
+from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
@@ -110,7 +112,7 @@ def _refusals() -> Iterator[str]:
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
-    service = reader.get(Service, key)
+    service = granted_service(reader, key)
     if service is None or service.metadata.label(OTHER_PROXY):
         return
     slices = reader.by("service-slices", key)
@@ -267,6 +269,6 @@ FEATURE = Feature(
         Unit("service-health", OPTIONS, _node),
         Unit("service", "Service", _service),
     ),
-    indexes=(Index("service-slices", "EndpointSlice", service_of),),
+    indexes=(Index("service-slices", "EndpointSlice", service_of), GRANTS),
     owns={HEALTH_PORT: lambda row: True},
 )

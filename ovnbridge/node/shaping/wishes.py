@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from ovnbridge.model.mirror import tunnel
 from ovnbridge.model.names import annotation
 from ovnbridge.model.shared_rate import MEGABIT
 from ovnbridge.node.compile.limits import own_rate
-from ovnbridge.node.compile.mirror import tunnel
 from ovnbridge.node.shaping.queues import Disturbance, Rate, Shape
 
 _LARGEST: Final[Mapping[str, int]] = {

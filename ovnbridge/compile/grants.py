@@ -1,0 +1,80 @@
+"""Namespaces → the summary of their grants on the join Subnet, which node agents and speakers enforce.
+
+Also reports a grant that cannot be read, and a NetworkPolicy that asks for more log lines than its namespace may.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.options import STRICT, options
+from ovnbridge.compile.subnet_spec import described
+from ovnbridge.compile.tenancy import most_log_lines
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.grants import INDEX
+from ovnbridge.engine.items import Annotations, Event, Item, annotation_fault, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.grants import NETWORK_ADMIN, NOTHING, PUBLISHED, Grants, grants_of, to_text, unreadable
+from ovnbridge.model.kube import Namespace, NetworkPolicy
+from ovnbridge.model.names import annotation
+from ovnbridge.model.resource import NAMESPACE, SUBNET
+
+_GRANTED: Final = "granted-namespaces"
+_LOG_RATE: Final = annotation("acl_log_meter_rate")
+_LONGEST: Final = 192 * 1024
+"""Bytes of the summary. The API server accepts 256 KiB for all annotations of an object."""
+
+
+def _publish(reader: Reader, _: str) -> Iterator[Item]:
+    opts = options(reader)
+    strict = opts.tenancy == STRICT
+    for name, _text in reader.by(PUBLISHED, ""):
+        if not strict or name != opts.node_switch:
+            yield Annotations("Subnet", name, {PUBLISHED: None})
+    if not strict or reader.query(described, opts.node_switch) is None:
+        return
+    summary: dict[str, Grants] = {}
+    size = 0
+    for name in reader.by(_GRANTED, ""):
+        if (namespace := reader.get(Namespace, name)) is None:
+            continue
+        grants = grants_of(namespace)
+        more = len(to_text({name: grants}))
+        if size + more <= _LONGEST:
+            summary[name], size = grants, size + more
+        else:
+            message = (
+                f"nodes and speakers ignore the grants of this namespace: annotation {PUBLISHED} of subnet"
+                f" {opts.node_switch} is full. Grant fewer and larger CIDRs"
+            )
+            yield Event("Namespace", name, "Warning", "GrantsNotPublished", message)
+    yield Annotations("Subnet", opts.node_switch, {PUBLISHED: to_text(summary)})
+
+
+def _namespace(reader: Reader, name: str) -> Iterator[Item]:
+    namespace = reader.get(Namespace, name)
+    if namespace is not None and (faults := [annotation_fault(*wrong) for wrong in unreadable(namespace)]):
+        yield warning("Namespace", name, "InvalidGrant", *faults)
+
+
+def _policy(reader: Reader, key: str) -> Iterator[Item]:
+    policy = reader.get(NetworkPolicy, key)
+    text = policy.metadata.annotation(_LOG_RATE) if policy is not None else ""
+    if text.isdecimal() and len(text) <= 10 and int(text) > (most := most_log_lines(reader, key.partition("/")[0])):
+        message = f"annotation {_LOG_RATE} is limited to {most} without the label {NETWORK_ADMIN}=true on the Namespace"
+        yield warning("NetworkPolicy", key, "NotPermitted", annotation_fault(_LOG_RATE, message))
+
+
+FEATURE: Final = Feature(
+    name="grants",
+    kinds=(Kind(NAMESPACE, Namespace), Kind(SUBNET, Subnet)),
+    units=(
+        Unit("grants", "Options", _publish),
+        Unit("namespace-grants", "Namespace", _namespace),
+        Unit("policy-grants", "NetworkPolicy", _policy),
+    ),
+    indexes=(INDEX, Index(_GRANTED, "Namespace", lambda found: ("",) if grants_of(found) != NOTHING else ())),
+)

@@ -1,0 +1,43 @@
+"""The grants of namespaces as node agents and speakers know them: from the summary on the join Subnet.
+
+A tenant cannot write a Subnet. The summary is also how these roles learn of the controller's `--tenancy`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.grants import EVERYTHING, NOTHING, PUBLISHED, Grants, from_text, with_granted_addresses
+from ovnbridge.model.kube import Service
+
+
+def published_grants(reader: Reader, namespace: str) -> Grants:
+    """Return the grants of a namespace (memoised question)."""
+    summary = reader.query(_summary)
+    return EVERYTHING if summary is None else summary.get(namespace, NOTHING)
+
+
+def granted_service(reader: Reader, key: str) -> Service | None:
+    """Return a Service without those `externalIPs` that its namespace may not take."""
+    service = reader.get(Service, key)
+    if service is None or not service.spec.external_ips:
+        return service
+    return with_granted_addresses(service, reader.query(published_grants, service.metadata.namespace))
+
+
+def _summary(reader: Reader) -> Mapping[str, Grants] | None:
+    found = reader.by(PUBLISHED, "")
+    return from_text(found[0][1]) if found else None
+
+
+def _mentions(subnet: Subnet) -> tuple[tuple[str, tuple[str, str]], ...]:
+    text = subnet.metadata.annotation(PUBLISHED)
+    return (("", (subnet.metadata.name, text)),) if text else ()
+
+
+INDEX: Final = Catalogue(PUBLISHED, "Subnet", _mentions)
+"""Name and summary of each Subnet that carries a summary. A feature that asks for grants lists this index."""

@@ -1,0 +1,114 @@
+"""What an administrator grants a namespace under `--tenancy=strict`, as labels and annotations of the Namespace.
+
+The controller reads the Namespaces. Node agents and speakers do not: they read a summary that the controller writes to
+the join Subnet (`engine/grants.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from ovnbridge.model import address
+from ovnbridge.model.kube import Namespace, Service
+
+NETWORK_ADMIN: Final = "ovnbridge.io/network-admin"
+"""Label of a Namespace whose objects may choose everything, as with `--tenancy=open`."""
+EXTERNAL_IPS: Final = "ovnbridge.io/external-ips"
+"""Annotation of a Namespace: addresses and CIDRs outside the cluster's allocation that its objects may take."""
+MIRROR_TARGETS: Final = "ovnbridge.io/mirror-targets"
+"""Annotation of a Namespace: addresses and CIDRs to which nodes may send copies of its pods' packets."""
+ALLOW_BGP: Final = "ovnbridge.io/allow-bgp"
+"""Annotation of a Namespace: "true" lets its pods and Services ask for BGP announcements."""
+PUBLISHED: Final = "ovnbridge.io/tenant-grants"
+"""Annotation of the join Subnet: the grants by namespace, in JSON. It is absent with `--tenancy=open`."""
+
+
+class Grants(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="camel"):
+    """The grants of one namespace. `unrestricted` includes all others."""
+
+    unrestricted: bool = False
+    bgp: bool = False
+    external_ips: tuple[str, ...] = ()
+    mirror_targets: tuple[str, ...] = ()
+
+    def may_announce(self) -> bool:
+        """Return whether speakers follow the annotation `bgp` of the namespace's objects."""
+        return self.unrestricted or self.bgp
+
+    def may_take(self, host: str) -> bool:
+        """Return whether the namespace may use an address that the cluster does not allocate."""
+        return self.unrestricted or _within(self.external_ips, host)
+
+    def may_mirror_to(self, host: str) -> bool:
+        """Return whether nodes may send copies of the namespace's packets to an address."""
+        return self.unrestricted or _within(self.mirror_targets, host)
+
+
+NOTHING: Final = Grants()
+EVERYTHING: Final = Grants(unrestricted=True)
+
+
+def grants_of(namespace: Namespace) -> Grants:
+    """Read the grants of a Namespace. An entry that `unreadable` reports grants nothing."""
+    meta = namespace.metadata
+    if meta.label(NETWORK_ADMIN) == "true":
+        return EVERYTHING
+    return Grants(
+        bgp=meta.annotation(ALLOW_BGP) == "true",
+        external_ips=tuple(filter(address.family, _entries(meta.annotation(EXTERNAL_IPS)))),
+        mirror_targets=tuple(filter(address.family, _entries(meta.annotation(MIRROR_TARGETS)))),
+    )
+
+
+def unreadable(namespace: Namespace) -> Iterator[tuple[str, str]]:
+    """Yield each annotation of a Namespace that has a wrong entry, with the message for the administrator."""
+    meta = namespace.metadata
+    for name in (EXTERNAL_IPS, MIRROR_TARGETS):
+        for entry in _entries(meta.annotation(name)):
+            if address.family(entry) is None:
+                yield name, f"{entry!r} in annotation {name} grants nothing: write an address or a CIDR"
+    if (text := meta.annotation(ALLOW_BGP)) not in ("", "true", "false"):
+        yield ALLOW_BGP, f"{text!r} in annotation {ALLOW_BGP} grants nothing: write true or false"
+
+
+def with_granted_addresses(service: Service, grants: Grants) -> Service:
+    """Return the Service without those `externalIPs` that its namespace may not take."""
+    given = service.spec.external_ips or ()
+    kept = tuple(filter(grants.may_take, given))
+    return service if kept == given else replace(service, spec=replace(service.spec, external_ips=kept or None))
+
+
+def to_text(grants: Mapping[str, Grants]) -> str:
+    """Encode grants by namespace as the value of `PUBLISHED`."""
+    return msgspec.json.encode(grants, order="sorted").decode()
+
+
+def from_text(text: str) -> Mapping[str, Grants]:
+    """Decode the value of `PUBLISHED`. A damaged value grants nothing."""
+    try:
+        return msgspec.json.decode(text, type=dict[str, Grants])
+    except msgspec.DecodeError:
+        return {}
+
+
+def _entries(text: str) -> list[str]:
+    return [entry for part in text.split(",") if (entry := part.strip())]
+
+
+def _within(ranges: Iterable[str], host: str) -> bool:
+    version = address.host_family(host)
+    spans = filter(None, map(_span, ranges))
+    return any(v == version and low <= address.number_of(host) <= high for v, low, high in spans)
+
+
+def _span(entry: str) -> tuple[int, int, int] | None:
+    if address.family(entry) is None:
+        return None
+    if "/" not in entry:
+        return address.span(entry)
+    net = address.network(entry)
+    return net.version, int(net.network_address), int(net.broadcast_address)

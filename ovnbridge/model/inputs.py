@@ -1,0 +1,367 @@
+"""The table of every annotation and label that ovnbridge reads or writes, and of every field of a namespaced object.
+
+`docs/annotations.md` is generated from it. `tests/pure/test_input_table.py` fails when code uses a key or a field that
+is not here, and when a value marked `OUTPUT` changes what the controller does.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import Final, NamedTuple
+
+
+class Use(Enum):
+    """Who writes a value, and who reads it. The values are the descriptions in the reference."""
+
+    INPUT = "A user or another program writes it."
+    OUTPUT = "ovnbridge writes it, restores it after an edit, and never acts on it."
+    MESSAGE = "One role of ovnbridge writes it for another role. The writer restores it after an edit."
+    RECORD = "ovnbridge writes it and reads it back on purpose, so that a decision survives a restart."
+
+
+class Entry(NamedTuple):
+    """One annotation, label or field. `strict` says who may set it under `--tenancy=strict`.
+
+    `PROVIDER` in a key stands for a network of the pod, `NETWORK` for a ProviderNetwork, `NIC` for an interface.
+    """
+
+    kind: str
+    name: str
+    use: Use
+    meaning: str
+    strict: str = ""
+
+
+_IN, _OUT, _MESSAGE, _RECORD = Use.INPUT, Use.OUTPUT, Use.MESSAGE, Use.RECORD
+_OVN: Final = "ovn.kubernetes.io/"
+_EACH: Final = "PROVIDER.kubernetes.io/"
+_UPLINK: Final = "NETWORK.provider-network.kubernetes.io/"
+
+_ANYONE: Final = "anyone"
+_ADMIN: Final = "only a namespace with the label `ovnbridge.io/network-admin`"
+_SUBNET: Final = "anyone, for a subnet that the namespace is entitled to"
+_POOL: Final = "anyone, for an IPPool that names the namespace or none, in a subnet that the namespace is entitled to"
+_STATIC: Final = (
+    "anyone, for a free address. An address in another namespace's IPPool, or in `excludeIps` of a shared physical"
+    " network, needs `ovnbridge.io/external-ips`"
+)
+_BGP: Final = "a namespace with `ovnbridge.io/allow-bgp`"
+_RULE: Final = "nobody: the controller takes the value from the rule"
+_RESTORED: Final = "nobody: the controller restores it"
+_OWN_INTERFACE: Final = "nobody: the controller restores it, and it configures only the pod's own interface"
+_CONFIRMED: Final = "nobody: the node agent compares it with the IP object"
+_RBAC: Final = "whoever may write the status, which the roles `edit` and `admin` may not"
+_OURS: Final = "ignored outside the controller's namespace"
+
+
+def _of(kind: str, *rows: tuple[str, Use, str] | tuple[str, Use, str, str]) -> tuple[Entry, ...]:
+    return tuple(Entry(kind, *row) for row in rows)
+
+
+# fmt: off
+ANNOTATIONS: Final = (
+    *_of(
+        "Pod",
+        (f"{_EACH}logical_switch", _RECORD, "Requests a subnet. Then it names the pod's subnet", _SUBNET),
+        (f"{_EACH}ip_address", _RECORD, "Requests addresses. Then it has the pod's, which restore a lost IP object",
+         _STATIC),
+        (f"{_EACH}mac_address", _RECORD, "Requests a MAC address. Then it has the pod's", "anyone, for a free one"),
+        (f"{_EACH}ip_address.NIC", _IN, "Requests addresses for one interface of an attachment", _STATIC),
+        (f"{_EACH}mac_address.NIC", _IN, "Requests a MAC address for one interface", "anyone, for a free one"),
+        (f"{_EACH}ip_pool", _IN, "An IPPool, or a list of addresses", f"{_POOL}. A list follows `ip_address`"),
+        (f"{_EACH}ip_family", _IN, "`ipv4` or `ipv6`: only this family of a dual-stack subnet", _ANYONE),
+        (f"{_OVN}vip", _IN, "The pod takes the address of this Vip", "a namespace that the Vip names"),
+        (f"{_OVN}aaps", _IN, "Vips whose addresses the pod may also use", "the Vip's `spec.namespace`"),
+        (f"{_EACH}port_vips", _IN, "Addresses that the pod may also use",
+         "anyone, in a subnet of this namespace alone or for a Vip that names the namespace"),
+        (f"{_EACH}port_security", _IN, "`true`: the port sends only from its own addresses",
+         "anyone. It cannot turn off `--port-security`"),
+        (f"{_EACH}layer2_forward", _IN, "`true`: the port receives frames for unknown MAC addresses", _ADMIN),
+        (f"{_EACH}north_gateway", _IN, "Next hop for the pod's traffic out of the cluster", _ADMIN),
+        (f"{_EACH}security_groups", _IN, "SecurityGroups of the port",
+         "a namespace that each group lists in `ovnbridge.io/namespaces`"),
+        (f"{_OVN}eip", _IN, "[Creates no NAT row](unsupported.md). The pod leaves its gateway's port group", _ADMIN),
+        (f"{_OVN}snat", _IN, "The same as `eip`", _ADMIN),
+        (f"{_OVN}bgp", _IN, "`true`, `cluster` or `local`: speakers announce the pod's addresses", _BGP),
+        (f"{_EACH}mirror", _IN, "`true`, `gre://ADDRESS/KEY` or `erspan://ADDRESS/ID`: copy the pod's packets",
+         "anyone for `true`. An address must be in `ovnbridge.io/mirror-targets`"),
+        (f"{_EACH}ingress_rate", _IN, "Limit in Mbit/s", _ANYONE),
+        (f"{_EACH}egress_rate", _IN, "Limit in Mbit/s", _ANYONE),
+        (f"{_EACH}ingress_burst", _IN, "Burst in Mbit", _ANYONE),
+        (f"{_EACH}egress_burst", _IN, "Burst in Mbit", _ANYONE),
+        (f"{_EACH}latency", _IN, "netem delay in milliseconds", _ANYONE),
+        (f"{_EACH}jitter", _IN, "netem jitter in milliseconds", _ANYONE),
+        (f"{_EACH}limit", _IN, "netem queue length in packets", _ANYONE),
+        (f"{_EACH}loss", _IN, "netem loss in per cent", _ANYONE),
+        (f"{_EACH}routes", _IN, "Routes in the pod, as JSON", _ANYONE),
+        (f"{_EACH}default_route", _IN, "Whether this interface has the pod's default route", _ANYONE),
+        (f"{_EACH}dhcp-v4-options", _IN, "DHCP options of the port", _ANYONE),
+        (f"{_EACH}dhcp-v6-options", _IN, "DHCPv6 options of the port", _ANYONE),
+        (f"{_EACH}pod_nic_type", _RECORD, "Type of the interface. The default is `--pod-nic-type`", _ANYONE),
+        (f"{_EACH}activation_strategy", _IN, "[Not supported](unsupported.md)", _ANYONE),
+        (f"{_EACH}allocated", _RECORD, "`true`: the pod has its addresses, which no longer change",
+         "nobody: it has no effect without an IP object"),
+        (f"{_EACH}cidr", _RECORD, "CIDR of the subnet. A difference shows that the subnet grew", _OWN_INTERFACE),
+        (f"{_EACH}connected_cidr", _RECORD, "The CIDR with which the pod started, if the subnet grew since",
+         "anyone: automatic allocation skips its first and last address"),
+        (f"{_EACH}gateway", _MESSAGE, "Gateway of the subnet", _OWN_INTERFACE),
+        (f"{_EACH}routed", _MESSAGE, "`true`: the node agent may connect the pod", _OWN_INTERFACE),
+        (f"{_EACH}virtualmachine", _MESSAGE, "The virtual machine that holds the addresses", _CONFIRMED),
+        (f"{_EACH}logical_router", _OUT, "VPC of the subnet", _RESTORED),
+        (f"{_EACH}vlan_id", _OUT, "VLAN of an underlay subnet", _RESTORED),
+        (f"{_EACH}provider_network", _OUT, "ProviderNetwork of an underlay subnet", _RESTORED),
+        (f"{_OVN}name_server", _MESSAGE, "On the pods of a VpcDns: the address that the node agent probes",
+         "anyone: the agent sends the query from inside this pod"),
+        (f"{_UPLINK}err_mesg", _IN, "On the pod of Kube-OVN's node agent: its error", _OURS),
+        ("k8s.v1.cni.cncf.io/networks", _IN, "Further networks, with their `ips` and `mac`",
+         "anyone, for an attachment of the namespace or a subnet that it is entitled to. `ips` follows `ip_address`"),
+        ("v1.multus-cni.io/default-network", _IN, "The attachment of the default interface", "the same as `networks`"),
+        ("kubevirt.io/domain", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
+        ("kubevirt.io/migrationJobName", _IN, "The pod is the target of a migration, and may share an address",
+         "anyone: the ledger still refuses an address of another holder"),
+        ("kubevirt.io/migrationJobUID", _IN, "The same as `migrationJobName`", "the same as `migrationJobName`"),
+        ("kubernetes.io/config.hash", _IN, "UID under which the kubelet runs a static pod", _ANYONE),
+        ("kubernetes.io/config.mirror", _IN, "The pod mirrors a static pod", _ANYONE),
+    ),
+    *_of(
+        "Service",
+        (f"{_OVN}switch_lb_vip", _RECORD, "Addresses of a SwitchLBRule. They replace the cluster IPs", _RULE),
+        (f"{_OVN}router_lb_vip", _RECORD, "Addresses of a RouterLBRule", _RULE),
+        (f"{_OVN}logical_router", _RECORD, "Selects the VPC. The controller copies it from a rule",
+         "anyone, for a VPC of the namespace"),
+        (f"{_EACH}logical_switch", _RECORD, "Selects a subnet. The controller copies it from a rule", _SUBNET),
+        (f"{_OVN}service_health_check", _RECORD, "`false`: OVN does not probe a rule's backends. Copied from the rule",
+         _ANYONE),
+        (f"{_OVN}service_external_ip_from_subnet", _IN, "Subnet of the LoadBalancer address",
+         f"{_SUBNET}, or for `--service-address-pool`"),
+        (f"{_OVN}ip_pool", _IN, "IPPool of the LoadBalancer address", f"{_POOL}, or for `--service-address-pool`"),
+        (f"{_OVN}attachmentprovider", _IN, "With `--enable-lb-svc`: the attachment of the load balancer's pod",
+         "anyone: the rules for pods apply to that pod"),
+        (f"{_OVN}bgp", _IN, "`true`: speakers announce the Service's addresses", _BGP),
+        (f"{_OVN}announced_by", _RECORD, "The node that answers ARP. It also marks the address as ovnbridge's",
+         "anyone: it applies only to the addresses in the status"),
+        (f"{_OVN}vpc", _OUT, "The VPC whose load balancers have the Service", _RESTORED),
+        ("service.kubernetes.io/topology-mode", _IN, "`Auto`: prefer endpoints in the client's zone", _ANYONE),
+    ),
+    *_of(
+        "NetworkPolicy",
+        (f"{_OVN}enable_log", _IN, "`true`: log the packets that the policy drops", _ANYONE),
+        (f"{_OVN}log_acl_actions", _IN, "`allow,drop`: also log allowed packets", _ANYONE),
+        (f"{_OVN}acl_log_meter_rate", _IN, "Log lines a second", f"anyone, up to 1000. More is for {_ADMIN[5:]}"),
+        (f"{_OVN}network_policy_enforcement", _IN, "`lax`: deny only TCP, UDP and SCTP", _ANYONE),
+        (f"{_OVN}network_policy_for", _IN, "The networks of the selected pods that the policy applies to", _ANYONE),
+        (f"{_OVN}dry_run", _IN, "`true`: log, and drop nothing", _ANYONE),
+    ),
+    *_of(
+        "StatefulSet",
+        (f"{_EACH}logical_switch", _IN, "In the pod template: a kept address ends when the subnet changes", _ANYONE),
+        (f"{_OVN}ip_pool", _IN, "In the pod template: the same, for an IPPool's subnet", _ANYONE),
+    ),
+    *_of(
+        "Deployment",
+        (f"{_OVN}generate-hash", _RECORD, "Hash of a Deployment that the controller made",
+         "anyone: the controller replaces that Deployment"),
+    ),
+    *_of(
+        "Secret",
+        ("ovnbridge.io/made", _RECORD, "When the controller made the certificate", _OURS),
+    ),
+    *_of(
+        "ConfigMap",
+        ("ovnbridge.io/changed", _RECORD, "When the IPsec authority changed", _OURS),
+    ),
+    *_of(
+        "Pod",
+        ("ovnbridge.io/certificate", _OUT, "Changes so that the kubelet refreshes a mounted certificate", _OURS),
+    ),
+    *_of(
+        "Namespace",
+        ("ovnbridge.io/subnets", _IN, "Further subnets that the namespace is entitled to, or `*`"),
+        ("ovnbridge.io/external-ips", _IN, "Addresses and CIDRs for `externalIPs` and for reserved static addresses"),
+        ("ovnbridge.io/mirror-targets", _IN, "Addresses and CIDRs to which pods may mirror packets"),
+        ("ovnbridge.io/allow-bgp", _IN, "`true`: pods and Services may use the annotation `bgp`"),
+        ("ovnbridge.io/total-ingress-rate", _IN, "Limit in Mbit/s for all pods together"),
+        ("ovnbridge.io/total-egress-rate", _IN, "Limit in Mbit/s for all pods together"),
+        (f"{_OVN}logical_switch", _RECORD, "Subnets of the namespace. Only their order is read back"),
+        (f"{_OVN}cidr", _OUT, "CIDRs of these subnets"),
+        (f"{_OVN}exclude_ips", _OUT, "`excludeIps` of these subnets"),
+        (f"{_OVN}ip_pool", _OUT, "IPPools of the namespace"),
+    ),
+    *_of(
+        "Node",
+        (f"{_OVN}tunnel_interface", _IN, "The interface at which tunnels end"),
+        (f"{_OVN}node_networks", _IN, "Tunnel addresses by node network, as JSON"),
+        (f"{_UPLINK}interface", _IN, "Moves into `customInterfaces` of the ProviderNetwork"),
+        (f"{_UPLINK}exclude", _IN, "`true` moves the node into `excludeNodes` of the ProviderNetwork"),
+        (f"{_OVN}allocated", _RECORD, "`true`: the node has a join address"),
+        (f"{_OVN}ip_address", _RECORD, "Address of `ovn0`. It restores a lost IP object"),
+        (f"{_OVN}mac_address", _RECORD, "MAC address of `ovn0`. It restores a lost IP object"),
+        (f"{_OVN}cidr", _MESSAGE, "CIDR of the join subnet"),
+        (f"{_OVN}gateway", _MESSAGE, "Gateway of the join subnet"),
+        (f"{_OVN}logical_switch", _MESSAGE, "Name of the join subnet"),
+        (f"{_OVN}port_name", _MESSAGE, "Switch port of `ovn0`"),
+        (f"{_OVN}chassis", _MESSAGE, "The node's chassis"),
+        (f"{_OVN}encrypts_tunnels", _MESSAGE, "The node is ready for IPsec"),
+        (f"{_OVN}resolving", _MESSAGE, "Pods of a VpcDns on the node that answer"),
+        (f"{_UPLINK}err_mesg", _MESSAGE, "Why the provider bridge is not ready"),
+        ("ovnbridge.io/ovn-version-mismatch", _MESSAGE, "ovn-controller and ovn-northd differ in version"),
+        ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "The node's addresses at which no tunnel ends"),
+        ("ovnbridge.io/rate-demands", _MESSAGE, "What the node's pods need of the total rates"),
+        ("ovnbridge.io/rate-shares", _RECORD, "The node's shares. They stay while a total rate is invalid"),
+    ),
+    *_of(
+        "Subnet",
+        ("ovnbridge.io/namespaces", _IN, "Further namespaces that may use the subnet, or `*`"),
+        ("ovnbridge.io/router-nodes", _IN, "Nodes that may host the router port of an underlay subnet"),
+        ("ovnbridge.io/total-ingress-rate", _IN, "Limit in Mbit/s for all pods together"),
+        ("ovnbridge.io/total-egress-rate", _IN, "Limit in Mbit/s for all pods together"),
+        (f"{_OVN}bgp", _IN, "`true`, `cluster` or `local`: speakers announce the subnet or its pods"),
+        ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "On the join subnet: those addresses of all nodes"),
+        ("ovnbridge.io/tenant-grants", _MESSAGE, "On the join subnet: the grants of all namespaces"),
+    ),
+    *_of("Vip", ("ovnbridge.io/namespaces", _IN, "Further namespaces that may use the Vip, or `*`")),
+    *_of("SecurityGroup", ("ovnbridge.io/namespaces", _IN, "Namespaces whose pods may join the group, or `*`")),
+    *_of(
+        "Vpc",
+        (f"{_OVN}vpc_lb", _IN, "[Not supported](unsupported.md)"),
+        (f"{_OVN}interconnection", _MESSAGE, "On the default VPC: the settings of OVN-IC"),
+    ),
+    *_of(
+        "SwitchLBRule",
+        (f"{_OVN}logical_router", _IN, "The VPC of the rule"),
+        (f"{_OVN}logical_switch", _IN, "The subnet of the rule"),
+        (f"{_OVN}service_health_check", _IN, "`false`: OVN does not probe the backends"),
+    ),
+    *_of("IptablesEIP", (f"{_OVN}bgp", _IN, "`true`: the gateway's speaker announces the address")),
+    *_of("AdminNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
+    *_of("BaselineAdminNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
+    *_of("ClusterNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
+)
+
+LABELS: Final = (
+    *_of(
+        "Pod",
+        ("app", _IN, "Finds Kube-OVN's node agent and the pod of `--enable-lb-svc`", "anyone, within the namespace"),
+        ("service", _IN, "The Service of a pod of `--enable-lb-svc`", "anyone, within the namespace"),
+        ("vm.kubevirt.io/name", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
+        ("vmi.kubevirt.io/id", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
+        ("kubevirt.io/migrationJobUID", _IN, "[Not supported](unsupported.md)", _ANYONE),
+    ),
+    *_of("Service", ("service.kubernetes.io/service-proxy-name", _IN, "Another proxy serves the Service", _ANYONE)),
+    *_of(
+        "EndpointSlice",
+        ("kubernetes.io/service-name", _IN, "The slice's Service", "anyone, within the namespace"),
+        ("service.kubernetes.io/headless", _IN, "Nodes do not serve the slice", _ANYONE),
+        ("endpointslice.kubernetes.io/managed-by", _RECORD, "The program that maintains the slice",
+         "anyone: Kubernetes rewrites a slice with its name if the Service has a selector"),
+    ),
+    *_of(
+        "Deployment",
+        (f"{_OVN}vpc-dns", _RECORD, "The controller made the Deployment",
+         "anyone: the controller can delete that Deployment"),
+    ),
+    *_of("Namespace", ("ovnbridge.io/network-admin", _IN, "`true`: strict tenancy does not apply to the namespace")),
+    *_of(
+        "Node",
+        (f"{_OVN}external-gw", _IN, "`true`: the node is a gateway chassis for external subnets"),
+        (f"{_OVN}ovs_dp_type", _IN, "`userspace`: tunnels end at `--dpdk-tunnel-iface`"),
+        ("topology.kubernetes.io/zone", _IN, "Zone, for Services that prefer near endpoints"),
+        (f"{_OVN}ic-gw", _MESSAGE, "`true`: the node is a gateway of OVN-IC"),
+        (f"{_UPLINK}ready", _MESSAGE, "`true`: the provider bridge is ready"),
+        (f"{_UPLINK}exclude", _MESSAGE, "`true`: the node is not in the provider network"),
+        (f"{_UPLINK}interface", _OUT, "The NIC in the provider bridge"),
+        (f"{_UPLINK}mtu", _RECORD, "MTU of that NIC, for pods of underlay subnets"),
+        (f"{_UPLINK}vlan_interfaces", _IN, "Written by Kube-OVN. The node agent leaves it"),
+    ),
+    *_of(
+        "IP",
+        (f"{_OVN}subnet", _RECORD, "The subnet. It also marks a reservation as answered"),
+        (f"{_OVN}ip_reserved", _RECORD, "`true`: the address stays when its pod goes"),
+        (f"{_OVN}node-name", _OUT, "The pod's node"),
+    ),
+    *_of(
+        "Vip",
+        (f"{_OVN}subnet", _RECORD, "The subnet of the allocated address"),
+        (f"{_OVN}ip_reserved", _RECORD, "The pod that took the address"),
+        (f"{_OVN}switch_lb_health_check", _RECORD, "The controller made the Vip for health checks"),
+    ),
+    *_of("Vpc", (f"{_OVN}vpc_external", _IN, "`true`: another program owns the router")),
+    *_of("OvnEip", (f"{_OVN}subnet", _IN, "The subnet, as Kube-OVN wrote it")),
+    *_of(
+        "IptablesEIP",
+        (f"{_OVN}subnet", _IN, "The subnet, as Kube-OVN wrote it"),
+        (f"{_OVN}vpc-nat-gw-name", _IN, "The gateway whose speaker announces the address"),
+    ),
+)
+
+FIELDS: Final = (
+    *_of(
+        "Pod",
+        ("spec.nodeName spec.restartPolicy", _IN, "Where and for how long the pod has its port", _ANYONE),
+        ("spec.hostNetwork", _IN, "The pod gets no port", "whomever Pod Security Admission allows"),
+        ("spec.containers spec.initContainers", _IN, "Named ports and probes", _ANYONE),
+        ("status.phase status.reason status.podIP status.podIPs", _IN, "Whether the pod runs", _RBAC),
+    ),
+    *_of(
+        "Service",
+        ("spec.type spec.ports spec.selector spec.loadBalancerClass", _IN, "What is served", _ANYONE),
+        ("spec.clusterIP spec.clusterIPs spec.healthCheckNodePort", _IN, "Addresses and ports",
+         "anyone: the API server allocates them"),
+        ("spec.sessionAffinity spec.sessionAffinityConfig spec.trafficDistribution spec.externalTrafficPolicy"
+         " spec.internalTrafficPolicy spec.loadBalancerSourceRanges", _IN, "Which client reaches which endpoint",
+         _ANYONE),
+        ("spec.externalIPs", _IN, "Further addresses", "a namespace whose `ovnbridge.io/external-ips` covers them"),
+        ("spec.loadBalancerIP", _IN, "Requests the LoadBalancer address",
+         "anyone, for a free address. One in `excludeIps` or in another namespace's IPPool needs"
+         " `ovnbridge.io/external-ips`"),
+        ("status.loadBalancer", _RECORD, "The LoadBalancer address, from ovnbridge or from another program", _RBAC),
+    ),
+    *_of(
+        "EndpointSlice",
+        ("addressType ports endpoints.conditions endpoints.nodeName endpoints.hints", _IN, "How endpoints are chosen",
+         _ANYONE),
+        ("endpoints.addresses", _IN, "The backends",
+         "anyone, for the namespace's pods and Vips, a subnet of this namespace alone, nodes and outside hosts"),
+        ("endpoints.targetRef", _IN, "The backend's pod", "anyone, for a pod of the namespace"),
+    ),
+    *_of(
+        "NetworkPolicy",
+        ("spec.podSelector spec.policyTypes spec.ingress spec.egress", _IN, "Rules for the namespace's pods", _ANYONE),
+    ),
+    *_of(
+        "NetworkAttachmentDefinition",
+        ("spec.config", _IN, "Whether OVN serves the attachment",
+         "anyone: an administrator connects a subnet to it by `spec.provider`"),
+    ),
+    *_of(
+        "StatefulSet",
+        ("spec.replicas spec.ordinals spec.template", _IN, "Which pods keep their addresses", _ANYONE),
+    ),
+    *_of("Deployment", ("spec.replicas", _RECORD, "Of a Deployment that the controller made", _RESTORED)),
+    *_of("ConfigMap", ("data", _IN, "Settings of VpcDns and of OVN-IC", _OURS)),
+    *_of(
+        "VpcEgressGateway",
+        ("spec", _IN, "[Not supported](unsupported.md)", "anyone: the controller creates nothing for it"),
+        ("status", _RECORD, "Stays as Kube-OVN wrote it", _RBAC),
+    ),
+)
+"""`name` lists field paths, separated by spaces. A path includes the fields below it."""
+
+STATUS_RECORDS: Final = (
+    *_of(
+        "Subnet",
+        ("activateGateway", _RECORD, "The active gateway node stays active while it is ready"),
+        ("u2oInterconnectionIP", _RECORD, "Keeps the VPC's U2O policies while the subnet is invalid"),
+    ),
+    *_of(
+        "Vpc",
+        ("subnets", _RECORD, "Keeps the rows of a subnet that is invalid"),
+        ("enableBfd bfdPort", _RECORD, "Keep the BFD sessions and their nodes"),
+    ),
+    *_of("Vip", ("v4ip v6ip mac selector", _RECORD, "The allocated addresses. A Vip has no IP object")),
+    *_of("ProviderNetwork", ("ready readyNodes notReadyNodes", _RECORD, "They stay while no node agent reports")),
+    *_of("SwitchLBRule", ("service ports", _RECORD, "They describe what still runs while the rule is invalid")),
+    *_of("RouterLBRule", ("service ports", _RECORD, "They describe what still runs while the rule is invalid")),
+)
+"""The status fields that the controller writes and reads back. It never acts on another one that it writes."""
+# fmt: on
