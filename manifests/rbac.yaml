@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (9ca9d519c76ea2e7) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (f473987fb6d4e65d) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -17,6 +17,9 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, list, watch]
+  - apiGroups: [""]
+    resources: [endpoints]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [""]
     resources: [services]
     verbs: [get, list, watch, create, patch, delete]

@@ -33,9 +33,10 @@ WRITTEN: Final = {
     "pods": ("patch",),
     "namespaces": ("patch",),
     "nodes": ("patch",),
-    # Services and slices of load-balancer rules are made and removed.
+    # Services, Endpoints and slices of load-balancer rules are made and removed.
     "services": ("create", "patch", "delete"),
     "deployments": ("create", "patch", "delete"),
+    "endpoints": ("create", "delete"),
     "endpointslices": ("create", "delete"),
     "services/status": ("patch",),
     # Whether a cluster-wide policy is enforced.

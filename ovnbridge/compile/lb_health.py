@@ -9,17 +9,20 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from ovnbridge.compile.lease import lease_of, vip_lease
+from ovnbridge.compile.lease import vip_lease
 from ovnbridge.compile.options import external_id, has_column, unknown
-from ovnbridge.compile.service_tenancy import permitted_slice
+from ovnbridge.compile.service_tenancy import permitted_service, permitted_slice
+from ovnbridge.compile.service_vpc import endpoint_port
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.items import Absent, Item, Member, Object, Row
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
 from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.address import Vip
 from ovnbridge.model.kube import Service
-from ovnbridge.model.names import annotation, port_name
+from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Ref, Value
+from ovnbridge.model.service import of_rule
 
 CHECKS: Final = "Load_Balancer_Health_Check"
 MARK: Final = "switch_lb_subnet"
@@ -27,7 +30,7 @@ MARK: Final = "switch_lb_subnet"
 NOTE: Final = annotation("service_health_check")
 OURS: Final = "ovn.kubernetes.io/switch_lb_health_check"
 """Label of a Vip that was made here."""
-_RULES: Final = ("SwitchLBRule", "RouterLBRule")
+_DECIDING: Final = ("Service", "EndpointSlice")
 _OPTIONS: Final = {"timeout": "20", "interval": "5", "success_count": "3", "failure_count": "3"}
 
 
@@ -37,14 +40,28 @@ def wanted(service: Service) -> bool:
 
 
 def _vip(reader: Reader, name: str) -> Iterator[Item]:
-    """An address that was taken to ask from goes with the last rule."""
+    """A Vip that was made here goes when no Service has a backend in its subnet to ask."""
     vip = reader.get(Vip, name)
-    if vip is None or vip.metadata.label(OURS) != "true" or any(unknown(reader, kind) for kind in _RULES):
+    if vip is None or vip.metadata.label(OURS) != "true" or any(unknown(reader, kind) for kind in _DECIDING):
         return
-    if not any(reader.keys(kind) for kind in _RULES):
+    if not any(name in reader.query(_subnets, key) for key in reader.by(INDEX.name, "")):
         yield Absent("Vip", name)
 
 
+def _subnets(reader: Reader, key: str) -> frozenset[str]:
+    """Subnets for which `checks` wants a Vip on behalf of a Service (memoised question)."""
+    service = permitted_service(reader, key)
+    if service is None or not of_rule(service):
+        return frozenset()
+    return frozenset(subnet for _, _, subnet in _pods(reader, service))
+
+
+def _may_be_checked(service: Service) -> tuple[str, ...]:
+    """The name counts too: under strict tenancy a rule's Service has its addresses from the rule."""
+    return ("",) if wanted(service) and (of_rule(service) or service.metadata.name.startswith(("slr-", "rlr-"))) else ()
+
+
+INDEX: Final = Index("checked-services", "Service", _may_be_checked)
 UNIT: Final = Unit("lb-health-vip", "Vip", _vip)
 
 
@@ -80,9 +97,6 @@ def _pods(reader: Reader, service: Service) -> Iterator[tuple[str, str, str]]:
     for key in reader.by("service-slices", meta.key):
         found = permitted_slice(reader, key)
         for endpoint in (found.endpoints or ()) if found is not None else ():
-            target = endpoint.target_ref
-            if target is None or target.kind != "Pod" or host_family(endpoint.addresses[0]) != 4:
-                continue
-            name = port_name(target.name, target.namespace or meta.namespace)
-            if (lease := lease_of(reader, name)) is not None:
-                yield endpoint.addresses[0], name, lease.spec.subnet
+            four = endpoint.addresses and host_family(endpoint.addresses[0]) == 4
+            if four and (port := endpoint_port(reader, meta.namespace, endpoint)):
+                yield endpoint.addresses[0], port.name, port.subnet

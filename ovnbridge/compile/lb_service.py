@@ -7,15 +7,22 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from ovnbridge.compile.options import unknown
+from ovnbridge.engine.feature import Kind
 from ovnbridge.engine.items import Absent, Annotations, Fault, Item, Object, Spec, Status, presentable, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.loadbalancer import LBPort, LBRuleStatus, RouterLBRule, SwitchLBRule
-from ovnbridge.model.kube import SERVICE_NAME, EndpointSlice, Service
+from ovnbridge.model.kube import SERVICE_NAME, Endpoints, EndpointSlice, Service
+from ovnbridge.model.names import annotation
+from ovnbridge.model.resource import ENDPOINTS
 
 MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
 MANAGER: Final = "kube-ovn-controller"
+ENDPOINTS_KIND: Final = Kind(ENDPOINTS, Endpoints, optional=True)
+"""All are watched: those that Kube-OVN made for its rules have no label to select them by."""
+_HASH: Final = annotation("generate-hash")
+_SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 _HIGHEST_PORT: Final = 65535
 
@@ -73,7 +80,7 @@ def outcome(rule: SwitchLBRule | RouterLBRule, service: str, faults: Sequence[Fa
 def items(
     reader: Reader, key: str, spec: RuleSpec, notes: Mapping[str, str | None], families: Iterable[int]
 ) -> Iterator[Item]:
-    """The Service with these annotations, and the slices of endpoints that the rule lists."""
+    """The Service with these annotations, and the slices and Endpoints object of what the rule lists."""
     namespace, _, name = key.partition("/")
     selector = dict(label.strip().split(":", 1) for label in spec.selector) if not spec.endpoints else {}
     fields: dict[str, Any] = {
@@ -110,6 +117,7 @@ def items(
     yield Spec("Service", key, fields)
     yield Annotations("Service", key, notes)
     yield from _slices(reader, key, spec)
+    yield from _endpoints(reader, key, spec)
 
 
 def leftover(
@@ -145,26 +153,61 @@ def _slices(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
             yield Absent("EndpointSlice", name)
 
 
-def _slice(service: Service, spec: RuleSpec, family: int, endpoints: Sequence[str]) -> dict[str, Any]:
-    ports = [
+def _endpoints(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
+    """The Endpoints object for programs that read no slices. One with other content is deleted first."""
+    service, present = reader.get(Service, key), reader.get(Endpoints, key)
+    if service is None or unknown(reader, ENDPOINTS.kind):
+        return
+    found = present.metadata.annotation(_HASH) if present is not None else None
+    if not spec.endpoints or service.spec.selector:  # with a selector, the object is Kubernetes' to write
+        if found:
+            yield Absent(ENDPOINTS.kind, key)
+        return
+    digest = _digest(service, spec, spec.endpoints)
+    if found not in (None, digest):
+        yield Absent(ENDPOINTS.kind, key)
+        return
+    meta = {
+        "name": service.metadata.name,
+        "namespace": service.metadata.namespace,
+        "labels": {_SKIP_MIRROR: "true"},
+        "annotations": {_HASH: digest},
+        "ownerReferences": [_owner(service)],
+    }
+    subset = {"addresses": [{"ip": host} for host in dict.fromkeys(spec.endpoints)], "ports": _target_ports(spec)}
+    yield Object(ENDPOINTS.kind, key, {"apiVersion": "v1", "kind": "Endpoints", "metadata": meta, "subsets": [subset]})
+
+
+def _target_ports(spec: RuleSpec) -> list[dict[str, Any]]:
+    return [
         {"name": _port_name(port), "protocol": _protocol(port), "port": port.target_port or port.port}
         for port in spec.ports
     ]
+
+
+def _digest(service: Service, spec: RuleSpec, endpoints: Sequence[str]) -> str:
+    content = (service.metadata.uid, list(endpoints), _target_ports(spec))
+    return hashlib.blake2s(repr(content).encode(), digest_size=5).hexdigest()
+
+
+def _owner(service: Service) -> dict[str, str]:
+    return {"apiVersion": "v1", "kind": "Service", "name": service.metadata.name, "uid": service.metadata.uid}
+
+
+def _slice(service: Service, spec: RuleSpec, family: int, endpoints: Sequence[str]) -> dict[str, Any]:
     meta = service.metadata
-    digest = hashlib.blake2s(repr((meta.uid, endpoints, ports)).encode(), digest_size=5).hexdigest()
-    owner = {"apiVersion": "v1", "kind": "Service", "name": meta.name, "uid": meta.uid}
     return {
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
         "metadata": {
-            "name": f"{meta.name}-{digest}",
+            "name": f"{meta.name}-{_digest(service, spec, endpoints)}",
             "namespace": meta.namespace,
             "labels": {SERVICE_NAME: meta.name, MANAGED_BY: MANAGER},
-            "ownerReferences": [owner],
+            "ownerReferences": [_owner(service)],
         },
         "addressType": f"IPv{family}",
         "endpoints": [{"addresses": [endpoint], "conditions": {"ready": True}} for endpoint in endpoints],
-        "ports": ports,
+        "ports": _target_ports(spec),
     }
 
 

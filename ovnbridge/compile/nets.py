@@ -183,6 +183,26 @@ def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ..
     return tuple(nets.values()), tuple(faults)
 
 
+def default_provider(pod: Pod) -> str:
+    """The provider of a pod's default interface; "" when Multus gives it one that has no address of ours yet."""
+    notes = pod.metadata.all_annotations()
+    try:
+        named = elements(notes.get(DEFAULT_NETWORK, ""), pod.metadata.namespace, DEFAULT_NETWORK)
+    except ValueError:
+        return ""
+    if not named:
+        return OVN_PROVIDER
+    attachment = f"{named[0].name}.{named[0].namespace}"
+    forms = (f"{attachment}.{OVN_PROVIDER}", f"{attachment}.{OVN_PROVIDER}.{named[0].interface}", attachment)
+    return next((provider for provider in forms if notes.get(annotation("allocated", provider)) == "true"), "")
+
+
+def pod_note(pod: Pod, suffix: str) -> str:
+    """An annotation about a pod's default interface, such as `ip_address`."""
+    provider = default_provider(pod)
+    return pod.metadata.annotation(annotation(suffix, provider)) if provider else ""
+
+
 def _held_net(provider: str) -> Net | None:
     """A network as its annotations tell of it, when the request for it cannot be read any more."""
     parts = provider.split(".")

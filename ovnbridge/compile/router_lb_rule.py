@@ -11,7 +11,7 @@ from typing import Final
 
 from ovnbridge.compile import lb_service
 from ovnbridge.compile.lease import eip_lease
-from ovnbridge.compile.service import ROUTER_NOTE, ROUTER_VIP_NOTE
+from ovnbridge.compile.service_vpc import ROUTER_NOTE
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item
 from ovnbridge.engine.reader import Reader, Unit
@@ -22,6 +22,7 @@ from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
 from ovnbridge.model.resource import OVN_EIP, ROUTER_LB_RULE, SERVICE, VPC
+from ovnbridge.model.service import ROUTER_VIP_NOTE
 
 _PREFIX: Final = "rlr-"
 _KIND: Final = "RouterLBRule"
@@ -93,6 +94,7 @@ FEATURE = Feature(
     kinds=(
         Kind(ROUTER_LB_RULE, RouterLBRule, optional=True),
         Kind(SERVICE, Service),
+        lb_service.ENDPOINTS_KIND,
         Kind(OVN_EIP, OvnEip),
         Kind(VPC, Vpc),
     ),

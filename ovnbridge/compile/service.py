@@ -7,54 +7,48 @@ yields one entry for each of its addresses and ports. How hosts and the world ou
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final
 
 from ovnbridge.compile import lb_health, service_topology, vpc_lb
-from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
 from ovnbridge.compile.service_tenancy import permitted_service, permitted_slice
+from ovnbridge.compile.service_vpc import reported, vpc_of_service
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Annotations, Item, Member
+from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import Endpoint, EndpointSlice, Service
-from ovnbridge.model.names import annotation, port_name
+from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.ovn import Ref
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
 from ovnbridge.model.service import (
     AFFINITY_SECONDS,
     OTHER_PROXY,
+    ROUTER_VIP_NOTE,
     Backend,
     SlicePort,
     affinity_seconds,
     by_asked_node,
     chosen,
     cluster_addresses,
+    given_addresses,
+    of_rule,
     outer_addresses,
     service_of,
     slice_ports,
 )
 
-SWITCH_VIP_NOTE: Final = annotation("switch_lb_vip")
-ROUTER_VIP_NOTE: Final = annotation("router_lb_vip")
-GIVEN_VIPS: Final = (SWITCH_VIP_NOTE, ROUTER_VIP_NOTE)
-"""Annotations with the addresses of Services that were made for load-balancer rules."""
-VPC_NOTE: Final = annotation("vpc")
-ROUTER_NOTE: Final = annotation("logical_router")
-
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
-    service, opts = _balanced(reader, key), options(reader)
+    service, opts = _addressed(reader, key), options(reader)
     if service is None:
         return
+    yield from reported(reader, service)
+    if not (vpc := vpc_of_service(reader, key)):
+        return
     vips = {vip: address.host_family(vip) or 4 for vip in _addresses(service)}
-    vpc = service_vpc(reader, service, opts)
-    yield Annotations("Service", key, {VPC_NOTE: vpc})
     session = service.spec.session_affinity == "ClientIP"
-    of_rule = any(map(service.metadata.annotation, GIVEN_VIPS))
     slices = [port for found in reader.by("service-slices", key) for port in reader.query(_slice_ports, found)]
     by_node = service_topology.vips(reader, service, vips)
     node_ports, timed = reader.query(_node_ports, key), reader.query(_timed, key)
@@ -81,7 +75,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
             yield from service_topology.entries(
                 reader, service, port, vpc, {vip: by_node[vip] for vip in served if vip in by_node}
             )
-        if of_rule:
+        if of_rule(service):
             mine = {str(Backend(vip, port.port)): serving[family] for vip, family in served.items()}
             router = vpc_lb.OtherBalancer(vpc, vpc_lb.ROUTER, protocol, session)
             yield from _of_rule(reader, service, row, router, mine)
@@ -89,6 +83,12 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 def _balanced(reader: Reader, key: str) -> Service | None:
     """A Service that has entries in OVN."""
+    service = _addressed(reader, key)
+    return service if service is not None and vpc_of_service(reader, key) else None
+
+
+def _addressed(reader: Reader, key: str) -> Service | None:
+    """A Service that has addresses for OVN to serve."""
     service = permitted_service(reader, key)
     if service is None or not options(reader).enable_lb or unknown(reader, "EndpointSlice"):
         return None
@@ -101,7 +101,7 @@ def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer]:
     vips = service_topology.vips(reader, service, _addresses(service)) if service is not None else {}
     if service is None or not vips:
         return frozenset()
-    vpc, session = service_vpc(reader, service, options(reader)), service.spec.session_affinity == "ClientIP"
+    vpc, session = vpc_of_service(reader, key), service.spec.session_affinity == "ClientIP"
     protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
     families = {address.host_family(vip) or 4 for vip in vips}
     return frozenset(vpc_lb.NearBalancer(vpc, p, family, session) for p in protocols for family in families)
@@ -110,7 +110,7 @@ def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer]:
 def _node_ports(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     """The load balancers with a Service's ports at nodes' addresses (memoised question)."""
     service, vpc = _balanced(reader, key), options(reader).cluster_router
-    if service is None or not by_asked_node(service) or service_vpc(reader, service, options(reader)) != vpc:
+    if service is None or not by_asked_node(service) or vpc_of_service(reader, key) != vpc:
         return frozenset()
     protocols = {port.protocol.lower() for port in service.spec.ports or () if port.node_port} & {*PROTOCOLS}
     session = service.spec.session_affinity == "ClientIP"
@@ -122,7 +122,7 @@ def _timed(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     service = _balanced(reader, key)
     if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_time(service):
         return frozenset()
-    vpc, seconds = service_vpc(reader, service, options(reader)), affinity_seconds(service)
+    vpc, seconds = vpc_of_service(reader, key), affinity_seconds(service)
     protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
     return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.AFFINITY, p, session=True, seconds=seconds) for p in protocols)
 
@@ -173,10 +173,9 @@ def _addresses(service: Service) -> Iterator[str]:
     Those outside the cluster are among them: a pod is not held to what `externalTrafficPolicy` says to clients outside.
     An address with `loadBalancerSourceRanges` is left to the nodes, which look at who asks.
     """
-    for name in GIVEN_VIPS:
-        if given := service.metadata.annotation(name):
-            yield from (vip for part in given.split(",") if address.host_family(vip := part.strip()))
-            return
+    if of_rule(service):
+        yield from given_addresses(service)
+        return
     yield from cluster_addresses(service)
     if service.spec.load_balancer_source_ranges:
         yield from (ip for ip in service.spec.external_ips or () if address.host_family(ip))
@@ -185,36 +184,8 @@ def _addresses(service: Service) -> Iterator[str]:
 
 
 def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
-    """The VPC whose pods a Service is for (spec D.9): that of its endpoints; without any, the one that it names."""
-    meta = service.metadata
-    if any(map(meta.annotation, GIVEN_VIPS)) and (router := meta.annotation(ROUTER_NOTE)):
-        return router
-    for endpoint in _some_endpoints(reader, meta.key):
-        target = endpoint.target_ref
-        if target is not None and target.kind == "Pod":
-            lease = lease_of(reader, port_name(target.name, target.namespace or meta.namespace))
-            subnet = reader.query(subnet_view, lease.spec.subnet) if lease is not None else None
-            if subnet is not None:
-                return subnet.vpc
-        elif endpoint.addresses and (vpc := reader.query(_vpc_around, endpoint.addresses[0])):
-            return vpc
-    return meta.annotation(VPC_NOTE) or meta.annotation(ROUTER_NOTE) or opts.cluster_router
-
-
-def _some_endpoints(reader: Reader, service: str) -> Iterator[Endpoint]:
-    """The first endpoint of each slice: enough to know where a Service's pods are."""
-    for key in reader.by("service-slices", service):
-        found = permitted_slice(reader, key)
-        if found is not None and found.endpoints:
-            yield found.endpoints[0]
-
-
-def _vpc_around(reader: Reader, host: str) -> str:
-    """The VPC in which an address is a pod's, "" for none (memoised question); the default VPC comes first."""
-    views = (reader.query(subnet_view, name) for name in reader.query(subnets_around, host))
-    found = {view.vpc for view in views if view is not None}
-    mine = options(reader).cluster_router
-    return mine if mine in found else min(found, default="")
+    """The VPC of a Service; the default one while it has none."""
+    return vpc_of_service(reader, service.metadata.key) or opts.cluster_router
 
 
 def subnets_around(reader: Reader, host: str) -> tuple[str, ...]:

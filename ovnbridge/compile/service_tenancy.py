@@ -38,7 +38,7 @@ from ovnbridge.model.grants import EXTERNAL_IPS, NETWORK_ADMIN, with_granted_add
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Service
 from ovnbridge.model.names import annotated_providers, annotation
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
-from ovnbridge.model.service import service_of
+from ovnbridge.model.service import VPC_NOTE, named_vpc, service_of
 
 NOT_PERMITTED: Final = "NotPermitted"
 """Reason of the event."""
@@ -98,7 +98,7 @@ def _of_rule(reader: Reader, key: str) -> Mapping[str, str]:
         return {}
     if isinstance(rule, SwitchLBRule):
         copied = {name: rule.metadata.annotation(name) for name in (_ROUTER, _SWITCH)}
-        return {_SWITCH_VIP: rule.spec.vip, _ROUTER_VIP: "", **copied}
+        return {_SWITCH_VIP: rule.spec.vip, _ROUTER_VIP: "", VPC_NOTE: "", **copied}
     eip = reader.get(OvnEip, rule.spec.ovn_eip)
     lease = eip_lease(eip) if eip is not None else None
     vips = address.join(lease.v4, lease.v6) if lease is not None else ""
@@ -111,9 +111,10 @@ def _annotation_problems(reader: Reader, service: Service) -> Iterator[tuple[str
     for name, kind in _RULES.items():
         if notes.get(name):
             yield name, f"annotation {name} has no effect in namespace {namespace}: ask an administrator for a {kind}"
-    if (vpc := notes.get(_ROUTER)) and vpc not in reader.query(namespace_vpcs, namespace):
-        advice = "an administrator can list it in spec.namespaces of the Vpc"
-        yield _ROUTER, f"namespace {namespace} may not use vpc {vpc}: {advice}"
+    for name, vpc in ((_ROUTER, notes.get(_ROUTER)), (VPC_NOTE, named_vpc(service))):
+        if vpc and vpc not in reader.query(namespace_vpcs, namespace):
+            advice = "an administrator can list it in spec.namespaces of the Vpc"
+            yield name, f"namespace {namespace} may not use vpc {vpc}: {advice}"
     for provider in annotated_providers("logical_switch", notes):
         name = annotation("logical_switch", provider)
         if notes[name] and (problem := reader.query(subnet_problem, namespace, notes[name])):

@@ -11,24 +11,28 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from ovnbridge.compile.chassis import chassis_of
+from ovnbridge.compile.chassis import CHASSIS, chassis_of
 from ovnbridge.compile.node import node_names, node_view
 from ovnbridge.compile.options import TOPOLOGY_ALL, TOPOLOGY_OFF, has_column, options, ours
 from ovnbridge.compile.rows import marked
 from ovnbridge.compile.service_tenancy import permitted_slice
 from ovnbridge.compile.vpc_lb import NearBalancer
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import host_family
 from ovnbridge.model.kube import Endpoint, EndpointHints, Node, Service, ServicePort
+from ovnbridge.model.names import annotation
+from ovnbridge.model.ovn import VENDOR, Key
 from ovnbridge.model.resource import NODE, SERVICE
 from ovnbridge.model.service import FAMILIES, Backend, by_asked_node, cluster_addresses, serves
 
 VARIABLES: Final = "Chassis_Template_Var"
+_PRESENT: Final = "TemplateVariables"
+"""World table: True for each row of ours in that table. Key: chassis."""
 ZONE: Final = "topology.kubernetes.io/zone"
 _MODE: Final = "service.kubernetes.io/topology-mode"
 """Annotation by which Services asked for endpoints of their zone before `trafficDistribution`."""
@@ -167,17 +171,39 @@ def _zone(reader: Reader, node: str) -> str:
 
 
 def _variables(reader: Reader, name: str) -> Iterator[Item]:
-    """Where a node's values are, while there are Services with any."""
+    """A node gets its row with the first Service that has backends by node."""
     chassis = reader.query(chassis_of, name) if reader.any("near-services", "") else ""
     if chassis and has_column(reader, VARIABLES, "variables") and options(reader).service_topology != TOPOLOGY_OFF:
-        yield Row(VARIABLES, chassis, {"chassis": chassis, "external_ids": marked()}, members=("variables",))
+        yield _row(chassis)
+
+
+def _kept(reader: Reader, chassis: str) -> Iterator[Item]:
+    """A row stays, empty if need be, for as long as its ovn-controller may run.
+
+    ovn-controller remembers the variables of a deleted row, and aborts on an assertion when the row is inserted again.
+    """
+    if reader.get(_PRESENT, chassis) is None:
+        return
+    registered = not has_column(reader, CHASSIS, "name") or reader.get(CHASSIS, chassis) is not None
+    if registered or reader.any("node-chassis", chassis):
+        yield _row(chassis)
+
+
+def _row(chassis: str) -> Row:
+    return Row(VARIABLES, chassis, {"chassis": chassis, "external_ids": marked()}, members=("variables",))
+
+
+def _present(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:
+    return str(key), (row.get("external_ids") or {}).get("vendor") == VENDOR or None
 
 
 FEATURE = Feature(
     name="service-topology",
     kinds=(Kind(SERVICE, Service), Kind(NODE, Node)),
-    units=(Unit("service-topology", "Node", _variables),),
+    units=(Unit("service-topology", "Node", _variables), Unit("service-topology-row", _PRESENT, _kept)),
+    facts=(Fact(VARIABLES, _PRESENT, _present),),
     indexes=(
+        Index("node-chassis", "Node", lambda node: (node.metadata.annotation(annotation("chassis")),)),
         Index("near-services", "Service", lambda service: ("",) if _asks(service) else ()),
         Index("near-node-ports", "Service", lambda service: ("",) if by_asked_node(service) else ()),
     ),

@@ -10,7 +10,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile import lb_health, lb_service
-from ovnbridge.compile.service import ROUTER_NOTE, SWITCH_VIP_NOTE, subnets_around
+from ovnbridge.compile.service import subnets_around
+from ovnbridge.compile.service_vpc import ROUTER_NOTE, SWITCH_NOTE, placement, vpc_of_service
+from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.compile.vip import SWITCH_LB
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item
@@ -19,13 +21,13 @@ from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.address import Vip
 from ovnbridge.model.crd.loadbalancer import SwitchLBRule
 from ovnbridge.model.kube import EndpointSlice, Service
-from ovnbridge.model.names import annotation
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SWITCH_LB_RULE, VIP
+from ovnbridge.model.service import SWITCH_VIP_NOTE
 
 PREFIX: Final = "slr-"
 """Of the names of such Services."""
 _KIND: Final = "SwitchLBRule"
-_COPIED: Final = (ROUTER_NOTE, annotation("logical_switch"), lb_health.NOTE)
+_COPIED: Final = (ROUTER_NOTE, SWITCH_NOTE, lb_health.NOTE)
 
 
 def _rule(reader: Reader, name: str) -> Iterator[Item]:
@@ -39,13 +41,38 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     notes = {SWITCH_VIP_NOTE: spec.vip, **{note: rule.metadata.annotation(note) or None for note in _COPIED}}
     key = f"{spec.namespace or 'default'}/{PREFIX}{name}"
     yield from lb_service.items(reader, key, spec, notes, [host_family(vip) or 4 for vip in _vips(rule)])
-    yield from lb_service.outcome(rule, key, tuple(_unanswered(reader, rule)))
+    yield from lb_service.outcome(rule, key, (*_misplaced(reader, rule, key), *_unanswered(reader, rule, key)))
 
 
-def _unanswered(reader: Reader, rule: SwitchLBRule) -> Iterator[Fault]:
+def _misplaced(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
+    """An annotation that names nothing, or an endpoint that seems to be meant for another VPC than the rule's."""
+    vpc, fault = reader.query(placement, key)
+    if fault is not None:
+        yield fault
+    if not reader.any("service-slices", key) or any(map(rule.metadata.annotation, (ROUTER_NOTE, SWITCH_NOTE))):
+        return
+    for endpoint in rule.spec.endpoints:
+        if reader.query(subnets_around, endpoint) and not _subnets(reader, vpc, endpoint):
+            message = (
+                f"the rule is in Vpc {vpc}, and endpoint {endpoint} is in no subnet of it: "
+                f"name the rule's Vpc in its annotation {ROUTER_NOTE}"
+            )
+            yield Fault("spec.endpoints", message, waits=True)
+            return
+
+
+def _subnets(reader: Reader, vpc: str, host: str) -> list[str]:
+    """A VPC's subnets in whose CIDR an address is."""
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_around, host))
+    return [view.name for view in views if view is not None and view.vpc == vpc]
+
+
+def _unanswered(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
     """Addresses that pods of the same subnet look for on their switch, where nobody answers for them."""
+    slices = (reader.get(EndpointSlice, name) for name in reader.by("service-slices", key))
+    vpc = vpc_of_service(reader, key) if any(found is not None and found.endpoints for found in slices) else ""
     for vip in _vips(rule):
-        for subnet in reader.query(subnets_around, vip):
+        for subnet in _subnets(reader, vpc, vip) if vpc else reader.query(subnets_around, vip):
             held = [reader.get(Vip, key) for key in reader.by("vip-address", f"{subnet}|{vip}")]
             if not any(found is not None and found.spec.type == SWITCH_LB for found in held):
                 message = f"{vip} is an address of subnet {subnet}: reserve it with a Vip of type {SWITCH_LB}"
@@ -73,7 +100,9 @@ FEATURE = Feature(
         Kind(SWITCH_LB_RULE, SwitchLBRule, optional=True),
         Kind(SERVICE, Service),
         Kind(ENDPOINT_SLICE, EndpointSlice),
+        lb_service.ENDPOINTS_KIND,
         Kind(VIP, Vip),
     ),
     units=(lb_health.UNIT, Unit("switch-lb-rule", _KIND, _rule), Unit("switch-lb-service", "Service", _service)),
+    indexes=(lb_health.INDEX,),
 )

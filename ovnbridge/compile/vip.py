@@ -21,7 +21,7 @@ from ovnbridge.compile.lease import (
     vip_owner,
     vip_subnet,
 )
-from ovnbridge.compile.nets import allocated_providers
+from ovnbridge.compile.nets import allocated_providers, pod_nets
 from ovnbridge.compile.options import ROUTER_MAC
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnet import SubnetView, subnet_view
@@ -199,6 +199,8 @@ def _user(reader: Reader, name: str, vip: Vip) -> str:
     for key in reader.by("pod-vip", name):
         pod = reader.get(Pod, key)
         if pod is not None and alive(pod) and not pod.spec.host_network and _may_take(reader, pod, vip):
+            if not any(net.primary for net in pod_nets(reader, pod)[0]):
+                continue  # only the network of provider `ovn` takes a Vip's address
             own, _ = holder(reader, pod)
             users[port_name(own, pod.metadata.namespace)] = (pod.metadata.creation_timestamp, key)
     if present in users or not users:

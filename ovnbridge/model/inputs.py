@@ -140,7 +140,9 @@ ANNOTATIONS: Final = (
         (f"{_OVN}bgp", _IN, "`true`: speakers announce the Service's addresses", _BGP),
         (f"{_OVN}announced_by", _RECORD, "The node that answers ARP. It also marks the address as ovnbridge's",
          "anyone: it applies only to the addresses in the status"),
-        (f"{_OVN}vpc", _OUT, "The VPC whose load balancers have the Service", _RESTORED),
+        (f"{_OVN}vpc", _RECORD, "The Service's VPC. It selects one only while it differs from `vpc_derived`",
+         "anyone, for a VPC of the namespace"),
+        (f"{_OVN}vpc_derived", _RECORD, "The value of `vpc` that the controller wrote", _ANYONE),
         ("service.kubernetes.io/topology-mode", _IN, "`Auto`: prefer endpoints in the client's zone", _ANYONE),
     ),
     *_of(
@@ -159,7 +161,7 @@ ANNOTATIONS: Final = (
     ),
     *_of(
         "Deployment",
-        (f"{_OVN}generate-hash", _RECORD, "Hash of a Deployment that the controller made",
+        (f"{_OVN}generate-hash", _RECORD, "Hash of a Deployment or Endpoints object that the controller made",
          "anyone: the controller replaces that Deployment"),
     ),
     *_of(

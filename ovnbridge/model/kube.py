@@ -432,6 +432,17 @@ class EndpointSlice(Struct, frozen=True, kw_only=True):
         force_setattr(self.metadata, "annotations", None)
 
 
+class Endpoints(Struct, frozen=True, kw_only=True):
+    """An Endpoints object. Its addresses are not read: a hash on it says whether it is the one that a rule wants."""
+
+    metadata: ObjectMeta
+
+    def __post_init__(self) -> None:
+        """Forget the time of the last change, which Kubernetes notes with each change of a pod."""
+        if self.metadata.annotations:
+            self.metadata.annotations.pop("endpoints.kubernetes.io/last-change-trigger-time", None)
+
+
 class ConfigMap(Struct, frozen=True, kw_only=True):
     """A ConfigMap."""
 

@@ -23,6 +23,13 @@ NAME_SERVER: Final = "ovn.kubernetes.io/name_server"
 """Annotation of a VpcDns' pods: the address in the VPC at which they resolve names."""
 RESOLVING: Final = "ovn.kubernetes.io/resolving"
 """Annotation of a Node: those of these pods there that got an answer from the address (`namespace/name,…`)."""
+SWITCH_VIP_NOTE: Final = "ovn.kubernetes.io/switch_lb_vip"
+ROUTER_VIP_NOTE: Final = "ovn.kubernetes.io/router_lb_vip"
+GIVEN_VIPS: Final = (SWITCH_VIP_NOTE, ROUTER_VIP_NOTE)
+"""Annotations with the addresses of Services that were made for load-balancer rules."""
+VPC_NOTE: Final = "ovn.kubernetes.io/vpc"
+DERIVED_NOTE: Final = "ovn.kubernetes.io/vpc_derived"
+"""Repeats `VPC_NOTE` when the controller wrote that one. Only a different value of `VPC_NOTE` is an input."""
 FAMILIES: Final = {"IPv4": 4, "IPv6": 6}
 
 
@@ -104,6 +111,23 @@ def cluster_addresses(service: Service) -> Iterator[str]:
     spec = service.spec
     if spec.type != "ExternalName":
         yield from (ip for ip in spec.cluster_ips or (spec.cluster_ip,) if host_family(ip))
+
+
+def named_vpc(service: Service) -> str:
+    """The value of `VPC_NOTE` that a user or Kube-OVN wrote, or ""."""
+    value = service.metadata.annotation(VPC_NOTE)
+    return "" if value == service.metadata.annotation(DERIVED_NOTE) else value
+
+
+def of_rule(service: Service) -> bool:
+    """Whether an annotation gives the Service its addresses, as for a SwitchLBRule or RouterLBRule."""
+    return any(map(service.metadata.annotation, GIVEN_VIPS))
+
+
+def given_addresses(service: Service) -> Iterator[str]:
+    """The addresses that such an annotation gives."""
+    given = next(filter(None, map(service.metadata.annotation, GIVEN_VIPS)), "")
+    return (vip for part in given.split(",") if host_family(vip := part.strip()))
 
 
 def affinity_seconds(service: Service) -> int:

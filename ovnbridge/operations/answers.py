@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ovnbridge.compile.nets import allocated_providers
+from ovnbridge.compile.nets import allocated_providers, default_provider, pod_note
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.items import Claim, Event
 from ovnbridge.ipam import AddressRequest
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import OVN_PROVIDER, annotation
+from ovnbridge.model.names import annotation
 from ovnbridge.operations.words import failing
 
 
@@ -41,24 +41,24 @@ def _pod(state: ControllerState, key: str, pod: Pod) -> dict[str, Any]:
     notes = pod.metadata.all_annotations()
     claims = [item.request for item in _items(state, key) if isinstance(item, Claim)]
     wanted = [name for claim in claims if isinstance(claim, AddressRequest) for name in claim.subnets]
-    subnet = notes.get(annotation("logical_switch"), "") or ", ".join(dict.fromkeys(wanted))
-    address = notes.get(annotation("ip_address"), "")
-    if notes.get(annotation("allocated")) != "true":  # what its owner wrote is a wish
+    subnet = pod_note(pod, "logical_switch") or ", ".join(dict.fromkeys(wanted))
+    address = pod_note(pod, "ip_address")
+    if pod_note(pod, "allocated") != "true":  # what its owner wrote is a wish
         address = f"none yet; it asks for {address}" if address else ""
     found = {
         "address": address or "none yet",
         "subnet": subnet or "none",
-        "vpc": notes.get(annotation("logical_router"), ""),
+        "vpc": pod_note(pod, "logical_router"),
         "node": pod.spec.node_name or "none yet",
-        "further_networks": _further(notes),
+        "further_networks": _further(notes, default_provider(pod)),
         "problems": list(_obstacles(state, key, pod, wanted)),
     }
     return {name: value for name, value in found.items() if value or name == "problems"}
 
 
-def _further(notes: Mapping[str, str]) -> dict[str, str]:
+def _further(notes: Mapping[str, str], first: str) -> dict[str, str]:
     """Addresses in other networks than the first, by provider."""
-    others = (provider for provider in allocated_providers(notes) if provider != OVN_PROVIDER)
+    others = (provider for provider in allocated_providers(notes) if provider != first)
     return {provider: notes.get(annotation("ip_address", provider), "") for provider in others}
 
 
@@ -69,7 +69,7 @@ def _obstacles(state: ControllerState, key: str, pod: Pod, subnets: list[str]) -
         yield from (f"subnet {name}: {words}" for words in failing(state.world.get("Subnet", name)))
     if not pod.spec.node_name:
         yield "no node yet: the scheduler has not placed it (`kubectl describe pod` says why)"
-    elif pod.metadata.annotation(annotation("allocated")) == "true" and pod.status.phase == "Pending":
+    elif pod_note(pod, "allocated") == "true" and pod.status.phase == "Pending":
         yield (
             f"the address is there, the containers do not run: see `kubectl describe pod`, and "
             f"`ovnbridge doctor --node` on {pod.spec.node_name}"

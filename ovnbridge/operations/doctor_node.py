@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from ovnbridge.compile.nets import pod_note
 from ovnbridge.compile.workload import alive
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
@@ -136,7 +137,7 @@ def pods_without_port(facts: Facts, node: NodeFacts) -> _Found:
     known = {port.iface_id for port in node.ports}
     for key, pod in primary(facts):
         name = lease_name(facts, pod)
-        routed = pod.metadata.annotation(annotation("routed")) == "true"
+        routed = pod_note(pod, "routed") == "true"
         here = pod.spec.node_name == node.name and pod.status.phase == "Running"
         if here and routed and name not in known and not node.switch_problem:
             message = f"no OVS interface has the iface-id {name}"
@@ -163,7 +164,7 @@ def mtu(facts: Facts, node: NodeFacts) -> _Found:
         if link is None or found is None or not link.mtu:
             continue
         key, pod = found
-        name = pod.metadata.annotation(annotation("logical_switch"))
+        name = pod_note(pod, "logical_switch")
         subnet = facts.all("Subnet").get(name)
         if not isinstance(subnet, Subnet) or (subnet.spec.vlan and not subnet.spec.mtu):
             continue

@@ -7,14 +7,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from ovnbridge.compile.lease import addressed, lease_value, occupies, reserved
-from ovnbridge.compile.nets import DEFAULT_NETWORK
+from ovnbridge.compile.nets import default_provider, pod_note
 from ovnbridge.compile.options import external_id, ours
 from ovnbridge.compile.previous_cidr import CONNECTED_CIDR
 from ovnbridge.compile.workload import alive, virtual_machine
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.model import address
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import LABEL_IP_RESERVED, annotation, is_ovn, node_port_name, port_name
+from ovnbridge.model.names import LABEL_IP_RESERVED, OVN_PROVIDER, annotation, is_ovn, node_port_name, port_name
 from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.words import key_text
 
@@ -44,14 +44,14 @@ def primary(facts: Facts) -> Iterator[tuple[str, Pod]]:
     """Those of them whose default interface is ours."""
     if not facts.options.non_primary_cni_mode:
         for key, pod in connected(facts):
-            if not pod.metadata.annotation(DEFAULT_NETWORK):
+            if default_provider(pod):
                 yield key, pod
 
 
 def lease_name(facts: Facts, pod: Pod) -> str:
     """A pod's lease and port; those of a virtual machine bear the machine's name (spec C.9)."""
     machine = virtual_machine(pod) if facts.options.keep_vm_ip else ""
-    return port_name(machine or pod.metadata.name, pod.metadata.namespace)
+    return port_name(machine or pod.metadata.name, pod.metadata.namespace, default_provider(pod) or OVN_PROVIDER)
 
 
 def double_addresses(facts: Facts) -> Iterator[Finding]:
@@ -70,9 +70,9 @@ def double_addresses(facts: Facts) -> Iterator[Finding]:
     pods: dict[tuple[str, str], list[str]] = defaultdict(list)
     for key, pod in connected(facts):
         moving = any(name.startswith("kubevirt.io/migrationJob") for name in pod.metadata.all_annotations())
-        subnet = pod.metadata.annotation(annotation("logical_switch"))
-        if pod.metadata.annotation(annotation("allocated")) == "true" and not moving:
-            for text in hosts(pod.metadata.annotation(annotation("ip_address"))):
+        subnet = pod_note(pod, "logical_switch")
+        if pod_note(pod, "allocated") == "true" and not moving:
+            for text in hosts(pod_note(pod, "ip_address")):
                 pods[subnet, text].append(f"Pod {key}")
     yield from _doubled("double-pod-address", pods, _MOVE)
     ports: dict[tuple[str, str], list[str]] = defaultdict(list)
@@ -147,9 +147,9 @@ def addresses_that_differ(facts: Facts) -> Iterator[Finding]:
         if lease is None or pod.metadata.deleting:
             continue
         right = {*hosts(lease.spec.v4_ip_address, lease.spec.v6_ip_address)}
-        said = {*hosts(pod.metadata.annotation(annotation("ip_address")))}
+        said = {*hosts(pod_note(pod, "ip_address"))}
         objects = (f"Pod {key}", f"IP {name}")
-        if pod.metadata.annotation(annotation("allocated")) == "true" and said != right:
+        if pod_note(pod, "allocated") == "true" and said != right:
             message = f"the annotation says {_listed(said)}, the lease {_listed(right)}"
             yield facts.remedied("address-differs", "error", objects, message, ("Pod", key))
         port = {*hosts(*_of_port(facts.ports().get(name, {})))}
@@ -166,8 +166,8 @@ def addresses_that_differ(facts: Facts) -> Iterator[Finding]:
 def prefixes_of_before(facts: Facts) -> Iterator[Finding]:
     """Pods that run with the CIDR that their subnet had when they started, and cannot talk to its borders."""
     for key, pod in connected(facts):
-        subnet = facts.all("Subnet").get(pod.metadata.annotation(annotation("logical_switch")))
-        was = pod.metadata.annotation(annotation(CONNECTED_CIDR))
+        subnet = facts.all("Subnet").get(pod_note(pod, "logical_switch"))
+        was = pod_note(pod, CONNECTED_CIDR)
         if was and subnet is not None and was != subnet.spec.cidr_block:
             message = f"the pod runs with {was}, subnet {subnet.metadata.name} has {subnet.spec.cidr_block} now"
             action = "recreate the pod: until then the first and last address of the old CIDR are given to nobody"

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 from ovnbridge.compile import tunnel_keys
+from ovnbridge.compile.nets import pod_note
 from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, config_maps
 from ovnbridge.controller.figures import publish
@@ -30,7 +31,6 @@ from ovnbridge.kube.writer import Writer
 from ovnbridge.model import unsupported
 from ovnbridge.model.crd.kinds import STATUS_WITH_OBJECT
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import NORTHBOUND, SOUTHBOUND, Key, TableFacts
 from ovnbridge.node.tunnel_keys import SIGNER as TUNNELS_SIGNER
 from ovnbridge.observe.figures import Figure, expose
@@ -219,7 +219,7 @@ class Controller:
         """Whether it is a pod that waits for its network. It may have come while no controller was there, so that its
         events are told anew; those of all other objects have been."""
         pod = self.state.world.get(kind, key) if kind == "Pod" else None
-        return isinstance(pod, Pod) and pod.metadata.annotation(annotation("allocated")) != "true"
+        return isinstance(pod, Pod) and pod_note(pod, "allocated") != "true"
 
     async def _self_check(self) -> Checked:
         """Compare everything; ends when what differed is written, or cannot be within some seconds."""

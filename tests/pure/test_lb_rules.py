@@ -85,6 +85,44 @@ def test_health_checks() -> None:
     assert vips(cluster) == {"vpc-b-tcp-load": {"192.0.2.9:80": "10.20.0.5:8080"}}
 
 
+def test_a_subnets_health_check_vip_goes_with_its_last_rule() -> None:
+    """Spec D.11. A rule of another subnet does not keep it."""
+    other = (subnet("b-2", vpc="b", cidrBlock="10.21.0.0/24"), pod("t/q", "n-1", logical_switch="b-2"))
+    cluster = ready(*TENANT, *other, ip("t/q", "b-2", "10.21.0.5"))
+    for number, (address, backend) in enumerate((("10.20.0.5", "p"), ("10.20.0.5", "p"), ("10.21.0.5", "q"))):
+        made = rule(f"r{number}", vip=f"192.0.2.{number + 1}", selector=["app:web"])
+        cluster.apply(made, found_by_kubernetes(f"slr-r{number}", address, backend)).run()
+    for name, left in (("r0", {"b-1", "b-2"}), ("r1", {"b-2"}), ("r2", set())):
+        cluster.delete("SwitchLBRule", name).run()
+        assert {key for kind, key in cluster.api.objects if kind == "Vip"} == left
+
+
+def test_an_annotated_service_without_a_rule_gets_its_vip_once() -> None:
+    meta = {"name": "own", "namespace": "t", "annotations": {"ovn.kubernetes.io/switch_lb_vip": "192.0.2.9"}}
+    own = {"kind": "Service", "metadata": meta, "spec": {"clusterIP": "None", "ports": PORTS}}
+    cluster = ready(*TENANT, own, found_by_kubernetes("own", "10.20.0.5", "p"))
+    verbs = [write.verb for key, write in cluster.written if key == ("Vip", "b-1")]
+    assert [verb for verb in verbs if verb != "patch"] == ["create"]
+    cluster.delete("Service", "t/own").run()
+    assert ("Vip", "b-1") not in cluster.api.objects
+
+
+def test_listed_endpoints_are_an_endpoints_object_too() -> None:
+    """Spec D.11. One that Kube-OVN or Kubernetes left is replaced, or Kubernetes would mirror its old addresses."""
+    old = {"kind": "Endpoints", "metadata": {"name": "slr-r", "namespace": "t"}, "subsets": [{"addresses": []}]}
+    cluster = ready(*TENANT, old)
+    for listed in (["10.20.0.6", "10.20.0.7"], ["10.20.0.8"]):
+        cluster.apply(rule("r", vip="192.0.2.9", endpoints=listed)).run()
+        made = cluster.get("Endpoints", "t/slr-r")
+        ports = [{"name": "http", "protocol": "TCP", "port": 8080}]
+        assert made["subsets"] == [{"addresses": [{"ip": address} for address in listed], "ports": ports}]
+        assert made["metadata"]["labels"]["endpointslice.kubernetes.io/skip-mirror"] == "true"
+    cluster.apply(rule("r", vip="192.0.2.9", selector=["app:web"])).run()
+    assert ("Endpoints", "t/slr-r") not in cluster.api.objects
+    cluster.apply(old).run()  # Kubernetes makes this one for the selector
+    assert ("Endpoints", "t/slr-r") in cluster.api.objects
+
+
 def test_listed_endpoints() -> None:
     cluster = ready(*TENANT, rule("r", vip="192.0.2.9,2001:db8::9", endpoints=["10.20.0.7", "10.20.0.6", "fd20::6"]))
     assert vips(cluster) == {

@@ -8,9 +8,12 @@ import pytest
 
 from ovnbridge.compile.options import HASH, TIMEOUT, Options
 from ovnbridge.engine.diff import Mutate
+from tests.pure.test_chassis import register
 from tests.pure.test_compile_tables import ready
 from tests.support.cluster import Cluster, Json, ip, node, pod, subnet, vpc
+from tests.support.memory import MemoryDatabase, southbound_schema
 
+VARIABLES = "Chassis_Template_Var"
 A, B, C = "10.16.0.10", "10.16.0.11", "10.16.0.12"
 READY, ENDING, ENDED = (
     {"ready": True, "serving": True, "terminating": False},
@@ -173,14 +176,9 @@ def test_a_service_is_where_its_pods_are() -> None:
     before = vips(cluster)
     cluster.apply(service("theirs", clusterIP="10.96.0.20"), of_tenant()).run()
     assert vips(cluster) == before | {"vpc-b-tcp-load": {"10.96.0.20:80": "10.20.0.5:8080"}}
-    assert cluster.get("Service", "app/theirs")["metadata"]["annotations"] == {"ovn.kubernetes.io/vpc": "b"}
+    assert cluster.get("Service", "app/theirs")["metadata"]["annotations"]["ovn.kubernetes.io/vpc"] == "b"
     cluster.delete("Service", "app/theirs").run()
     assert vips(cluster) == before
-
-
-def test_a_service_without_selector_is_where_its_addresses_are() -> None:
-    found = endpoints("s", ("10.20.0.9", READY))
-    assert vips(ready(service(), found, *TENANT)) == {"vpc-b-tcp-load": {"10.96.0.10:80": "10.20.0.9:8080"}}
 
 
 def test_one_changed_endpoint_of_5000_writes_one_vip() -> None:
@@ -296,7 +294,41 @@ def test_backends_near_the_client(spec: Json, found: list[Any], expected: dict[s
     balancer = ("Load_Balancer", "vpc-ovn-cluster-near4-tcp-load")
     assert balancer in cluster.row("Logical_Switch", "ovn-default")["load_balancer"]
     cluster.delete("Service", "app/web").delete("EndpointSlice", "app/web-1").run()
-    assert cluster.memory.snapshot() == before
+    assert {key: rows for key, rows in cluster.memory.snapshot().items() if key[0] != VARIABLES} == before
+
+
+def variables(cluster: Cluster) -> dict[str, int]:
+    """Chassis → number of its variables."""
+    return {row["chassis"]: len(row["variables"]) for row in cluster.database.content[VARIABLES].values()}
+
+
+@pytest.mark.parametrize("cause", ["Service", "Node", "annotation", "flag"])
+def test_a_registered_chassis_keeps_its_row_of_variables(cause: str) -> None:
+    """ovn-controller aborts when its row is deleted and inserted again (`template_vars_update`, OVN 23.03 to 25.03)."""
+    cluster = Cluster(southbound=MemoryDatabase(southbound_schema()))
+    cluster.apply(node("n-1", "192.168.0.11", chassis="c-1"), service(internalTrafficPolicy="Local"), ONE).run()
+    register(cluster, "c-1", hostname="n-1")
+    if cause != "Node":  # with our mark it would go with its Node; a running ovn-controller registers again without
+        cluster.run()
+    assert variables(cluster) == {"c-1": 1}
+    if cause == "flag":
+        cluster.options = Options(service_topology="off")
+    elif cause == "annotation":
+        cluster.apply(node("n-1", "192.168.0.11"))
+    else:
+        cluster.delete(cause, "app/web" if cause == "Service" else "n-1")
+    cluster.start()
+    cluster.run()
+    assert variables(cluster) == {"c-1": 0}
+
+
+def test_the_row_of_variables_goes_after_node_and_chassis() -> None:
+    cluster = Cluster(southbound=MemoryDatabase(southbound_schema()))
+    register(cluster, "c-1", hostname="n-1")
+    cluster.apply(node("n-1", "192.168.0.11", chassis="c-1"), service(internalTrafficPolicy="Local"), ONE).run()
+    assert variables(cluster) == {"c-1": 1}
+    cluster.delete("Node", "n-1").run()
+    assert variables(cluster) == {}
 
 
 def test_the_policy_local_is_not_about_addresses_from_outside() -> None:
