@@ -274,6 +274,9 @@ static bool check_text(struct shim *shim, const struct json_text *text, const ch
     return true;
 }
 
+/* For DEL, Multus can encode its `clusterNetwork` again with only the members that the CNI specification defines. */
+static const char default_socket[] = "/run/openvswitch/kube-ovn-daemon.sock";
+
 static bool choose_socket(struct shim *shim)
 {
     bool main_plugin = json_text_equals(&shim->conf.type, "kube-ovn"); /* else we are another plug-in's IPAM */
@@ -281,8 +284,12 @@ static bool choose_socket(struct shim *shim)
     const char *name = main_plugin ? "server_socket" : "ipam.server_socket";
     if (!check_text(shim, path, name))
         return false;
-    if (path->length == 0 || path->kind == JSON_ABSENT)
-        return fail_config(shim, name, " is required");
+    if (path->length == 0 || path->kind == JSON_ABSENT) {
+        if (shim->command != COMMAND_DEL)
+            return fail_config(shim, name, " is required");
+        shim->socket_path = default_socket;
+        return true;
+    }
     if (path->bytes[0] != '/')
         return fail_config(shim, name, " is not an absolute path");
     if (path->length > JSON_TEXT_MAX)
@@ -471,6 +478,11 @@ void shim_fail_input(struct shim *shim, int error)
 
 void shim_fail_transport(struct shim *shim, const char *action, int error)
 {
+    /* The agent may listen elsewhere, and then no retry finds it. It removes the ports of deleted pods by itself. */
+    if (shim->socket_path == default_socket && error == ENOENT) {
+        shim->answer = (struct shim_answer){.exit_status = 0, .bytes = "", .length = 0};
+        return;
+    }
     char bytes[SHIM_DETAILS_MAX];
     struct text details;
     text_start(&details, bytes, sizeof bytes);

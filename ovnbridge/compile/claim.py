@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import msgspec
 
-from ovnbridge.compile.ippool import pool_facts
+from ovnbridge.compile.ippool import closing_pool, pool_facts
 from ovnbridge.compile.lease import GRANT, lease_of, lease_value, others_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnet import subnet_view
@@ -75,6 +75,9 @@ def claimed(
         lease = _answering(reader, owner, wish)
     if lease is not None:
         return Claimed(lease, (claim,))
+    if wish.pool and reader.query(closing_pool, wish.pool):
+        refusal = f"ippool {wish.pool} is being deleted: name another pool"
+        return Claimed(None, (_event(about, refusal),), refusal)
     answer = reader.get(Refusal, owner)
     if answer is None:
         return Claimed(None, (claim,))

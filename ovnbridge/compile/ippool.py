@@ -4,27 +4,28 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 import msgspec
 
-from ovnbridge.compile.lease import POOL_SCOPE, ip_object
+from ovnbridge.compile import deletion
+from ovnbridge.compile.lease import POOL_SCOPE, lease_of, lease_value, vip_lease, vip_owner
 from ovnbridge.compile.options import external_id
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.subnet import subnet_view
 from ovnbridge.compile.subnet_spec import described
-from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Finalizer, Hold, Item, Pool, Status, warning
 from ovnbridge.engine.world import Index
-from ovnbridge.ipam import PoolFacts, PoolUsage, RangeSet
+from ovnbridge.ipam import Lease, PoolFacts, PoolUsage, RangeSet
 from ovnbridge.model import address
-from ovnbridge.model.crd.address import IP, IPPool, IPPoolStatus
+from ovnbridge.model.crd.address import IPPool, IPPoolStatus, Vip
 from ovnbridge.model.crd.base import MOST_COUNTED, Condition
-from ovnbridge.model.names import FINALIZER, abridged, set_name
+from ovnbridge.model.names import FINALIZER, set_name
 from ovnbridge.model.resource import IP_POOL
 
 _SET_NAME: Final = re.compile(r"[a-zA-Z_.][a-zA-Z_.0-9]*")
@@ -125,11 +126,41 @@ def pool_scope(name: str) -> str:
     return f"ippool/{name}"
 
 
+def closing_pool(reader: Reader, name: str) -> bool:
+    """Whether a pool is being deleted, and gives no new address (memoised question)."""
+    pool = reader.get(IPPool, name)
+    return pool is not None and pool.metadata.deleting
+
+
+def _leaving(reader: Reader, name: str) -> bool:
+    """Whether a pool is being deleted and none of its addresses is in use (memoised question)."""
+    return reader.query(closing_pool, name) and not reader.query(_users, name)
+
+
+def _users(reader: Reader, name: str) -> tuple[str, ...]:
+    """The IP objects and Vips with an address of a valid pool (memoised question)."""
+    facts = reader.query(pool_facts, name)
+    return tuple(_holders(reader, facts.subnet, facts.ranges)) if facts is not None else ()
+
+
+def _holders(reader: Reader, subnet: str, spans: Sequence[_Span]) -> Iterator[str]:
+    def inside(lease: Lease) -> bool:
+        hosts = ((address.host_family(text), text) for text in (lease.v4, lease.v6) if address.host_family(text))
+        return any(v == own and lo <= address.number_of(text) <= hi for own, text in hosts for v, lo, hi in spans)
+
+    for name in reader.by("ip-subnet", subnet):
+        if (ip := lease_of(reader, name)) is not None and inside(lease_value(ip)):
+            yield name
+    for name in reader.by("vip-subnet", subnet):
+        if (vip := reader.get(Vip, name)) is not None and (lease := vip_lease(vip)) is not None and inside(lease):
+            yield vip_owner(name)
+
+
 def _ippool(reader: Reader, name: str) -> Iterator[Item]:
     pool, checked = reader.get(IPPool, name), reader.query(_checked, name)
     if pool is None or checked is None:
         return
-    if pool.metadata.deleting:
+    if reader.query(_leaving, name):
         yield Finalizer("IPPool", name, FINALIZER, present=False)
         return
     yield Finalizer("IPPool", name, FINALIZER)
@@ -157,8 +188,10 @@ def _cidrs(facts: PoolFacts) -> Iterator[str]:
 
 def _status(reader: Reader, name: str) -> Iterator[Item]:
     pool = reader.get(IPPool, name)
-    if pool is None or pool.metadata.deleting:
+    if pool is None or reader.query(_leaving, name):
         return
+    if pool.metadata.deleting:
+        yield deletion.waits("IPPool", name, deletion.in_use(f"ippool {name}", "ip", reader.query(_users, name)))
     checked = reader.query(_checked, name)
     if isinstance(checked, Fault):
         failed = tuple(
@@ -188,29 +221,21 @@ def _status(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A pool stays while one of its addresses is in use. It does not change its subnet (spec C.6, F.5)."""
+    """The deletion of a pool waits for its addresses. A pool does not change its subnet (spec C.6, F.5)."""
     subject = request.old if request.operation == DELETE else request.value
     if not isinstance(subject, IPPool):
         return
     subnet = subject.spec.subnet
     if request.operation == DELETE:
-        mine = _ranges(subject.spec.ips)
-        used = [name for name in reader.by("ip-subnet", subnet) if _inside(ip_object(reader, name), mine)]
-        if used:
-            yield Denial("", f"ippool {request.key} is in use by ip {abridged(used)}", FORBIDDEN)
+        try:
+            spans = [_entry(text.strip()) for text in subject.spec.ips]
+        except ValueError:
+            return  # an invalid pool is deleted at once
+        if used := list(_holders(reader, subnet, spans)):
+            yield Caution("", deletion.in_use(f"ippool {request.key}", "ip", used))
         return
     if isinstance(request.old, IPPool) and request.old.spec.subnet != subnet:
         yield Denial("spec.subnet", f"cannot change: it is {request.old.spec.subnet}")
-
-
-def _ranges(ips: Iterable[str]) -> dict[int, RangeSet]:
-    spans = [span for text in ips if (span := address.span(text)) is not None]
-    return {version: RangeSet([(low, high) for v, low, high in spans if v == version]) for version in (4, 6)}
-
-
-def _inside(lease: IP | None, ranges: dict[int, RangeSet]) -> bool:
-    texts = (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if lease is not None else ()
-    return any(address.number_of(t) in ranges[v] for t in texts if (v := address.host_family(t)) is not None)
 
 
 def _by_subnet(pool: IPPool) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ from ovnbridge.compile.lease import address_columns, lease_value, own_lease, res
 from ovnbridge.compile.nets import Net, detached, pod_nets, wishes
 from ovnbridge.compile.options import Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of
-from ovnbridge.compile.request import Asked, annotation_faults, asked
+from ovnbridge.compile.request import Asked, annotation_faults, asked, foreign_mac
 from ovnbridge.compile.reservation import reservation_fault
 from ovnbridge.compile.rows import router_policy, switch_port
 from ovnbridge.compile.subnet import DISTRIBUTED, SubnetView, subnet_view
@@ -173,7 +173,7 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], notes: dict[str,
         return
     if place.view.is_ovn and net.is_ovn and me.serves:
         items += _port(reader, me, what, lease, place.view)
-    notes.update(_annotations(me, net, lease, place))
+    notes.update(_annotations(me, what, lease, place))
 
 
 def _static_fault(reader: Reader, what: Asked, request: AddressRequest) -> Fault | None:
@@ -330,12 +330,13 @@ def _addresses(lease: IP) -> str:
     return address.join(lease.spec.v4_ip_address, lease.spec.v6_ip_address)
 
 
-def _annotations(me: _Pod, net: Net, lease: IP, place: _Place) -> dict[str, str | None]:
+def _annotations(me: _Pod, what: Asked, lease: IP, place: _Place) -> dict[str, str | None]:
     """What the pod's annotations say of one network (spec B.2)."""
+    net = what.net
     told, provider = me.pod.metadata.all_annotations(), net.provider
     values = {**place.annotations}
     values[annotation("ip_address", provider)] = _addresses(lease)
-    values[annotation("mac_address", provider)] = lease.spec.mac_address or None
+    values[annotation("mac_address", provider)] = lease.spec.mac_address or foreign_mac(what) or None
     if net.is_ovn:
         kind = annotation("pod_nic_type", provider)
         values[kind] = told.get(kind) or me.opts.pod_nic_type

@@ -10,7 +10,7 @@ from ovnbridge.compile.lease import ip_object
 from ovnbridge.compile.namespace import namespace_subnets
 from ovnbridge.compile.request import groups, is_list
 from ovnbridge.compile.subnet import SubnetView, subnet_view
-from ovnbridge.engine.admission import CONFLICT, CREATE, Check, Denial, Request
+from ovnbridge.engine.admission import CONFLICT, CREATE, Caution, Check, Denial, Request
 from ovnbridge.engine.engine import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IPPool, Vip
@@ -45,14 +45,14 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
 
 
 def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial]:
-    """One of the subnets must have addresses of the family that is asked for."""
+    """Warn when no subnet has the family that is asked for. A subnet can become dual-stack later."""
     if (
         views
         and family
         and not any(f"ipv{net.version}" == family for v in views for net in address.networks(v.cidr_block))
     ):
         names = ", ".join(view.name for view in views)
-        yield Denial(field, f"no {family} addresses in subnet {names}")
+        yield Caution(field, f"no {family} addresses in subnet {names}: the pod waits until there are some")
 
 
 def _candidates(reader: Reader, new: Pod) -> list[SubnetView]:

@@ -170,7 +170,8 @@ def asked(reader: Reader, what: Asked) -> AddressRequest | str | None:
         return f"ippool {named} does not exist or is not valid"
     subnets = _subnets(reader, what, named)
     if not subnets:
-        return None if net.is_ovn else f"NoSubnet: no subnet has provider {net.subnet_provider}"
+        unbound = f"provider {net.subnet_provider} is not bound to any subnet: set spec.provider of a Subnet to it"
+        return None if net.primary else f"NoSubnet: {unbound}"
     static = _static(what, pool if not named else "")
     if isinstance(static, str):
         return static
@@ -251,8 +252,7 @@ def _subnets(reader: Reader, what: Asked, named: str) -> tuple[str, ...]:
         return (facts.subnet,)
     if not net.primary:
         subnet = attached_subnet(reader, net)
-        if subnet or not net.is_ovn:
-            return (subnet,) if subnet else ()
+        return (subnet,) if subnet else ()
     return reader.query(namespace_subnets, what.pod.metadata.namespace)
 
 
@@ -261,6 +261,12 @@ def _wished(what: Asked, suffix: str, requested: str) -> str:
     notes, net = what.pod.metadata.all_annotations(), what.net
     by_interface = annotation(f"{suffix}.{net.interface}", net.attachment) if net.interface else ""
     return notes.get(by_interface, "") or requested or notes.get(annotation(suffix, net.provider), "")
+
+
+def foreign_mac(what: Asked) -> str:
+    """The MAC address that a pod requests for an interface of another plug-in, or "". No lease has it (spec B.0)."""
+    mac = _wished(what, "mac_address", what.net.mac)
+    return mac if address.valid_mac(mac) else ""
 
 
 def _static(what: Asked, pool: str) -> tuple[str, ...] | str:

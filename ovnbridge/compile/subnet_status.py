@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.dhcp import dhcp_key, row_key
+from ovnbridge.compile.lease import COUNTED
 from ovnbridge.compile.multicast import querier_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.problem import REFUSED, problem_key
@@ -66,6 +67,8 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
         if found is None or isinstance(found, Waiting):
             return  # spec D.2.0: a subnet that waits for its vlan keeps the conditions that it has
         problem = found if isinstance(found, SubnetProblem) else _obstacle(reader, name, found, spec)
+    if problem is None and isinstance(found, SubnetView) and not _is_counted(reader, found):
+        return
     if subnet.metadata.deleting and clusters_own(name, options(reader)):
         message = "the cluster cannot be without this subnet: it stays, and works as before"
         yield Event("Subnet", name, "Warning", "DeletionRefused", message)
@@ -86,6 +89,12 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
         value = _owned_addresses(reader, found, spec, value)
         value = msgspec.structs.replace(value, nat_outgoing_policy_rules=_nat_rules(name, spec))
     yield Status("Subnet", name, value, after_commit=problem is None)
+
+
+def _is_counted(reader: Reader, view: SubnetView) -> bool:
+    """Whether the counts are those of the subnet's present range. Clients read them as soon as it is Ready."""
+    facts = reader.get(COUNTED, view.name)
+    return facts is not None and (facts.cidr_block, facts.exclude_ips) == (view.cidr_block, view.exclude_ips)
 
 
 def _held(reader: Reader, name: str) -> SubnetProblem | None:

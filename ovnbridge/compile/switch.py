@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import dhcp, localnet, multicast, router_nodes, subnet_acl, subnet_conflict
+from ovnbridge.compile import deletion, dhcp, localnet, multicast, router_nodes, subnet_acl, subnet_conflict
 from ovnbridge.compile import subnet as subnets
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
@@ -16,7 +16,7 @@ from ovnbridge.compile.subnet import SubnetView, checked, closing, clusters_own,
 from ovnbridge.compile.subnet_spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.vip import balanced
 from ovnbridge.compile.vlan import Waiting
-from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
@@ -142,13 +142,14 @@ def _advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A subnet in use stays and keeps its gateway. No subnet changes its VPC (spec F.5)."""
+    """A subnet in use keeps its gateway, and its deletion waits. No subnet changes its VPC (spec F.5)."""
     if request.operation == DELETE:
-        used = reader.by("ip-subnet", request.key)
         if clusters_own(request.key, options(reader)):
             yield Denial("", f"the cluster cannot be without subnet {request.key}", FORBIDDEN)
-        elif used:
-            yield Denial("", f"subnet {request.key} is in use by ip {abridged(used)}", FORBIDDEN)
+            return
+        for kind, index in subnets.HOLDERS.items():
+            if used := reader.by(index, request.key):
+                yield Caution("", deletion.in_use(f"subnet {request.key}", kind.lower(), used))
         return
     new = request.value
     if not isinstance(new, Subnet):

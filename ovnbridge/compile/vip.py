@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile import holders
+from ovnbridge.compile import deletion, holders
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.claim import REFUSED, Claimed, claimed
 from ovnbridge.compile.lease import (
@@ -29,7 +29,7 @@ from ovnbridge.compile.subnet_spec import described
 from ovnbridge.compile.tenancy import restricted, vip_entitled
 from ovnbridge.compile.unsupported import with_condition
 from ovnbridge.compile.workload import alive, holder
-from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.admission import CREATE, DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Labels, Spec, Status, presentable, warning
@@ -46,7 +46,6 @@ from ovnbridge.model.names import (
     LABEL_IP_RESERVED,
     LABEL_SUBNET,
     OVN_PROVIDER,
-    abridged,
     annotation,
     label_value,
     port_name,
@@ -82,9 +81,12 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
         return
     lease = vip_lease(vip)
     user = _user(reader, name, vip)
-    if vip.metadata.deleting and not user:
-        yield Finalizer("Vip", name, FINALIZER, present=False)
-        return
+    if vip.metadata.deleting:
+        paired = _paired_pods(reader, name, vip)
+        if not (user or paired):
+            yield Finalizer("Vip", name, FINALIZER, present=False)
+            return
+        yield deletion.waits("Vip", name, deletion.in_use(f"vip {name}", "pod", [user] if user else paired))
     yield Finalizer("Vip", name, FINALIZER)
     subnet = vip_subnet(vip)
     if lease is None and _awaits_router(reader, vip, subnet):
@@ -112,6 +114,12 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
         yield Hold(lease.subnet)
     elif view.is_ovn:
         yield from _port(reader, name, vip, lease, view)
+
+
+def _paired_pods(reader: Reader, name: str, vip: Vip) -> list[str]:
+    """The live pods that may use the Vip's address by their annotation `aaps`."""
+    keys = reader.by("pod-aaps", f"{vip.spec.namespace}/{name}") if vip_lease(vip) is not None else ()
+    return [key for key in keys if (pod := reader.get(Pod, key)) is not None and alive(pod)]
 
 
 def _fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault | None:
@@ -308,11 +316,10 @@ def _ports(reader: Reader, pod: Pod, own: str, subnet: str) -> Iterator[str]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A Vip that a pod names stays. The addresses that a Vip asks for must be free (spec F.5)."""
+    """The deletion of a Vip waits for its pods. A new Vip needs a subnet and free addresses (spec F.5)."""
     if request.operation == DELETE:
-        users = reader.by("admission-pod-vip", request.key)
-        if users:
-            yield Denial("", f"vip {request.key} is in use by pod {abridged(users)}", FORBIDDEN)
+        if users := reader.by("admission-pod-vip", request.key):
+            yield Caution("", deletion.in_use(f"vip {request.key}", "pod", users))
         return
     new = request.value
     if not isinstance(new, Vip):
@@ -320,6 +327,8 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     spec = new.spec
     if not spec.subnet:
         yield Denial("spec.subnet", "a vip belongs to a subnet")
+    elif request.operation == CREATE and reader.query(described, spec.subnet) is None:
+        yield Denial("spec.subnet", f"subnet {spec.subnet} does not exist: create it before the vip")
     if spec.mac_address and not address.valid_mac(spec.mac_address):
         yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
     view = reader.query(subnet_view, spec.subnet)

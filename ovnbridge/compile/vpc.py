@@ -7,14 +7,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from ovnbridge.compile import bfd, failover, vpc_external, vpc_lb, vpc_peering, vpc_routes
+from ovnbridge.compile import bfd, deletion, failover, vpc_external, vpc_lb, vpc_peering, vpc_routes
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
 from ovnbridge.compile.rows import address_set, logical_router
 from ovnbridge.compile.subnet import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.subnet_spec import described
 from ovnbridge.compile.unsupported import with_condition
-from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
@@ -165,11 +165,13 @@ def _namespaces(vpc: Vpc) -> tuple[str, ...]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A VPC with subnets stays. A new one must not have a subnet's name (spec F.5)."""
+    """The deletion of a VPC waits for its subnets. A new VPC must not have a subnet's name (spec F.5)."""
     if request.operation == DELETE:
         names = {*reader.query(subnets_of_vpc, request.key), *reader.query(broken_subnets, request.key)}
-        if names:
+        if names and request.key == options(reader).cluster_router:
             yield Denial("", f"vpc {request.key} is in use by subnet {abridged(sorted(names))}", FORBIDDEN)
+        elif names:
+            yield Caution("", deletion.in_use(f"vpc {request.key}", "subnet", sorted(names)))
     elif request.operation == CREATE and reader.get(Subnet, request.key) is not None:
         yield Denial("metadata.name", f"subnet {request.key} has this name already", CONFLICT)
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile import gateway_edits
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.pod import compiled_port
 from ovnbridge.controller.memberships import Memberships
@@ -20,7 +21,7 @@ from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.ovn import NORTHBOUND, REFERENCES, SOUTHBOUND, Atom, Key, Ref
 from ovnbridge.model.resource import IP as IP_RESOURCE
-from ovnbridge.model.resource import NODE, POD
+from ovnbridge.model.resource import NODE, POD, SUBNET
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.followed import RowFacts
 from ovnbridge.ovsdb.replica import Replica, Replicated, monitored_columns
@@ -66,6 +67,7 @@ class ControllerState:
                 IP_RESOURCE.kind: self.reactor.allocator.observe_ip,
                 POD.kind: self.overdue.observe_pod,
                 NODE.kind: self.overdue.observe_node,
+                SUBNET.kind: partial(gateway_edits.observe, self.world),
                 **{record.kind: partial(self.reactor.allocator.observe_record, record) for record in FEATURES.leases},
             },
             self.reactor.object_changed,

@@ -32,6 +32,10 @@ class Denial(msgspec.Struct, frozen=True):
         return f"{self.field}: {self.message}" if self.field else self.message
 
 
+class Caution(Denial, frozen=True):
+    """A warning for the client. The write is admitted unless there is also a refusal."""
+
+
 class Request(msgspec.Struct, frozen=True, kw_only=True):
     """One write that is under review. `value` and `old` are decoded objects; `key` is the World key."""
 

@@ -212,7 +212,8 @@ class Ledger:
         subnet, facts = found
         versions = [v for v in subnet.versions if request.family in ("", _FAMILIES[v])]
         if subnet.versions and not versions:
-            return Refusal(INVALID_FAMILY, f"subnet {facts.name} has no {request.family} addresses")
+            mismatch = f"does not match subnet {facts.name} protocol {_FAMILIES[subnet.versions[0]]}"
+            return Refusal(INVALID_FAMILY, f"requested ip family {request.family} {mismatch}")
         static = dict(zip(_FAMILIES, split(group)))
         if group and not all(host_family(part.strip()) for part in group.split(",")):
             return Refusal(OUT_OF_RANGE, f"{group!r} is not an IP address")

@@ -89,12 +89,14 @@ def plan_writes(
     now: str,
     own_finalizers: frozenset[str] = frozenset(),
     status_with_object: bool = False,
+    add_generations: bool = True,
 ) -> tuple[Write, ...]:
     """The requests that make `actual` (None: absent) as desired; empty when it is.
 
     `body` is the object to create when absent. `unwanted`: it is ours and nobody wants it, so `own_finalizers` (all
     names that ours ever had) go and then the object. `blocked`: statuses that wait for a commit wait.
-    `status_with_object`: the kind has no status subresource.
+    `status_with_object`: the kind has no status subresource. Without `add_generations`, a status whose conditions all
+    lack `observedGeneration` is not written only to add it.
     """
     if actual is None:
         wanted = body if body is not None else next((i.body for i in items if isinstance(i, Object)), None)
@@ -107,7 +109,9 @@ def plan_writes(
     spec = _spec_patch(items, actual)
     if spec:
         patch["spec"] = spec
-    status = _status_patch(items, actual, blocked, now)
+    present = getattr(getattr(actual, "status", None), "conditions", None) or ()
+    acknowledges = add_generations or any(getattr(one, "observed_generation", 0) for one in present)
+    status = _status_patch(items, actual, blocked, now, actual.metadata.generation if acknowledges else 0)
     if status and status_with_object:
         patch["status"] = status
         status = {}
@@ -215,7 +219,9 @@ def _typed(kind: str, field: msgspec.structs.FieldInfo, value: Any) -> Any:
 # ---- status
 
 
-def _status_patch(items: tuple[ObjectItem, ...], actual: Any, blocked: bool, now: str) -> dict[str, Any]:
+def _status_patch(
+    items: tuple[ObjectItem, ...], actual: Any, blocked: bool, now: str, generation: int
+) -> dict[str, Any]:
     for item in items:
         if not isinstance(item, Status) or (blocked and item.after_commit):
             continue
@@ -223,11 +229,20 @@ def _status_patch(items: tuple[ObjectItem, ...], actual: Any, blocked: bool, now
         if type(present) is not type(item.value):
             kept, given = type(present).__name__, type(item.value).__name__
             raise PlanError(f"{item.kind} keeps its status as {kept}, not {given}")
-        wanted = with_times(item.value, present, now)
+        wanted = with_times(_acknowledging(item.value, generation), present, now)
         if wanted != present:
             patch: dict[str, Any] = replacing(msgspec.to_builtins(wanted), msgspec.to_builtins(present))
             return patch
     return {}
+
+
+def _acknowledging(status: Any, generation: int) -> Any:
+    """`status` with the object's generation in each condition. The items were computed from this generation."""
+    conditions = getattr(status, "conditions", None)
+    if not conditions or not generation:
+        return status
+    current = tuple(msgspec.structs.replace(condition, observed_generation=generation) for condition in conditions)
+    return msgspec.structs.replace(status, conditions=current)
 
 
 def with_times(status: Any, actual: Any, now: str) -> Any:

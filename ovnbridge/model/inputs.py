@@ -15,7 +15,7 @@ class Use(Enum):
 
     INPUT = "A user or another program writes it."
     OUTPUT = "ovnbridge writes it, restores it after an edit, and never acts on it."
-    MESSAGE = "One role of ovnbridge writes it for another role. The writer restores it after an edit."
+    MESSAGE = "One role of ovnbridge writes it for another role or program. The writer does not act on it."
     RECORD = "ovnbridge writes it and reads it back on purpose, so that a decision survives a restart."
 
 
@@ -165,6 +165,11 @@ ANNOTATIONS: Final = (
          "anyone: the controller replaces that Deployment"),
     ),
     *_of(
+        "Endpoints",
+        (f"{_OVN}generate-hash", _RECORD, "Hash of an Endpoints object that the controller made for a rule",
+         "anyone: the controller replaces that object"),
+    ),
+    *_of(
         "Secret",
         ("ovnbridge.io/made", _RECORD, "When the controller made the certificate", _OURS),
     ),
@@ -261,6 +266,11 @@ LABELS: Final = (
         "Deployment",
         (f"{_OVN}vpc-dns", _RECORD, "The controller made the Deployment",
          "anyone: the controller can delete that Deployment"),
+    ),
+    *_of(
+        "Endpoints",
+        ("endpointslice.kubernetes.io/skip-mirror", _MESSAGE, "Tells Kubernetes that the rule has slices already",
+         "anyone: the rules for EndpointSlices apply to a mirrored slice"),
     ),
     *_of("Namespace", ("ovnbridge.io/network-admin", _IN, "`true`: strict tenancy does not apply to the namespace")),
     *_of(

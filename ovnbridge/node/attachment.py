@@ -271,7 +271,6 @@ def _provider_network_mtu(node: Node | None, provider_network: str) -> int:
 def _encap_ip(node: Node | None, network: str) -> str:
     ip = plan.node_networks(node).get(network, "")
     if not ip:
-        raise CniError(
-            INVALID_POD, "failed to get encap IP for node network", f"node network {network}", stage="encap-ip"
-        )
+        details = f"node network {network} not found: add it to annotation {annotation('node_networks')} of the Node"
+        raise CniError(INVALID_POD, "failed to get encap IP for node network", details, stage="encap-ip")
     return ip

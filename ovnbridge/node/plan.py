@@ -261,7 +261,7 @@ def routed_cidrs(subnets: Iterable[Subnet], *, cluster_router: str) -> list[str]
     found: set[str] = set()
     for subnet in subnets:
         spec = subnet.spec
-        if spec.vpc not in ("", cluster_router) or not validated(subnet) or subnet.metadata.deleting:
+        if spec.vpc not in ("", cluster_router) or not validated(subnet):
             continue
         if not is_ovn(spec.provider):
             continue

@@ -88,6 +88,7 @@ def _writes(state: ControllerState, kind: str, key: str) -> tuple[Write, ...]:
         unwanted=_unwanted(state, kind, key),
         now=_NEVER,
         own_finalizers=FINALIZERS,
+        add_generations=False,  # Kube-OVN's conditions lack them, and a takeover is not a change for that
     )
 
 

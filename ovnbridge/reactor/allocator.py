@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from ovnbridge.compile.lease import (
+    COUNTED,
     EDITED,
     GRANT,
     POOL_SCOPE,
@@ -174,6 +175,9 @@ class Allocator:
             self.ledger.set_subnet(name, facts if isinstance(facts, SubnetFacts) else None)
             self._changed(name)
             self._dirty.update(dict.fromkeys(filter(self._exchangeable, self.ledger.owners_in(name))))
+            # The subnet's status waits for these counts.
+            self._world.put("SubnetUsage", name, self.ledger.usage(name))
+            self._world.put(COUNTED, name, facts)
 
     def _follow_ippool(self, name: str, facts: PoolFacts | None) -> None:
         old = self.ledger.pool(name)

@@ -17,7 +17,7 @@ import msgspec
 from ovnbridge.compile.node import node_addresses
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.subnet import subnet_view
-from ovnbridge.engine.admission import ANNOTATIONS, CREATE, DELETE, Denial, Request
+from ovnbridge.engine.admission import ANNOTATIONS, CREATE, DELETE, Caution, Denial, Request
 from ovnbridge.engine.engine import Engine, Reader, Unit
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.world import World
@@ -65,6 +65,10 @@ class Judge:
 
     def review(self, request: Request) -> tuple[Denial, ...]:
         """What is wrong with a write; nothing when it may be done."""
+        return tuple(found for found in self.findings(request) if not isinstance(found, Caution))
+
+    def findings(self, request: Request) -> tuple[Denial, ...]:
+        """The refusals of a write, and the warnings about it (`Caution`)."""
         if request.kind in workload.TEMPLATES:
             if request.operation != CREATE:
                 return ()

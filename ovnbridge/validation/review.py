@@ -7,7 +7,8 @@ from typing import Any, Final
 import msgspec
 import orjson
 
-from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, INVALID, UPDATE, Denial, Request
+from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, INVALID, UPDATE, Caution, Denial, Request
+from ovnbridge.engine.items import presentable
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.validation.judge import Judge
@@ -38,10 +39,13 @@ def answer(judge: Judge, body: bytes) -> bytes:
         raise MalformedReview("no request with a uid")
     if document.get("apiVersion") != "admission.k8s.io/v1":
         raise MalformedReview(f"apiVersion {document.get('apiVersion')!r} is not admission.k8s.io/v1")
-    problems = _problems(judge, asked)
+    findings = _problems(judge, asked)
+    problems = tuple(found for found in findings if not isinstance(found, Caution))
     response: dict[str, Any] = {"uid": asked["uid"], "allowed": not problems}
     if problems:
         response["status"] = _status(asked, problems)
+    elif findings:
+        response["warnings"] = [presentable(str(found)) for found in findings]
     return orjson.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
 
 
@@ -51,7 +55,7 @@ def _problems(judge: Judge, asked: dict[str, Any]) -> tuple[Denial, ...]:
         return ()
     new, old = asked.get("object"), asked.get("oldObject")
     try:
-        return judge.review(
+        return judge.findings(
             Request(
                 kind=kind,
                 operation=operation,

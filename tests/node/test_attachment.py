@@ -171,8 +171,9 @@ def test_underlay_interconnection() -> None:
 def test_node_network() -> None:
     found = decided(pod(), subnets={"ovn-default": subnet_object(node_network="storage")}, node=labelled())
     assert found.encap_ip == "10.9.9.9"
-    with pytest.raises(CniError, match="failed to get encap IP"):
+    with pytest.raises(CniError, match="failed to get encap IP") as failure:
         ask(pod(), subnets={"ovn-default": subnet_object(node_network="absent")})
+    assert "node network absent not found" in failure.value.details
 
 
 def test_gateway_checks_that_are_left_out() -> None:

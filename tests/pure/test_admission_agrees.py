@@ -27,6 +27,7 @@ MAY_PASS = re.compile(
 ONLY_BEFORE = re.compile(
     r"has this name already|a subnet stays in its vpc|the gateway cannot change|cannot become each other"
     r"|cannot change: it is|cannot change once it is assigned|must be in lower case|a vip belongs to a subnet"
+    r"|create it before the vip"
 )
 """Rules that only the webhook has (spec F.5): about names, about what an update changes, about how it is written."""
 
@@ -86,6 +87,9 @@ def test_both_say_the_same(kind: str, rounds: int) -> None:
             for _ in range(2):
                 agree(cluster, "UPDATE", candidate(kind, pick), cluster.get(kind, key))
         cluster.delete(kind, key).run()
+        if (kind, key) in cluster.api.objects:  # a pool around an address that is in use
+            cluster.api.patch(kind, key, {"metadata": {"finalizers": None}})
+            cluster.run()
 
 
 def test_there_is_something_to_agree_upon() -> None:

@@ -137,16 +137,18 @@ def test_an_edit_while_in_use() -> None:
     assert [address(cluster, f"{n}.a") for n in ("one", "plain", "two")] == ["10.21.0.9", "10.21.0.2", "10.21.0.20"]
 
 
-def test_deletion_while_in_use_gives_the_addresses_back() -> None:
+def test_deletion_waits_for_the_pods_and_then_gives_the_addresses_back() -> None:
     cluster = ready(ippool("p", "s1", "10.21.0.2..10.21.0.3", enableAddressSet=True), pod("a/one", "n-1", ip_pool="p"))
     assert address(cluster, "one.a") == "10.21.0.2"
     cluster.delete("IPPool", "p").run()
+    assert address(cluster, "one.a") == "10.21.0.2"
+    assert not events(cluster, "Pod", "a/one"), "it runs, with its address"
+    assert ("Address_Set", "p") in cluster.memory.row_keys()
+    cluster.delete("Pod", "a/one").run()
     assert ("IPPool", "p") not in cluster.api.objects
     assert ("Address_Set", "p") not in cluster.memory.row_keys()
-    assert address(cluster, "one.a") == "10.21.0.2"
     cluster.apply(pod("a/plain", "n-1")).run()
-    assert address(cluster, "plain.a") == "10.21.0.3"
-    assert not events(cluster, "Pod", "a/one"), "it runs, with its address"
+    assert address(cluster, "plain.a") in ("10.21.0.2", "10.21.0.3")
 
 
 @pytest.mark.parametrize(

@@ -146,7 +146,9 @@ def test_recovery_of_an_empty_database(scenario: str) -> None:
     cluster.run()
     compare(actual_rows(cluster), expected_rows(scenario))
     if scenario not in ("06-addresses", "07-underlay"):  # DHCP options have other UUIDs now; vlans are sorted
-        assert cluster.written == [], "Kubernetes says it all already"
+        assert {write.subresource for _, write in cluster.written} <= {"status"}
+        for obj in objects_of(scenario):  # only observedGeneration is new: docs/differences.md
+            assert _statement(cluster.get(obj["kind"], _key(obj)), {}) == _statement(obj, {})
 
 
 def varied(scenario: str, seed: int) -> Vary:

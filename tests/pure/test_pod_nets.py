@@ -193,9 +193,10 @@ def test_a_list_of_plugins() -> None:
 
 
 def test_no_subnet_of_the_provider() -> None:
-    """An OVN network falls back to the pod's own subnets; another CNI's has no addresses without one."""
+    """An attachment has no addresses without a subnet. The node agent refuses it too (spec node A4.1)."""
     cluster = ready(NET, MACVLAN, networked("a/p", "net,mv"))
-    assert {address(cluster, n) for n in ("p.a", "p.a.net.a.ovn")} == {"10.21.0.2", "10.21.0.3"}
+    assert address(cluster, "p.a") == "10.21.0.2"
+    assert not address(cluster, "p.a.net.a.ovn")
     assert not address(cluster, "p.a.mv.a")
     cluster.apply(S8).run()
     assert address(cluster, "p.a.mv.a") == "10.28.0.2"

@@ -345,7 +345,7 @@ CASES = {
     "network of another CNI without subnet": Case(
         (attachment("a/mv", MACVLAN),),
         {NETWORKS: "mv"},
-        "no subnet has provider mv.a",
+        "provider mv.a is not bound to any subnet",
         put(subnet("s8", cidrBlock="10.28.0.0/24", provider="mv.a")),
         "10.28.0.2",
         network="mv.a",

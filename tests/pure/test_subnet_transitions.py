@@ -142,7 +142,8 @@ class Player:
         if self.held():
             return
         fresh = restarted(cluster, self.given)
-        kept = cluster.engine.desired.held(pool_scope("pool"))
+        pool = cluster.world.get("IPPool", "pool")
+        kept = cluster.engine.desired.held(pool_scope("pool")) or (pool is not None and pool.metadata.deleting)
         found = differences(cluster, fresh, (("Address_Set", "pool"), "IPPool pool") if kept else ())
         assert not found, "\n".join([str(what), *found])
 

@@ -14,7 +14,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.validation import MalformedReview, answer
-from tests.support.admission import TYPES, accepted, judge, refused, review
+from tests.support.admission import TYPES, accepted, judge, refused, review, warned
 from tests.support.cluster import Json, ip, merged, pod, subnet, underlay, vpc
 from tests.support.hostile import hostile, pool, vip, workload
 
@@ -71,7 +71,6 @@ def test_good_subnets_are_accepted(spec: dict[str, Any]) -> None:
 def test_objects_of_one_manifest_may_come_in_any_order() -> None:
     accepted(review(judge(), "CREATE", subnet("s", vpc="not-yet-there", **CIDR)))
     accepted(review(judge(), "CREATE", pool("p", "not-yet-there", "10.20.0.9")))
-    accepted(review(judge(), "CREATE", vip("v", "not-yet-there", v4ip="10.20.0.9")))
 
 
 def test_a_review_changes_nothing() -> None:
@@ -142,16 +141,17 @@ class TestDeletion:
     def test_subnet_with_addresses(self) -> None:
         old = subnet("s", **CIDR)
         leases = [ip(f"app/p{i}", "s", f"10.20.0.{i}") for i in range(2, 7)]
-        refused(review(judge(old, *leases), "DELETE", old=old), "", "p2.app, p3.app, p4.app and 2 more")
+        warned(review(judge(old, *leases), "DELETE", old=old), "p2.app, p3.app, p4.app and 2 more")
         accepted(review(judge(old), "DELETE", old=old))
         for name in ("join", "ovn-default"):
             refused(review(judge(), "DELETE", old=subnet(name, **CIDR)), "", "cannot be without")
 
     def test_vpc_with_subnets(self) -> None:
         old = vpc("v")
-        refused(review(judge(old, subnet("s", vpc="v", **CIDR)), "DELETE", old=old), "", "subnet s")
+        warned(review(judge(old, subnet("s", vpc="v", **CIDR)), "DELETE", old=old), "subnet s")
         broken = subnet("b", vpc="v", cidrBlock="nonsense")
-        refused(review(judge(old, broken), "DELETE", old=old), "", "subnet b")
+        warned(review(judge(old, broken), "DELETE", old=old), "subnet b")
+        refused(review(judge(), "DELETE", old=vpc("ovn-cluster")), "", "subnet join")
         accepted(review(judge(old, subnet("s", **CIDR)), "DELETE", old=old))
 
     def test_vlan_and_provider_network(self) -> None:
@@ -166,13 +166,13 @@ class TestDeletion:
     def test_ippool_with_leases(self) -> None:
         old = pool("p", "s", "10.20.0.10..10.20.0.19")
         inside, outside = ip("app/a", "s", "10.20.0.15"), ip("app/b", "s", "10.20.0.20")
-        refused(review(judge(subnet("s", **CIDR), old, inside), "DELETE", old=old), "", "a.app")
+        warned(review(judge(subnet("s", **CIDR), old, inside), "DELETE", old=old), "a.app")
         accepted(review(judge(subnet("s", **CIDR), old, outside), "DELETE", old=old))
 
     def test_vip_in_use(self) -> None:
         old = vip("v", "s", v4ip="10.20.0.9")
         at = judge(subnet("s", **CIDR), old, pod("app/p", aaps="x,v"))
-        refused(review(at, "DELETE", old=old), "", "app/p")
+        warned(review(at, "DELETE", old=old), "app/p")
         accepted(review(judge(subnet("s", **CIDR), old, pod("app/p", aaps="x")), "DELETE", old=old))
 
 
@@ -315,7 +315,6 @@ ANNOTATIONS: list[tuple[dict[str, str], str, str]] = [
     ({"ip_address": "10.16.0.7,10.16.0.8"}, "ip_address", "family"),
     ({"mac_address": "00:11:22"}, "mac_address", "00:11:22"),
     ({"ip_family": "IPv5"}, "ip_family", "IPv5"),
-    ({"ip_family": "ipv6"}, "ip_family", "no ipv6 addresses in subnet ovn-default"),
     ({"north_gateway": "x"}, "north_gateway", "'x'"),
     ({"ingress_rate": "-3"}, "ingress_rate", "-3"),
     ({"ip_pool": "nobody"}, "ip_pool", "nobody"),

@@ -193,7 +193,8 @@ def test_virtual_parents() -> None:
     assert "vips" not in other["external_ids"]
     cluster.delete("Pod", "a/p2").run()
     subset(port(cluster, "v"), options={"virtual-ip": "10.21.0.50", "virtual-parents": "p1.a"})
-    cluster.delete("Vip", "v").run()
+    cluster.api.patch("Pod", "a/p1", {"metadata": {"annotations": {"ovn.kubernetes.io/aaps": None}}})
+    cluster.run()
     row = port(cluster, "p1.a")
     assert row is not None
     assert row["external_ids"] == {**VENDOR, "pod": "a/p1"}

@@ -192,7 +192,8 @@ BAD_CONFIGS: list[tuple[dict[str, object], str]] = [
 
 @pytest.mark.parametrize(("conf", "details"), BAD_CONFIGS)
 async def test_bad_config(plugin: Path, conf: dict[str, object], details: str) -> None:
-    for command in ("ADD", "DEL", "CHECK", "STATUS", "GC"):
+    # A DEL without a socket is valid: see test_shim_default_socket.py.
+    for command in ("ADD", "CHECK", "STATUS", "GC", *(() if details.endswith("required") else ("DEL",))):
         outcome = await run(plugin, ADD | {"CNI_COMMAND": command}, json.dumps(conf).encode())
         outcome.fails(7, CONFIG, details, version="1.0.0")
 

@@ -64,5 +64,12 @@ def refused(response: dict[str, Any], field: str, *words: str) -> None:
     assert status["code"] in {403, 409, 422}
 
 
+def warned(response: dict[str, Any], *words: str) -> None:
+    """The write is admitted with a warning that holds these words."""
+    assert response["allowed"], response
+    for word in words:
+        assert word in " ".join(response["warnings"]), response
+
+
 def accepted(response: dict[str, Any]) -> None:
     assert response["allowed"], response

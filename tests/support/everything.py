@@ -63,7 +63,7 @@ _EIP = {"externalSubnet": "edge", "type": "nat", "v4Ip": "172.31.0.50"}
 NETWORKS: tuple[Json, ...] = (
     noted(namespace("a"), {"ovnbridge.io/external-ips": "203.0.113.0/24", "ovnbridge.io/total-egress-rate": "100"}),
     *map(namespace, ("b", "default", "kube-system")),
-    node("n-1", "192.168.0.11", chassis="c-1"),
+    node("n-1", "192.168.0.11", labels={"net1.provider-network.kubernetes.io/ready": "true"}, chassis="c-1"),
     node("n-2", "192.168.0.12", chassis="c-2"),
     *underlay("vlan1"),
     vpc("v1", namespaces=["b"]),

@@ -57,8 +57,7 @@ def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
         return ()
     if spec.vlan and not spec.logical_gateway:
         return ()
-    translated = spec.nat_outgoing and not subnet.metadata.deleting
-    return tuple(Range(name, cidr, translated, bool(spec.enable_lb)) for cidr in prefixes(spec.cidr_block))
+    return tuple(Range(name, cidr, spec.nat_outgoing, bool(spec.enable_lb)) for cidr in prefixes(spec.cidr_block))
 
 
 def prefixes(text: str) -> tuple[str, ...]:
