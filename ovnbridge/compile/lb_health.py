@@ -51,17 +51,17 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
 def _subnets(reader: Reader, key: str) -> frozenset[str]:
     """Subnets for which `checks` wants a Vip on behalf of a Service (memoised question)."""
     service = permitted_service(reader, key)
-    if service is None or not of_rule(service):
+    if service is None or not (of_rule(service) and wanted(service)):
         return frozenset()
     return frozenset(subnet for _, _, subnet in _pods(reader, service))
 
 
-def _may_be_checked(service: Service) -> tuple[str, ...]:
+def _may_be_of_rule(service: Service) -> tuple[str, ...]:
     """The name counts too: under strict tenancy a rule's Service has its addresses from the rule."""
-    return ("",) if wanted(service) and (of_rule(service) or service.metadata.name.startswith(("slr-", "rlr-"))) else ()
+    return ("",) if of_rule(service) or service.metadata.name.startswith(("slr-", "rlr-")) else ()
 
 
-INDEX: Final = Index("checked-services", "Service", _may_be_checked)
+INDEX: Final = Index("rule-services", "Service", _may_be_of_rule)
 UNIT: Final = Unit("lb-health-vip", "Vip", _vip)
 
 

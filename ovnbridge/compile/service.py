@@ -53,7 +53,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     by_node = service_topology.vips(reader, service, vips)
     node_ports, timed = reader.query(_node_ports, key), reader.query(_timed, key)
     yield from (balancer.row(reader) for balancer in reader.query(_by_node, key))
-    yield from (balancer.row(reader) for balancer in node_ports | timed)
+    outer = reader.query(_outer, key)
+    yield from (balancer.row(reader) for balancer in node_ports | timed | outer)
+    inner = {*cluster_addresses(service)}
     for port in service.spec.ports or ():
         protocol = port.protocol.lower()
         if protocol not in PROTOCOLS:
@@ -65,11 +67,17 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
             for family in sorted({*vips.values()})
         }
         served = {vip: family for vip, family in vips.items() if serving[family]}  # the node refuses the others
+        outer_row = next((balancer.name for balancer in outer if balancer.protocol == protocol), row)
         for vip, family in served.items():
             if vip not in by_node:
-                yield Member("Load_Balancer", row, "vips", str(Backend(vip, port.port)), entry=serving[family])
+                name = row if vip in inner else outer_row
+                yield Member("Load_Balancer", name, "vips", str(Backend(vip, port.port)), entry=serving[family])
+        if not served and vpc != opts.cluster_router:
+            yield _placeholder(row)
         for balancer in node_ports:
             if balancer.protocol == protocol:
+                if not any(serving.values()):
+                    yield _placeholder(balancer.name)
                 yield from service_topology.node_ports(reader, service, port, balancer.name)
         if by_node:
             yield from service_topology.entries(
@@ -79,6 +87,11 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
             mine = {str(Backend(vip, port.port)): serving[family] for vip, family in served.items()}
             router = vpc_lb.OtherBalancer(vpc, vpc_lb.ROUTER, protocol, session)
             yield from _of_rule(reader, service, row, router, mine)
+
+
+def _placeholder(balancer: str) -> Member:
+    """A VIP that no packet has. OVN stops translating the open connections of a switch that has no VIP left."""
+    return Member("Load_Balancer", balancer, "vips", "127.0.0.1:9", entry="127.0.0.1:9")
 
 
 def _balanced(reader: Reader, key: str) -> Service | None:
@@ -127,6 +140,20 @@ def _timed(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.AFFINITY, p, session=True, seconds=seconds) for p in protocols)
 
 
+def _outer(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+    """The load balancers of a Service's `externalIPs` and LoadBalancer addresses (memoised question)."""
+    service = _balanced(reader, key)
+    if service is None or not _has_outer(service) or reader.query(_timed, key):
+        return frozenset()
+    vpc, session = vpc_of_service(reader, key), service.spec.session_affinity == "ClientIP"
+    protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
+    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.OUTER, protocol, session) for protocol in protocols)
+
+
+def _has_outer(service: Service) -> bool:
+    return not of_rule(service) and any(outer_addresses(service))
+
+
 def _has_own_time(service: Service) -> bool:
     return affinity_seconds(service) not in (0, AFFINITY_SECONDS)
 
@@ -135,8 +162,9 @@ def further_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
     """Load balancers that the switches of a VPC's pods need besides its six (memoised question)."""
     by_node = (one for key in reader.by("near-services", "") for one in reader.query(_by_node, key))
     timed = (one for key in reader.by("timed-services", "") for one in reader.query(_timed, key))
+    outer = (one for key in reader.by("outer-services", "") for one in reader.query(_outer, key))
     nodes = reader.query(node_load_balancers) if vpc == options(reader).cluster_router else frozenset()
-    return nodes | {one.name for one in by_node if one.vpc == vpc} | {one.name for one in timed if one.vpc == vpc}
+    return nodes | {one.name for found in (by_node, timed, outer) for one in found if one.vpc == vpc}
 
 
 def node_load_balancers(reader: Reader) -> frozenset[str]:
@@ -201,6 +229,7 @@ FEATURE = Feature(
     owns={lb_health.CHECKS: lb_health.own},
     indexes=(
         Index("service-slices", "EndpointSlice", service_of),
+        Index("outer-services", "Service", lambda service: ("",) if any(outer_addresses(service)) else ()),
         Index("timed-services", "Service", lambda service: ("",) if _has_own_time(service) else ()),
     ),
 )

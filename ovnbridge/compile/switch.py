@@ -6,7 +6,16 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import deletion, dhcp, localnet, multicast, router_nodes, subnet_acl, subnet_conflict
+from ovnbridge.compile import (
+    deletion,
+    dhcp,
+    localnet,
+    multicast,
+    router_nodes,
+    service_hairpin,
+    subnet_acl,
+    subnet_conflict,
+)
 from ovnbridge.compile import subnet as subnets
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
@@ -72,6 +81,7 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     yield from localnet.virtual_ports(reader, view, spec)
     yield from multicast.querier(reader, view, spec)
     yield from subnet_acl.rows(reader, view, spec)
+    yield from service_hairpin.rows(reader, view)
     yield from dhcp.subnet_rows(reader, view, spec, opts)
 
 

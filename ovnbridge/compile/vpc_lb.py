@@ -19,9 +19,15 @@ from ovnbridge.model.service import AFFINITY_SECONDS
 ROUTER: Final = "router"
 NODE_PORTS: Final = "node-ports"
 AFFINITY: Final = "affinity"
-_LED_TO_ITSELF: Final = "169.254.169.5 fd69::5"
-"""Source of what a pod sends to itself through a node's port: addresses that nobody has. Otherwise it would be the
-node's, and OVN would then return to the pod whatever it sends to the node from the port that it serves."""
+OUTER: Final = "outer"
+HAIRPIN_SOURCES: Final = ("169.254.169.5", "fd69::5")
+"""Source of a connection that a load balancer returns to the pod that opened it: addresses that nobody has.
+
+OVN's default is the VIP, and OVN then returns to the pod whatever the pod sends to the VIP from the port that it
+serves. Where the VIP is also a client's address, as a node's is, that client would get no more answers."""
+_HAIRPIN: Final = {"hairpin_snat_ip": " ".join(HAIRPIN_SOURCES)}
+_FLUSHING: Final = "FlushingBalancer"
+"""World table: True for the load balancers that exist with `ct_flush`. Key: name."""
 AFFINITY_TIMEOUT: Final = "AffinityTimeout"
 """World table: `affinity_timeout` of the load balancers that exist. Key: name."""
 
@@ -30,7 +36,7 @@ def load_balancers(reader: Reader, vpc: str, opts: Options) -> Iterator[Item]:
     """The rows, without VIPs."""
     for protocol in PROTOCOLS:
         for session in (False, True):
-            yield _row(reader, opts.load_balancer(vpc, protocol, session), protocol, opts, session=session)
+            yield _row(reader, vpc, opts.load_balancer(vpc, protocol, session), protocol, session=session)
 
 
 class OtherBalancer(NamedTuple):
@@ -39,6 +45,7 @@ class OtherBalancer(NamedTuple):
     vpc: str
     purpose: str
     """ROUTER: for connections from outside, through the VPC's router. NODE_PORTS: with nodes' own addresses.
+    OUTER: with `externalIPs` and LoadBalancer addresses.
     AFFINITY: for Services whose clients keep their endpoint for `seconds`."""
     protocol: str
     session: bool
@@ -52,12 +59,12 @@ class OtherBalancer(NamedTuple):
 
     def row(self, reader: Reader) -> Row:
         """Its row, without VIPs."""
-        more = {"hairpin_snat_ip": _LED_TO_ITSELF} if self.purpose == NODE_PORTS else {}
+        more = {} if self.purpose == ROUTER else {**_HAIRPIN}
         if self.seconds:
             more["affinity_timeout"] = str(self.seconds)
         # By the hash of his address a client would come back to the same endpoint after that time.
         by_hash = self.session and not self.seconds
-        return _row(reader, self.name, self.protocol, options(reader), more, session=by_hash)
+        return _row(reader, self.vpc, self.name, self.protocol, more, session=by_hash)
 
 
 class NearBalancer(NamedTuple):
@@ -75,14 +82,14 @@ class NearBalancer(NamedTuple):
 
     def row(self, reader: Reader) -> Row:
         """Its row, without VIPs."""
-        return _row(reader, self.name, self.protocol, options(reader), session=self.session, version=self.version)
+        return _row(reader, self.vpc, self.name, self.protocol, _HAIRPIN, session=self.session, version=self.version)
 
 
 def _row(
     reader: Reader,
+    vpc: str,
     name: str,
     protocol: str,
-    opts: Options,
     more: Mapping[str, str] | None = None,
     *,
     session: bool,
@@ -92,8 +99,12 @@ def _row(
     the first packets of every client in the userspace datapath and holds on to backends that are gone: it stands where
     Kube-OVN has written it, and is written only when a flag asks for it.
 
+    `ct_flush` moves UDP senders as soon as their endpoint starts to terminate. In the default VPC the node agents move
+    them when kube-proxy would, and the option only stays where it is: removing it makes OVN flush every sender.
+
     `version`: the family of one whose backends are variables.
     """
+    opts = options(reader)
     fields = frozenset(
         field for field in ("ip_src", "ipv6_src") if reader.get("Schema", f"Load_Balancer.selection_fields:{field}")
     )
@@ -103,7 +114,7 @@ def _row(
         values |= {"template": "true", "address-family": f"ipv{version}"}
     elif session and (timeout := _timeout(reader, name, opts)):
         values["affinity_timeout"] = timeout
-    if protocol == "udp" and not session:
+    if protocol == "udp" and not session and (vpc != opts.cluster_router or reader.get(_FLUSHING, name)):
         values["ct_flush"] = "true"
     values |= more or {}
     chosen_by = fields if session else frozenset[str]()
@@ -120,4 +131,8 @@ def _affinity(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
     return str(key), (row.get("options") or {}).get("affinity_timeout")
 
 
-FACTS: Final = (Fact("Load_Balancer", AFFINITY_TIMEOUT, _affinity),)
+def _flushing(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
+    return str(key), (row.get("options") or {}).get("ct_flush") == "true" or None
+
+
+FACTS: Final = (Fact("Load_Balancer", AFFINITY_TIMEOUT, _affinity), Fact("Load_Balancer", _FLUSHING, _flushing))

@@ -22,6 +22,8 @@ ROUTE: Final = "Route"
 RULE: Final = "Rule"
 HOST_CHAIN: Final = "HostChain"
 UDP_SERVICE: Final = "UdpService"
+ANY_ADDRESS: Final = {4: "0.0.0.0", 6: "::"}
+"""By family, the address in the key of a `UdpService` row that stands for a node port."""
 LOCAL_ADDRESS: Final = "LocalAddress"
 SYSCTL: Final = "Sysctl"
 HEALTH_PORT: Final = "HealthPort"

@@ -1,24 +1,25 @@
-"""Deletes conntrack entries that lead UDP senders to removed backends, so that the next datagram reaches a live one.
+"""Deletes the conntrack entries that keep steady UDP senders from a Service's backends.
 
-A steady sender keeps its entry of connection tracking alive, and with it the way to a pod that no longer exists. Fed by
-`keeper` with `UdpService` rows (address and port of a Service, and its backends); reads and deletes entries through the
-`conntrack` program, which filters them faster than we could. A userspace datapath has entries of its own.
+A steady sender keeps its entry alive. The entry may lead to a backend that is gone, or to none, because the sender
+began before the Service had one. `keeper` compares `UdpService` rows (address and port of a Service, and its backends)
+with the entries that the `conntrack` program lists. A userspace datapath has entries of its own.
 
-What pods send OVN forgets as well (`ct_flush`), at the moment when its flows are new. But a datagram that comes before
-the datapath has forgotten the flow that it had made of the old ones goes back to the old backend, and keeps it. So
-`again` has the entries looked at some more times.
+A datagram that comes after the deletion and before OVN's new flows makes the same entry again. So `again` has the
+entries read some more times after each change.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Any, Final
+import time
+from collections.abc import Awaitable, Callable, Container, Iterator, Mapping, Sequence
+from typing import Any, Final, TypeAlias
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
-from ovnbridge.engine.diff import Change, Update
-from ovnbridge.model.kernel import UDP_SERVICE
+from ovnbridge.engine.diff import Change
+from ovnbridge.model.kernel import ANY_ADDRESS, UDP_SERVICE
 from ovnbridge.model.service import Backend
 from ovnbridge.node.kernel_tables import Rows, wanted_rows
 from ovnbridge.node.ovs import appctl
@@ -30,6 +31,10 @@ _FLOW: Final = re.compile(
 _RULES_SECONDS: Final = 60.0
 _AGAIN_SECONDS: Final = (1.0, 4.0, 20.0)
 """Between looks after a change; OVN's flows on a busy node may take as long."""
+_GAINED_SECONDS: Final = sum(_AGAIN_SECONDS) + 5.0
+"""For how long after a row got a new backend its untranslated entries are deleted."""
+_Target: TypeAlias = tuple[str, int]
+"""Address and port that datagrams are sent to."""
 
 
 class Conntrack:
@@ -42,38 +47,56 @@ class Conntrack:
         whether pods are connected to a datapath whose entries the kernel does not have."""
         self._rules = rules
         self._userspace = userspace
+        self._backends: dict[_Target, frozenset[str]] = {}
+        self._gained: dict[_Target, float] = {}
+        """When a row last got a new backend, for the rows that got one within `_GAINED_SECONDS`."""
+        self._stale: dict[RowKey, set[tuple[_Target, Backend]]] = {}
+        """What the last `read` found to delete."""
 
     async def read(self, desired: DesiredStore) -> Rows:
         """The wanted rows, with the backends that senders have besides. Raises OSError."""
-        rows = wanted_rows(desired, UDP_SERVICE)
-        if not rows:
+        if wanted_rows(desired, UDP_SERVICE):
+            # Rules that the kernel refuses are somebody else's problem.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_RULES_SECONDS):
+                    await self._rules()
+        self._follow(desired)
+        self._stale = {}
+        if not self._backends:
             return {}
-        try:
-            async with asyncio.timeout(_RULES_SECONDS):
-                await self._rules()
-        except TimeoutError:
-            pass  # rules that the kernel refuses are somebody else's problem
-        found = {(UDP_SERVICE, key): set(columns["backends"]) for key, columns in rows.items()}
-        texts = [await _run("conntrack", "-L", "-p", "udp", "-f", family, "-g") for family in ("ipv4", "ipv6")]
+        # Untranslated entries are many, and some are right, as those of subnets without `enableLb`.
+        only = () if self._gained else ("--dst-nat",)
+        texts = [await _run("conntrack", "-L", "-p", "udp", "-f", family, *only) for family in ("ipv4", "ipv6")]
         if self._userspace():
             texts.append(await appctl("dpctl/dump-conntrack"))
-        for service, backend in flows("\n".join(texts)):
-            if (at := (UDP_SERVICE, service)) in found:
-                found[at].add(str(backend))
-        return {at: {"backends": frozenset(backends)} for at, backends in found.items()}
+        for key, target, backend in stale("\n".join(texts), self._backends, self._gained):
+            self._stale.setdefault((UDP_SERVICE, key), set()).add((target, backend))
+        found = {(UDP_SERVICE, key): backends for key, backends in self._backends.items()}
+        return {
+            at: {"backends": backends | {str(backend) for _, backend in self._stale.get(at, ())}}
+            for at, backends in found.items()
+        }
+
+    def _follow(self, desired: DesiredStore) -> None:
+        """Take over the wanted backends, and note which rows have a new one."""
+        now, before = time.monotonic(), self._backends
+        self._backends = {
+            (str(key[0]), int(key[1])): frozenset(map(str, desired.members(UDP_SERVICE, key).get("backends", ())))
+            for key in wanted_rows(desired, UDP_SERVICE)
+        }
+        self._gained = {key: when for key, when in self._gained.items() if now - when < _GAINED_SECONDS}
+        self._gained |= {
+            key: now for key, backends in self._backends.items() if backends.difference(before.get(key, ()))
+        }
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Forget what leads to backends that are not wanted."""
+        """Delete the entries that lead to backends that are not wanted."""
         for change in changes:
-            if isinstance(change, Update) and isinstance(change.key, tuple):
-                address, port = change.key
-                gone = change.before["backends"] - change.columns["backends"]
-                for backend in sorted(gone):
-                    host, _, number = backend.rpartition(":")
-                    await self._forget(str(address), port, Backend(host.strip("[]"), int(number)))
+            for (address, port), backend in sorted(self._stale.pop((change.table, change.key), ())):
+                await self._forget(address, port, backend)
         return {}
 
-    async def _forget(self, address: str, port: str | int, backend: Backend) -> None:
+    async def _forget(self, address: str, port: int, backend: Backend) -> None:
         six = ":" in address
         what = ("--orig-dst", address, "--orig-port-dst", str(port))
         whom = ("--reply-src", backend.address, "--reply-port-src", str(backend.port))
@@ -108,8 +131,20 @@ async def _run(*command: str) -> str:
     return output.decode()
 
 
+def stale(
+    text: str, backends: Mapping[_Target, Container[str]], gained: Container[_Target]
+) -> Iterator[tuple[_Target, _Target, Backend]]:
+    """(row, target, who answers) of the listed entries that lead to no backend of their row.
+
+    Untranslated entries count only for the rows in `gained`.
+    """
+    for target, backend in flows(text):
+        key = target if target in backends else (ANY_ADDRESS[6 if ":" in target[0] else 4], target[1])
+        if key in backends and str(backend) not in backends[key] and (target != backend or key in gained):
+            yield key, target, backend
+
+
 def flows(text: str) -> Iterator[tuple[tuple[str, int], Backend]]:
-    """(address and port that a datagram was sent to, who answers), for each UDP connection that was translated."""
-    for address, port, host, number in _FLOW.findall(text):
-        if (address, port) != (host, number):
-            yield (address, int(port)), Backend(host, int(number))
+    """(address and port that a datagram was sent to, who answers) of the listed UDP entries, each pair once."""
+    for address, port, host, number in set(_FLOW.findall(text)):
+        yield (address, int(port)), Backend(host, int(number))

@@ -58,10 +58,19 @@ def problems(cluster: Cluster, users: World, *, untouched: bool = False, before:
         return found
     expected = left.leave(users, mine)
     found += _objects(cluster, expected)
-    want = database.texts(database.content(rows(expected, mine)))
-    have = database.texts(node_acls.without(ecmp.folded(cluster.database.content)))
+    want = database.texts(_without_flush(database.content(rows(expected, mine))))
+    have = database.texts(_without_flush(node_acls.without(ecmp.folded(cluster.database.content))))
     found += database.differences(have.values(), want.values())
     return found + (list(_not_lowest(users, mine)) if untouched else [])
+
+
+def _without_flush(tables: database.Content) -> database.Content:
+    """A database without `ct_flush` in the default VPC, where we only keep it (docs/differences.md)."""
+    tables = copy.deepcopy(tables)
+    for row in tables.get("Load_Balancer", {}).values():
+        if not row["name"].startswith("vpc-"):
+            row["options"] = {name: value for name, value in row["options"].items() if name != "ct_flush"}
+    return tables
 
 
 def _switches(namespace: Json) -> list[str]:

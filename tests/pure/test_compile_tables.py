@@ -144,10 +144,10 @@ class TestWorkedExample:
 
     def test_load_balancers(self) -> None:
         assert names(self.cluster, "Load_Balancer") == {name for _, name in CLUSTER_LBS}
-        plain, udp = {"prefer_local_backend": "false"}, {"prefer_local_backend": "false", "ct_flush": "true"}
-        for protocol, options in (("tcp", plain), ("udp", udp), ("sctp", plain)):
+        plain = {"prefer_local_backend": "false"}
+        for protocol in ("tcp", "udp", "sctp"):
             row = self.cluster.row("Load_Balancer", f"cluster-{protocol}-loadbalancer")
-            subset(row, protocol=protocol, options=options, selection_fields=frozenset(), external_ids=VENDOR)
+            subset(row, protocol=protocol, options=plain, selection_fields=frozenset(), external_ids=VENDOR)
             row = self.cluster.row("Load_Balancer", f"cluster-{protocol}-session-loadbalancer")
             subset(row, protocol=protocol, options=plain, selection_fields={"ip_src", "ipv6_src"}, external_ids=VENDOR)
 

@@ -103,6 +103,8 @@ def _text(table: str, row: Mapping[str, Any]) -> str:
             and row.get("options", {}).get("arp_proxy") == "true"
         ):
             continue  # docs/differences.md: the port towards the router answers for load balancers' addresses
+        if column == "options" and row.get("name") == "cluster-udp-loadbalancer":
+            value = {k: v for k, v in value.items() if k != "ct_flush"}  # docs/differences.md
         if column == "options" and "router-port" in value:
             value = {k: v for k, v in value.items() if k != "arp_proxy"}
         if isinstance(value, dict):
@@ -234,7 +236,7 @@ def test_a_new_cluster(scenario: str) -> None:
 def _fresh(obj: Json) -> Json:
     """A node or namespace before any controller saw it."""
     meta = obj["metadata"]
-    kept = {k: v for k, v in meta.items() if k in ("name", "labels", "uid", "creationTimestamp")}
+    kept = {k: v for k, v in meta.items() if k in ("name", "namespace", "labels", "uid", "creationTimestamp")}
     notes = {k: v for k, v in (meta.get("annotations") or {}).items() if k == "ovn.kubernetes.io/chassis"}
     return {**{k: v for k, v in obj.items() if k != "metadata"}, "metadata": {**kept, "annotations": notes}}
 
@@ -265,7 +267,9 @@ def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
     meta = obj.get("metadata", {})
     said = {
         "annotations": {
-            k: v for k, v in (meta.get("annotations") or {}).items() if ".kubernetes.io/" in k and "kubectl" not in k
+            k: v
+            for k, v in (meta.get("annotations") or {}).items()
+            if ".kubernetes.io/" in k and "kubectl" not in k and not k.endswith("/vpc_derived")  # docs/services.md
         },
         "finalizers": (meta.get("finalizers") or []) if obj.get("kind") != "IP" else [],  # docs/differences.md
         "labels": meta.get("labels") or {},

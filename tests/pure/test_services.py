@@ -54,6 +54,7 @@ TCP, STICKY, UDP, SCTP = (
     "cluster-udp-loadbalancer",
     "cluster-sctp-loadbalancer",
 )
+OUTER = "vpc-ovn-cluster-outer-tcp-load"
 ONE = endpoints("web-1", (A, READY))
 EVERY = [{"name": p.lower(), "port": 53, "protocol": p} for p in ("TCP", "UDP", "SCTP")]
 EACH = [("tcp", 1, "TCP"), ("udp", 2, "UDP"), ("sctp", 3, "SCTP")]
@@ -114,7 +115,7 @@ EACH = [("tcp", 1, "TCP"), ("udp", 2, "UDP"), ("sctp", 3, "SCTP")]
                 ),
                 ONE,
             ],
-            {TCP: {f"{address}:80": f"{A}:8080" for address in ("10.96.0.10", "192.0.2.1", "192.0.2.2")}},
+            {TCP: {"10.96.0.10:80": f"{A}:8080"}, OUTER: {"192.0.2.1:80": f"{A}:8080", "192.0.2.2:80": f"{A}:8080"}},
             id="addresses outside answer inside, whatever the policy",  # kube-ovn#4457
         ),
         pytest.param(
@@ -207,6 +208,23 @@ def test_affinity_timeout(flag: str, found: str | None, expected: str | None) ->
         cluster.memory.put("Load_Balancer", name=STICKY, external_ids={"vendor": "kube-ovn"}, options=options)
     cluster.run()
     assert cluster.row("Load_Balancer", STICKY)["options"].get("affinity_timeout") == expected
+
+
+@pytest.mark.parametrize("found", [{}, {"ct_flush": "true"}])
+def test_ct_flush_stays_where_it_is_and_is_not_added(found: dict[str, str]) -> None:
+    """ovn-controller flushes every sender of a load balancer that loses the option."""
+    cluster = Cluster()
+    cluster.memory.put("Load_Balancer", name=UDP, external_ids={"vendor": "kube-ovn"}, options=found)
+    cluster.run()
+    assert cluster.row("Load_Balancer", UDP)["options"].get("ct_flush") == found.get("ct_flush")
+
+
+def test_an_outer_address_is_never_the_source_of_a_hairpin_connection() -> None:
+    """ovn-nb(5): without `hairpin_snat_ip` the source is the VIP, which may be a node's address."""
+    cluster = ready(service(externalIPs=["192.168.0.11"]), ONE)
+    (name,) = (name for name, found in vips(cluster).items() if "192.168.0.11:80" in found)
+    assert "hairpin_snat_ip" in cluster.row("Load_Balancer", name)["options"]
+    assert ("Load_Balancer", name) in cluster.row("Logical_Switch", "ovn-default")["load_balancer"]
 
 
 def test_each_service_has_its_own_affinity_timeout() -> None:
@@ -333,7 +351,7 @@ def test_the_row_of_variables_goes_after_node_and_chassis() -> None:
 
 def test_the_policy_local_is_not_about_addresses_from_outside() -> None:
     cluster = ready(service(internalTrafficPolicy="Local", externalIPs=["192.0.2.1"]), placed((A, "n-1", {})))
-    assert vips(cluster)[TCP] == {"192.0.2.1:80": f"{A}:8080"}
+    assert vips(cluster)[OUTER] == {"192.0.2.1:80": f"{A}:8080"}
 
 
 def test_pods_and_nodes_keep_their_address_at_node_ports() -> None:

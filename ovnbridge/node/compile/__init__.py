@@ -21,6 +21,7 @@ from ovnbridge.node.compile import (
     routes,
     service,
     service_address,
+    service_senders,
     subnets,
     switch,
 )
@@ -37,9 +38,10 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     probes.FEATURE,
     mirror.FEATURE,
     node_ports.FEATURE,
+    service_senders.FEATURE,
 )
 
 FEATURES: Final = Features(BUILT_IN)
 """All features of every node."""
 WITHOUT_KUBE_PROXY: Final = Features((*BUILT_IN, service.FEATURE, service_address.FEATURE))
-"""Those of a node that serves Services itself; it watches all of them."""
+"""Those of a node that serves Services itself."""

@@ -80,7 +80,7 @@ def _asked(own: Mapping[int, str]) -> Iterator[str]:
 
 def _unserved() -> Iterator[str]:
     """Pods of other nodes come here only when OVN knows no endpoint on this node."""
-    refuse = f"fib daddr type local {PORT} @{_PORTS} reject with icmpx port-unreachable"
+    refuse = f"ct state new fib daddr type local {PORT} @{_PORTS} reject with icmpx port-unreachable"
     for ending, word in FAMILIES:
         pods = f"{word} saddr @{_BALANCED}{ending} {word} saddr != @{PODS_HERE}{ending}"
         yield f'iifname "{NODE_INTERFACE}" {pods} {refuse}'

@@ -89,6 +89,11 @@ def _rules() -> Iterator[str]:
     for ending, word in FAMILIES:
         subnets, nodes, translated = f"@subnets{ending}", f"@nodes{ending}", f"@translated{ending}"
         redirected = f"ct status dnat {word} daddr {subnets}"
+        # IPVS translates without that status. Its connections show by their original destination.
+        balanced = f"{word} saddr {subnets} ct original {word} daddr != {subnets}"
+        yield f'{balanced} {word} daddr {subnets} {_HIDE} comment "IPVS, from a pod"'
+        to_node = f"{word} daddr {nodes} ct original {word} daddr != {nodes}"
+        yield f'{balanced} {to_node} {_HIDE} comment "IPVS, to a node"'
         yield f'{redirected} {word} saddr {subnets} {_HIDE} comment "a Service, from a pod"'
         yield f'{redirected} {word} saddr {nodes} {_HIDE} comment "a Service, from a node"'
         yield f"{word} daddr {subnets} return"

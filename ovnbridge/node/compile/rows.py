@@ -118,9 +118,10 @@ def chain(name: str, rules: Iterable[str], *, hook: str = "") -> Row:
     return Row(NFT_CHAIN, name, {"hook": hook, "rules": "\n".join(rules)})
 
 
-def udp_service(address: str, port: int, backends: Iterable[str]) -> Row:
-    """Where datagrams to this address and port may go: senders that still reach others are to forget it."""
-    return Row(UDP_SERVICE, (address, port), {"backends": frozenset(backends)})
+def udp_service(address: str, port: int, backends: Iterable[str]) -> Iterable[Row | Member]:
+    """Backends that datagrams to this address and port may reach. Services of several VPCs may share the address."""
+    yield Row(UDP_SERVICE, (address, port), {}, members=("backends",))
+    yield from (Member(UDP_SERVICE, (address, port), "backends", backend) for backend in backends)
 
 
 def local_address(address: str) -> Row:

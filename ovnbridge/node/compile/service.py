@@ -35,12 +35,11 @@ from ovnbridge.model.service import (
     balancer_addresses,
     chosen,
     cluster_addresses,
-    outer_addresses,
     service_of,
     slice_ports,
 )
 from ovnbridge.node.compile.node_ports import PORT
-from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, this_node
+from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import PODS_HERE
 from ovnbridge.node.compile.rows import (
     chain,
@@ -51,7 +50,6 @@ from ovnbridge.node.compile.rows import (
     member,
     nft_map,
     nft_set,
-    udp_service,
 )
 
 _MARK: Final = "meta mark set meta mark | 0x4000"
@@ -105,6 +103,8 @@ def _here(number: int) -> str:
 
 
 def _refusals() -> Iterator[str]:
+    """Open connections keep their endpoint, as with kube-proxy."""
+    yield "ct state != new return"
     refuse = "reject with icmpx port-unreachable"
     for number, word in _WORDS:
         yield f"{word} daddr . {PORT} @refused{number} {refuse}"
@@ -125,11 +125,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     for port in service.spec.ports or ():
         if port.protocol in _PROTOCOLS:
             for number, word in _WORDS:
-                found = _Port(service, port, number, word)
-                yield from found.items(everywhere, here)
-                if port.protocol == "UDP":
-                    own = host_addresses(reader) if port.node_port else ()
-                    yield from found.senders(everywhere, own)
+                yield from _Port(service, port, number, word).items(everywhere, here)
 
 
 def _slice_ports(reader: Reader, key: str, node: str) -> tuple[SlicePort, ...]:
@@ -181,14 +177,6 @@ class _Port:
             yield chain(guard, self._guard(spec.load_balancer_source_ranges, outside))
             outside = guard
         yield from self._leads(balancer, outside)
-
-    def senders(self, everywhere: Iterable[SlicePort], own: Iterable[str]) -> Iterator[Item]:
-        """Where datagrams may go that are sent to its addresses, or to its node port at this node's `own`."""
-        backends = [str(found) for found in chosen(everywhere, self._number, self._port.name, self._port.protocol)]
-        for address in self._mine([*cluster_addresses(self._service), *outer_addresses(self._service)]):
-            yield udp_service(address, self._port.port, backends)
-        for address in self._mine(own):
-            yield udp_service(address, self._port.node_port, backends)
 
     def _mine(self, addresses: Iterable[str]) -> list[str]:
         return [address for address in dict.fromkeys(addresses) if family(address) == self._number]
