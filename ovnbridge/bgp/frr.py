@@ -30,6 +30,7 @@ _ANSWER_SECONDS: Final = 30.0
 _START_SECONDS: Final = 10.0
 _END_SECONDS: Final = 3.0
 _IDLE_SECONDS: Final = 3.0
+_WITHOUT_BFD_SECONDS: Final = 9.0
 _LIMIT: Final = 1 << 26
 
 
@@ -107,7 +108,7 @@ class Engine:
         self._bfdd: Vty | None = None
         self._hops: dict[str, NextHop] = {}
         self._idle_since: dict[str, float] = {}
-        self._without_bfd: set[str] = set()
+        self._without_bfd: dict[str, float] = {}
 
     @property
     def up(self) -> bool:
@@ -157,9 +158,10 @@ class Engine:
             self._hops = hops
 
     async def _restart_idle_sessions(self) -> None:
-        """Turn BFD off for a neighbour that stays Idle, and on again when its session is established.
+        """Alternate BFD off and on for a neighbour that stays Idle. An established session has BFD.
 
-        FRR 10.3 does not start a BGP session while BFD is down, and many routers start BFD only after BGP.
+        FRR 10.3 does not start a BGP session while BFD is down. Many routers start BFD only after BGP, and they need
+        the attempt without BFD. A router that behaves as FRR does needs the attempt with it.
         """
         assert self._bgpd is not None
         now, sessions = asyncio.get_running_loop().time(), await self.sessions()
@@ -167,14 +169,15 @@ class Engine:
         self._idle_since = {peer: self._idle_since.get(peer, now) for peer, state in states.items() if state == "Idle"}
         for peer, state in states.items():
             if peer in self._without_bfd:
-                if state == "Established":
+                if state == "Established" or now - self._without_bfd[peer] >= _WITHOUT_BFD_SECONDS:
                     await self._bgpd.configure(configuration.bfd(self._settings, peer, enabled=True))
-                    self._without_bfd.remove(peer)
+                    del self._without_bfd[peer]
+                    self._idle_since.pop(peer, None)
             elif now - self._idle_since.get(peer, now) >= _IDLE_SECONDS:
                 log.info("BGP session is idle, connecting without BFD first", neighbour=peer)
                 await self._bgpd.configure(configuration.bfd(self._settings, peer, enabled=False))
                 await self._bgpd.show(f"clear bgp {peer}")
-                self._without_bfd.add(peer)
+                self._without_bfd[peer] = now
 
     async def _pause(self, changed: asyncio.Event) -> None:
         """Wait for a change, for 5 s at most, or for the end of a child, which raises VtyError."""
@@ -251,7 +254,7 @@ class Engine:
             if vty is not None:
                 vty.close()
         self._bgpd = self._bfdd = None
-        self._hops, self._idle_since, self._without_bfd = {}, {}, set()
+        self._hops, self._idle_since, self._without_bfd = {}, {}, {}
         for name in reversed(self._children):
             child = self._children[name]
             if child.returncode is None:

@@ -37,7 +37,12 @@ router bgp {FAR_AS}
  neighbor nodes ebgp-multihop 2
  neighbor nodes bfd 3 100 100
  neighbor nodes capability extended-nexthop
- neighbor 172.30.0.102 peer-group nodes
+ neighbor 172.30.0.102 remote-as {OUR_AS}
+ neighbor 172.30.0.102 password secret
+ neighbor 172.30.0.102 timers 3 90
+ neighbor 172.30.0.102 timers connect 1
+ neighbor 172.30.0.102 ebgp-multihop 2
+ neighbor 172.30.0.102 capability extended-nexthop
  bgp listen range 172.30.0.0/24 peer-group nodes
  bgp listen range fd00:172:30::/64 peer-group nodes
  address-family ipv4 unicast
@@ -45,8 +50,10 @@ router bgp {FAR_AS}
  exit-address-family
  address-family ipv6 unicast
   neighbor nodes activate
+  neighbor 172.30.0.102 activate
  exit-address-family
 """
+"""node2 has no BFD: FRR 10 keeps a configured neighbour idle while its BFD session is down."""
 RESTARTS = ("--graceful-restart", "--holdtime=9s")
 DUAL = Network(
     pods="10.16.0.0/16,fd00:10:16::/112",
@@ -196,6 +203,34 @@ async def test_every_kind_of_session(lab: Lab) -> None:
         await until(known(lab, "fabric", "ipv6", {f"{six}/128"}, "fd00:172:30::102"), timeout=30)
         await lab.kubectl("delete", "service", "far", "-n", "first-light")
         await until(known(lab, "fabric", "ipv4", set(), ""), timeout=30)
+
+
+@pytest.mark.slow
+async def test_a_session_returns_when_the_router_waits_for_bfd(lab: Lab) -> None:
+    """After an outage FRR 10 accepts a configured neighbour only when BFD is up again."""
+
+    async def configure(line: str) -> None:
+        commands = ("-c", "configure", "-c", f"router bgp {FAR_AS}", "-c", line)
+        await lab.node_exec("fabric", "vtysh", "--vty_socket", str(lab.directory / "frr-fabric"), *commands)
+
+    async def bfd_up() -> bool:
+        peer = (await learned(lab, "fabric", "neighbors 172.30.0.102"))["172.30.0.102"]
+        return peer["peerBfdInfo"]["status"] == "Up"
+
+    await configure("neighbor 172.30.0.102 bfd 3 300 300")
+    await lab.kubectl("annotate", "subnet", "join", f"{BGP}=true")
+    async with running(lab, "node2", *speaker(lab, "node2", "--enable-bfd", "--bfd-min-tx=300", "--bfd-min-rx=300")):
+        await until(known(lab, "fabric", "ipv4", {"100.64.0.0/16"}, "172.30.0.102"), timeout=60)
+        await until(bfd_up, timeout=30)
+        await lab.node_exec("node2", "ip", "link", "set", "eth0", "down")
+        await until(known(lab, "fabric", "ipv4", set(), ""), timeout=20)
+        await asyncio.sleep(15)  # the speaker has tried to connect without BFD by now
+        await lab.node_exec("node2", "ip", "link", "set", "eth0", "up")
+        await until(known(lab, "fabric", "ipv4", {"100.64.0.0/16"}, "172.30.0.102"), timeout=60)
+        await until(bfd_up, timeout=30)
+        await lab.kubectl("annotate", "subnet", "join", f"{BGP}-")
+        await until(known(lab, "fabric", "ipv4", set(), ""), timeout=30)
+        await configure("no neighbor 172.30.0.102 bfd")
 
 
 EIPS = """
