@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (f473987fb6d4e65d) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (e870858bc61f1000) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

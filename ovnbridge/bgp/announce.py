@@ -1,4 +1,4 @@
-"""What this speaker announces: a function of Subnets, Pods, Services and EIPs (spec node C2). Pure.
+"""What this speaker announces: a function of Subnets, Pods and their IP objects, Services and EIPs. Pure.
 
 Units like those of `compile/`, for an engine of the speaker's own. Every unit adds the prefixes that it wants to one
 set, so that a prefix stays as long as anybody wants it. `frr` makes bgpd's networks equal to the set.
@@ -13,23 +13,25 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.announcement import BGP, CLUSTER, LOCAL, POLICIES
-from ovnbridge.compile.workload import alive
+from ovnbridge.compile.workload import alive, virtual_machine
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import World
+from ovnbridge.engine.world import Index, World
 from ovnbridge.model import address
+from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.nat_gateway import IptablesEIP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod, Service
+from ovnbridge.model.resource import IP as IP_RESOURCE
 from ovnbridge.model.resource import IPTABLES_EIP, POD, SERVICE, SUBNET
 
 GATEWAY_LABEL: Final = "ovn.kubernetes.io/vpc-nat-gw-name"
 _TABLE: Final = "Announcement"
-_PROVIDER_END: Final = ".kubernetes.io/ip_address"
+_LEASES: Final = Index("leases-of-holder", "IP", lambda ip: (f"{ip.spec.namespace}/{ip.spec.pod_name}",))
 
 
 class Speaker(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,37 +62,35 @@ def _hosts(addresses: Iterable[str]) -> Iterator[str]:
 
 
 def subnet_policy(reader: Reader, name: str) -> str:
-    """CLUSTER, LOCAL or "", as a subnet says that is ready (memoised question)."""
+    """CLUSTER, LOCAL or "", as a subnet's annotation says (memoised question)."""
     subnet = reader.get(Subnet, name)
-    if subnet is None or not any(c.type == "Ready" and c.status == "True" for c in subnet.status.conditions):
-        return ""
-    return POLICIES.get(subnet.metadata.annotation(BGP), "")
+    return POLICIES.get(subnet.metadata.annotation(BGP), "") if subnet is not None else ""
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     subnet = reader.get(Subnet, name)
     if subnet is None or _speaker(reader).gateway:
         return
-    if reader.query(subnet_policy, name) == CLUSTER:
+    # A subnet that is not Ready, as with an invalid ACL, still forwards. The nodes route every validated CIDR.
+    validated = any(c.type == "Validated" and c.status == "True" for c in subnet.status.conditions)
+    if validated and reader.query(subnet_policy, name) == CLUSTER:
         yield from _announced(*(str(network) for network in address.networks(subnet.spec.cidr_block)))
 
 
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
+    """The addresses come from IP objects: the pod's annotations may ask for an address that was rejected."""
     pod, speaker = reader.get(Pod, key), _speaker(reader)
-    if pod is None or speaker.gateway or pod.spec.host_network or not alive(pod):
+    if pod is None or speaker.gateway or pod.spec.host_network or not pod.spec.node_name or not alive(pod):
         return
-    notes = pod.metadata.all_annotations()
-    own = notes.get(BGP, "")
+    own = pod.metadata.annotation(BGP)
     if own in POLICIES and not reader.query(published_grants, pod.metadata.namespace).may_announce():
         own = ""
-    for name, addresses in notes.items():
-        if not name.endswith(_PROVIDER_END):
-            continue
-        provider = name.removesuffix(_PROVIDER_END)
-        subnet = notes.get(f"{provider}.kubernetes.io/logical_switch", "")
-        policy = POLICIES.get(own, "") if own else reader.query(subnet_policy, subnet)
+    holders = (key, f"{pod.metadata.namespace}/{machine}") if (machine := virtual_machine(pod)) else (key,)
+    leases = (reader.get(IP, name) for holder in holders for name in reader.by(_LEASES.name, holder))
+    for lease in (found.spec for found in leases if found is not None):
+        policy = POLICIES.get(own, "") if own else reader.query(subnet_policy, lease.subnet)
         if policy == CLUSTER or (policy == LOCAL and pod.spec.node_name == speaker.node):
-            yield from _announced(*_hosts(addresses.split(",")))
+            yield from _announced(*_hosts((lease.v4_ip_address, lease.v6_ip_address)))
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -119,9 +119,10 @@ FEATURE: Final = Feature(
         Kind(SUBNET, Subnet),
         Kind(SERVICE, Service),
         Kind(IPTABLES_EIP, IptablesEIP, optional=True),
+        Kind(IP_RESOURCE, IP),
         Kind(POD, Pod),
     ),
-    indexes=(GRANTS,),
+    indexes=(GRANTS, _LEASES),
     units=(
         Unit("subnet", "Subnet", _subnet),
         Unit("pod", "Pod", _pod),

@@ -10,7 +10,7 @@ from ovnbridge.bgp.announce import FEATURE, Announcements, Speaker
 from ovnbridge.engine.items import Event
 from ovnbridge.model.crd.codec import convert
 from tests.pure.test_services import ready, service
-from tests.support.cluster import Json, key_of, pod, subnet
+from tests.support.cluster import Json, ip, key_of, pod, subnet
 
 TYPES = {kind.resource.kind: kind.type for kind in FEATURE.kinds}
 BGP = "ovn.kubernetes.io/bgp"
@@ -23,9 +23,11 @@ def noted(obj: Json, policy: str = "", **status: Any) -> Json:
     return {**obj, "metadata": {**obj["metadata"], "annotations": notes}, "status": status or obj.get("status", {})}
 
 
-def net(policy: str = "", *, ready: str = "True") -> Json:
+def net(policy: str = "", *, ready: str = "True", validated: str = "True") -> Json:
     made = subnet("net", cidrBlock="10.1.0.0/24,fd00:1::/120")
-    return noted(made, policy, conditions=[{"type": "Ready", "status": ready}])
+    return noted(
+        made, policy, conditions=[{"type": "Ready", "status": ready}, {"type": "Validated", "status": validated}]
+    )
 
 
 def of_net(name: str, on: str, policy: str = "", **more: Any) -> Json:
@@ -45,7 +47,11 @@ def eip(policy: str, gateway: str = "gw", *, ready: bool = True) -> Json:
     return noted({"kind": "IptablesEIP", "metadata": metadata, "spec": spec}, policy, ready=ready)
 
 
-SECOND = {"net1.a.ovn.kubernetes.io/ip_address": "10.2.0.5", "net1.a.ovn.kubernetes.io/logical_switch": "other"}
+LEASES = [ip(f"a/p-{last}", "net", f"10.1.0.{last}", f"fd00:1::{last}") for last in (5, 6)]
+LAUNCHER = noted(pod("a/virt-launcher-x", "n-1"), "local")
+LAUNCHER["metadata"]["ownerReferences"] = [
+    {"apiVersion": "kubevirt.io/v1", "kind": "VirtualMachineInstance", "name": "p-6", "uid": "u"}
+]
 P5, P6 = {"10.1.0.5/32", "fd00:1::5/128"}, {"10.1.0.6/32", "fd00:1::6/128"}
 WHOLE = {"10.1.0.0/24", "fd00:1::/120"}
 VIRTUAL, BALANCED = {"10.96.0.9/32", "fd00:96::9/128"}, {"192.0.2.80/32"}
@@ -58,7 +64,11 @@ VIRTUAL, BALANCED = {"10.96.0.9/32", "fd00:96::9/128"}, {"192.0.2.80/32"}
         (NODE, [net("true"), of_net("p-5", "n-1"), of_net("p-6", "n-2")], WHOLE | P5 | P6),
         (NODE, [net("cluster"), of_net("p-6", "n-2")], WHOLE | P6),
         (NODE, [net("local"), of_net("p-5", "n-1"), of_net("p-6", "n-2")], P5),
-        (NODE, [net("cluster", ready="False"), of_net("p-5", "n-1")], set()),
+        (NODE, [net("cluster", ready="False"), of_net("p-5", "n-1")], WHOLE | P5),
+        (NODE, [net("cluster", ready="False", validated="False"), of_net("p-5", "n-1")], P5),
+        (NODE, [net(), of_net("rejected-77", "n-1", "true")], set()),
+        (NODE, [net(), of_net("p-5", "", "true")], set()),
+        (NODE, [net(), LAUNCHER], P6),
         (NODE, [net("cluster"), of_net("p-6", "n-2", "local")], WHOLE),
         (NODE, [net(), of_net("p-6", "n-2", "cluster"), of_net("p-5", "n-2", "local")], P6),
         (NODE, [net("cluster"), of_net("p-5", "n-1", spec={"restartPolicy": "Never"}, phase="Failed")], WHOLE),
@@ -75,7 +85,7 @@ VIRTUAL, BALANCED = {"10.96.0.9/32", "fd00:96::9/128"}, {"192.0.2.80/32"}
 )
 def test_what_is_announced(speaker: Speaker, objects: list[Json], expected: set[str]) -> None:
     announcements = Announcements(speaker)
-    for obj in objects:
+    for obj in (*objects, *LEASES):
         kind, key = key_of(obj)
         announcements.world.put(kind, key, convert(obj, TYPES[kind]))
     assert announcements.prefixes() == expected
@@ -87,9 +97,10 @@ def test_what_is_announced(speaker: Speaker, objects: list[Json], expected: set[
 def test_addresses_on_further_networks_are_announced_too() -> None:
     """A pod's status knows its primary network only (kube-ovn#6344)."""
     announcements = Announcements(NODE)
-    obj = of_net("p-5", "n-1", "local")
-    obj["metadata"]["annotations"] |= SECOND
-    announcements.world.put("Pod", "a/p-5", convert(obj, TYPES["Pod"]))
+    second = ip("a/p-5", "other", "10.2.0.5")
+    second["metadata"]["name"] += ".net1.a.ovn"
+    for obj in (of_net("p-5", "n-1", "local"), *LEASES, second):
+        announcements.world.put(*key_of(obj), convert(obj, TYPES[obj["kind"]]))
     assert announcements.prefixes() == P5 | {"10.2.0.5/32"}
 
 
