@@ -312,6 +312,7 @@ _OVS: Final = (
             "external_ids",
             "ofport",
             "ifindex",
+            "mac_in_use",
             "error",
             "link_state",
             "ingress_policing_rate",

@@ -11,11 +11,13 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import time
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.model.address import derived_mac
 from ovnbridge.model.names import label_value
 from ovnbridge.node import host_kernel, link_move, netlink, packets
 from ovnbridge.node import uplink as uplink_link
@@ -23,7 +25,7 @@ from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.compile.provider_network import ProviderBridge, Uplink, read_bridge, read_bridges, uplinks
 from ovnbridge.node.kernel import Kernel
 from ovnbridge.node.machine import Machine
-from ovnbridge.node.netlink import Netlink
+from ovnbridge.node.netlink import Netlink, NetlinkError
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError, changed_names
 from ovnbridge.node.plan import HostLink
 from ovnbridge.node.pod_link import read_addresses, read_link
@@ -35,6 +37,7 @@ log = logger(__name__)
 SUFFIX: Final = ".provider-network.kubernetes.io/"
 _RETRY_SECONDS: Final = (1.0, 30.0)
 _LINK_SECONDS: Final = 5.0
+_FAILED_MOVE_SECONDS: Final = 600.0
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 _TABLE: Final = ProviderBridge.__name__
 _PLURALS: Final = frozenset({"provider-networks", "vlans", NODES})
@@ -52,6 +55,14 @@ class _State(msgspec.Struct, frozen=True):
     problem: str = ""
 
 
+class _Failure(msgspec.Struct, frozen=True):
+    """A move that the kernel rejected: what the interface had, and until when the agent does not repeat it."""
+
+    things: link_move.Things
+    problem: str
+    until: float
+
+
 class Underlay:
     """See the module's docstring."""
 
@@ -67,6 +78,7 @@ class Underlay:
         self._links: set[int] = set()
         self._names: set[str] = set()
         self._problems: dict[str, str] = {}
+        self._failed: dict[str, _Failure] = {}
         self._announced: dict[str, int] = {}
         """Network → index of the link whose addresses this process has announced; an earlier one may not have."""
         cluster.subscribe(self._on_object)
@@ -116,6 +128,7 @@ class Underlay:
         wanted = uplinks(filter(None, networks), filter(None, vlans), node.metadata.name, node.metadata.all_labels())
         self._links = set()
         self._names = {name for uplink in wanted.values() for name in (uplink.bridge, uplink.port) if name}
+        self._failed = {network: failure for network, failure in self._failed.items() if network in wanted}
         well = True
         for network, bridge in self._bridges().items():
             uplink = wanted.get(network)
@@ -178,10 +191,12 @@ class Underlay:
             raise UnderlayError(f"interface {uplink.interface} is a port of the OVS bridge {holder}")
         if reason := await self._kernel.run(uplink_link.refusal, interface, uplink.tags) if not holder else "":
             raise UnderlayError(reason)
+        await self._check_earlier_failure(uplink, interface)
         # In a userspace datapath the kernel hears what arrives too: with one MAC address it would answer twice.
-        mac = "" if switch.userspace else interface.mac
+        # Open vSwitch would derive one from the UUID of the row, which is the same on every node.
+        mac = derived_mac(self._cluster.node_name, interface.mac) if switch.userspace else interface.mac
         await self._change(uplink, mac=mac)
-        bridge = await self._appeared(uplink.bridge)
+        bridge = await self._appeared(uplink.bridge, mac)
         self._links.add(bridge.index)
         for link in (bridge, interface):
             if not link.up:
@@ -190,7 +205,7 @@ class Underlay:
         await self._restore(uplink, bridge)
         await self._note(uplink, bridge, interface)  # before anything moves: the new link may go at any moment
         leased = await self._kernel.run(link_move.leased, interface.index)
-        if moved := await self._kernel.run(link_move.move, interface.index, bridge.index):
+        if moved := await self._move(uplink, interface, bridge):
             log.info("moved to the bridge", interface=uplink.interface, bridge=uplink.bridge, things=moved)
         if leased:
             message = (
@@ -206,6 +221,33 @@ class Underlay:
         await self._note(uplink, bridge)
         await self._change(uplink, served=True)
 
+    async def _move(self, uplink: Uplink, interface: HostLink, bridge: HostLink) -> int:
+        """Move the host's addresses. If the kernel rejects the first move, take the interface out of the bridge."""
+        try:
+            return await self._kernel.run(link_move.move_to_bridge, interface.index, bridge.index)
+        except NetlinkError as error:
+            kept, now = self._bridges()[uplink.network], await self._link(bridge.name)
+            if kept.served or now is None or now.index != bridge.index:
+                raise
+            problem = (
+                f"the kernel rejects an address or route of {uplink.interface} on {uplink.bridge}: {error}. "
+                "The interface is unchanged. Correct or remove that address or route"
+            )
+        await self._release(uplink.network, kept)
+        things = await self._kernel.run(link_move.snapshot, interface.index)
+        self._failed[uplink.network] = _Failure(things, problem, time.monotonic() + _FAILED_MOVE_SECONDS)
+        raise UnderlayError(problem)
+
+    async def _check_earlier_failure(self, uplink: Uplink, interface: HostLink) -> None:
+        """Raise UnderlayError if the same move failed a short time ago. Each attempt interrupts the host's traffic."""
+        failure = self._failed.get(uplink.network)
+        if failure is None:
+            return
+        things = await self._kernel.run(link_move.snapshot, interface.index)
+        if things == failure.things and time.monotonic() < failure.until:
+            raise UnderlayError(failure.problem)
+        del self._failed[uplink.network]
+
     async def _interface(self, uplink: Uplink) -> HostLink:
         """The physical interface, under the name that it is to have."""
         if uplink.exchanged and (told := await self._kernel.run(uplink_link.exchange, uplink.interface, uplink.port)):
@@ -219,13 +261,16 @@ class Underlay:
             raise UnderlayError(f"interface {uplink.interface} does not exist on this node")
         return link
 
-    async def _appeared(self, name: str) -> HostLink:
+    async def _appeared(self, name: str, mac: str) -> HostLink:
         """The kernel link of a bridge that vswitchd is about to make; not one of before that it is about to remove."""
 
         def made() -> int:
             return int((self._switch.interface(name) or {}).get("ifindex") or 0)
 
-        await self._switch.until(lambda: made() > 0, timeout=_LINK_SECONDS)
+        def ready() -> bool:
+            return made() > 0 and (self._switch.interface(name) or {}).get("mac_in_use") == mac
+
+        await self._switch.until(ready, timeout=_LINK_SECONDS)
         link = await self._link(name)
         if link is None or link.index != made():
             raise UnderlayError(f"ovs-vswitchd has not made the link {name}; see its log")
@@ -240,7 +285,8 @@ class Underlay:
 
     async def _note(self, uplink: Uplink, *links: HostLink) -> None:
         """Write down what these links have for the host; the first one is the bridge's."""
-        things = await self._kernel.run(link_move.snapshot, *(link.index for link in links))
+        read = link_move.carried if links[1:] else link_move.snapshot
+        things = await self._kernel.run(read, *(link.index for link in links))
         for link in links:
             now = await self._link(link.name)
             if now is None or now.index != link.index or not now.up:

@@ -304,6 +304,73 @@ async def test_a_router_port_on_one_node_uses_its_mac_address_on_one_switch_port
     await moved(lab, "eth1")
 
 
+async def links_with(lab: Lab, node: str, address: str) -> set[str]:
+    shown = await lab.node_exec(node, "ip", "-j", "address", "show", "to", address)
+    return {link["ifname"] for link in json.loads(shown.stdout) if any(link["addr_info"])}
+
+
+@pytest.mark.slow
+async def test_a_floating_address_follows_its_program(lab: Lab) -> None:
+    """kube-vip and keepalived add and delete the address on eth1. The first one is there before the move."""
+    floating = ("172.31.0.200/32", "172.31.0.201/24")
+    await lab.node_exec("node1", "ip", "address", "add", floating[0], "dev", "eth1")
+    await apply(lab, NETWORK)
+    await moved(lab, "br-net1")
+    shown = [await lab.node_exec(node, "ip", "-j", "link", "show", "br-net1") for node in HOSTS]
+    assert len({json.loads(one.stdout)[0]["address"] for one in shown}) == len(HOSTS), "a MAC address for each node"
+    await lab.node_exec("node1", "ip", "address", "add", floating[1], "dev", "eth1")
+    for prefix in floating:
+        address = prefix.partition("/")[0]
+
+        async def only_on(wanted: str, address: str = address) -> bool:
+            found = {node: await links_with(lab, node, address) for node in HOSTS}
+            return found == {node: {"eth1", "br-net1"} if node == wanted else set() for node in HOSTS}
+
+        await until(lambda: only_on("node1"), what=f"{address} on node1")
+        await lab.node_exec("fabric", "ping", "-c1", "-w5", address)
+        await lab.node_exec("node1", "ip", "address", "del", prefix, "dev", "eth1")
+        await lab.node_exec("node2", "ip", "address", "add", prefix, "dev", "eth1")
+        await until(lambda: only_on("node2"), what=f"{address} on node2")
+        await lab.node_exec("fabric", "ping", "-c1", "-w5", address)
+        await lab.node_exec("node2", "ip", "address", "del", prefix, "dev", "eth1")
+    await lab.kubectl("delete", "provider-network", "net1")
+    await moved(lab, "eth1")
+
+
+@pytest.mark.slow
+async def test_a_rejected_move_leaves_the_interface_as_it_was(lab: Lab) -> None:
+    """The route's gateway is not reachable any more, so the kernel does not accept the route a second time."""
+    for line in (
+        "route add 203.0.113.77 dev eth1",
+        "route add 10.99.0.0/16 via 203.0.113.77 dev eth1",
+        "route del 203.0.113.77 dev eth1",
+        "address add 2001:db8:7::11/64 dev eth1 nodad",
+        "route add default via 2001:db8:7::1 dev eth1",
+    ):
+        await lab.node_exec("node1", "ip", *line.split())
+
+    async def routes() -> list[str]:
+        return [
+            (await lab.node_exec("node1", "ip", flag, "route", "show", "dev", "eth1")).stdout for flag in ("-4", "-6")
+        ]
+
+    async def told() -> bool:
+        status = json.loads(await lab.kubectl("get", "provider-network", "net1", "-o", "json")).get("status", {})
+        return any("The interface is unchanged" in c.get("message", "") for c in status.get("conditions", ()))
+
+    before = await routes()
+    await apply(lab, NETWORK)
+    await until(told, what="the reason in the status")
+    assert await routes() == before
+    assert "br-net1" not in await lab.vsctl("node1", "list-br")
+    await lab.node_exec("node1", "ip", "route", "del", "10.99.0.0/16")
+    await moved(lab, "br-net1")
+    await lab.kubectl("delete", "provider-network", "net1")
+    await moved(lab, "eth1")
+    await lab.node_exec("node1", "ip", "-6", "route", "del", "default", "via", "2001:db8:7::1", "dev", "eth1")
+    await lab.node_exec("node1", "ip", "address", "del", "2001:db8:7::11/64", "dev", "eth1")
+
+
 async def test_an_interface_that_cannot_be_lent(lab: Lab) -> None:
     await apply(lab, made("ProviderNetwork", "net2", defaultInterface="eth0", excludeNodes=["node2"]))
 

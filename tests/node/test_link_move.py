@@ -21,6 +21,10 @@ route add default via 203.0.113.9 dev nic
 route add 10.9.0.0/16 table 1000 via 192.0.2.1 dev nic
 route add 10.8.0.0/16 nexthop via 192.0.2.1 dev nic weight 1 nexthop via 192.0.2.9 dev nic weight 3
 route add default via 2001:db8::1 dev nic metric 7
+addr add 169.254.7.2/30 dev nic
+route add 10.7.0.0/16 via 169.254.7.1 dev nic
+addr add 2001:db8:1::2/64 dev far nodad
+route add 2001:db8:9::/48 nexthop via 2001:db8::1 dev nic weight 2 nexthop via 2001:db8:1::1 dev far
 neigh add 192.0.2.1 lladdr 02:00:00:00:00:01 dev nic nud permanent
 """
 SCRIPT = """
@@ -30,6 +34,7 @@ from ovnbridge.node.link_move import move
 def shown():
     kinds = ("-4 addr", "-6 addr show scope global", "-4 route show table all", "-6 route show table all", "neigh")
     lines = "\\n".join(subprocess.check_output(["ip", "-o", *kind.split()], text=True) for kind in kinds).splitlines()
+    lines = [part for l in lines for part in (l.split("\\\\") if "nexthop" in l else [l])]  # in any order
     return sorted(" ".join(l.partition(": ")[2].split() if ": " in l else l.split()) for l in lines if "fe80" not in l)
 
 nic, br = (socket.if_nametoindex(name) for name in ("nic", "br0"))
@@ -50,6 +55,16 @@ def test_there_and_back() -> None:
     command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, SCRIPT)
     done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     assert (done.stdout, done.stderr) == ("", "")
+
+
+def test_a_rejected_move_changes_nothing() -> None:
+    """The gateway of one route is not reachable any more, so the kernel does not accept a copy of the route."""
+    stale = "route add 10.6.0.1 dev nic\nroute add 10.5.0.0/16 via 10.6.0.1 dev nic\nroute del 10.6.0.1 dev nic"
+    own = "addr add 10.4.0.1/24 dev br0\nroute del default"
+    script = SCRIPT.partition("move(nic, br)\n")[0] + "try: move(nic, br)\nexcept OSError: print(shown() == before)"
+    batch = f'ip -batch - <<\'END\'\n{SETUP}\n{stale}\n{own}\nEND\nexec "$0" -c "$1"'
+    command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, script)
+    assert subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout == "True\n"
 
 
 def test_addresses_with_a_lifetime_are_found() -> None:
