@@ -17,6 +17,7 @@ from ovnbridge.compile import (
     grants,
     interconnection,
     ippool,
+    match_names,
     namespace,
     network_policy,
     node,
@@ -85,6 +86,7 @@ BUILT_IN: tuple[Feature, ...] = (
     announcement.FEATURE,
     shared_rate.FEATURE,
     problem.FEATURE,
+    match_names.FEATURE,
     tunnel_keys.FEATURE,
     unsupported.FEATURE,
 )

@@ -14,6 +14,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+OWN_SETS: Final = frozenset({"svc_monitor_mac"})
+"""Address sets that northd generates without a row in NB."""
+
 
 class MatchError(ValueError):
     """An expression that OVN does not understand; `position` counts characters from 0."""
@@ -146,6 +149,19 @@ def parse(text: str) -> Match:
     if parser.token.kind != "end":
         parser.fail("the end is expected")
     return Match(tuple(dict.fromkeys(parser.sets)), tuple(dict.fromkeys(parser.groups)))
+
+
+def names(text: str) -> Match:
+    """What a match refers to; nothing for one that cannot be parsed."""
+    try:
+        return parse(text) if "$" in text or "@" in text else Match()
+    except MatchError:
+        return Match()
+
+
+def group_of_set(name: str) -> str:
+    """The port group from which northd would generate an address set of this name, or ""."""
+    return name[:-4] if name.endswith(("_ip4", "_ip6")) else ""
 
 
 def problem(text: str) -> str:

@@ -28,6 +28,7 @@ from ovnbridge.model.ovn import NORTHBOUND, Key
 from ovnbridge.model.resource import LEASE, POD
 from ovnbridge.operations import corrections, doctor_node, obstacles
 from ovnbridge.operations.doctor_checks import examine
+from ovnbridge.operations.doctor_matches import switches_of_ports
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
 from ovnbridge.operations.foreign import foreign_entries
@@ -155,6 +156,7 @@ async def gather(
         unread=notes.unread,
         entries=tuple(foreign_entries(state)),
         obstacles=tuple(obstacles.of_objects(state)),
+        switches=switches_of_ports(state.replica),
     )
 
 

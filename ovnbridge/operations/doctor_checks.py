@@ -20,7 +20,7 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import VERSION_MISMATCH, abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
-from ovnbridge.operations import doctor_limits
+from ovnbridge.operations import doctor_limits, doctor_matches
 from ovnbridge.operations.doctor_pods import (
     addresses_that_differ,
     connected,
@@ -280,6 +280,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     subnets_nearly_full,
     doctor_limits.tunnel_keys_low,
     doctor_limits.unsupported_settings,
+    doctor_matches.unresolved_matches,
     failing_conditions,
     stuck_deletions,
     databases,

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile import tunnel_keys
+from ovnbridge.compile import match_names, tunnel_keys
 from ovnbridge.model import unsupported
 from ovnbridge.operations.findings import Facts, Finding
 
-REASONS: Final = (f"{unsupported.REASON}: ", f"{tunnel_keys.REASON}: ")
-"""Prefixes of the warnings that this module reports. They do not mean that the controller rejected the object."""
+REASONS: Final = (f"{unsupported.REASON}: ", f"{tunnel_keys.REASON}: ", f"{match_names.REASON}: ")
+"""Prefixes of warnings that have their own check. They do not mean that the controller rejected the object."""
 
 
 def unsupported_settings(facts: Facts) -> Iterator[Finding]:

@@ -33,6 +33,7 @@ Check = Literal[
     "kernel-differs",
     "lease-without-owner",
     "link-down",
+    "match-not-resolved",
     "mtu-mismatch",
     "no-integration-bridge",
     "node-interface",
@@ -149,6 +150,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     unread: Mapping[str, int] = {}
     entries: tuple[Entries, ...] = ()
     obstacles: tuple[Obstacle, ...] = ()
+    switches: Mapping[str, str] = {}
+    """The switch of each port, by the port's UUID."""
 
     def all(self, kind: str) -> Mapping[str, Any]:
         """Objects of one kind by key."""

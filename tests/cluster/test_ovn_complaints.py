@@ -24,6 +24,12 @@ async def lab():
         yield lab
 
 
+async def run(lab, command):
+    places = (f"--nb={lab.options.remotes(6641)}", f"--sb={lab.options.remotes(6642)}")
+    flags = (f"--kubeconfig={lab.remote.paths.nodes_kubeconfig}", *places, *network_flags(lab.options))
+    return await lab.central_exec(sys.executable, "-m", "ovnbridge", command, *flags, check=False, timeout=60)
+
+
 async def test_pods_reach_each_other_through_vxlan(lab):
     assert "vxlan" in (await lab.vsctl("node1", "--bare", "--columns=type", "list", "Interface")).split()
     assert (await lab.ping_matrix()).ok
@@ -49,11 +55,24 @@ async def test_doctor_and_status_report_a_version_mismatch(lab):
 
     await lab.vsctl("node2", "set", "Open_vSwitch", ".", f'external_ids:ovn-version-mismatch="{mismatch}"')
     assert await until(annotation, "the agent annotates its Node") == mismatch
-    places = (f"--nb={lab.options.remotes(6641)}", f"--sb={lab.options.remotes(6642)}")
-    flags = (f"--kubeconfig={lab.remote.paths.nodes_kubeconfig}", *places, *network_flags(lab.options))
     for command in ("doctor", "status"):
-        done = await lab.central_exec(sys.executable, "-m", "ovnbridge", command, *flags, check=False, timeout=60)
+        done = await run(lab, command)
         assert done.returncode == 2, done.stderr
         assert f"error: ovn-version-mismatch: Node node2: {mismatch}" in done.stdout
     await lab.vsctl("node2", "remove", "Open_vSwitch", ".", "external_ids", "ovn-version-mismatch")
     await until(gone, "the annotation is removed")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("match", "ignored"),
+    [("ip4.src == $typo", True), ("outport == @elsewhere", True), ("ip4.src == $elsewhere_ip4", False)],
+)
+async def test_doctor_reports_the_matches_that_ovn_ignores(lab, match, ignored):
+    await lab.appctl("node1", "ovn-controller", "vlog/disable-rate-limit")
+    await lab.nbctl("pg-add", "elsewhere", "node-node1")
+    await lab.nbctl("--wait=hv", "acl-add", "ovn-default", "to-lport", "5", match, "drop")
+    found = (await run(lab, "doctor")).stdout
+    await lab.nbctl("--wait=hv", "acl-del", "ovn-default", "to-lport", "5", match, "--", "pg-del", "elsewhere")
+    assert ("match-not-resolved" in found) is ignored
+    assert any("error parsing match" in line for line in complaints.unreported()) is ignored
