@@ -207,7 +207,7 @@ class OvnController:
         self._certificate: NodeCertificate | None = None
         self._release = ""
         self._mismatch: str | None = None
-        self._ahead: bool | None = None
+        self._ahead = False
         """Whether ovn-controller works although northd is older."""
         self._compared = -math.inf
         self._saved = -math.inf
@@ -270,10 +270,10 @@ class OvnController:
         # The version check protects installed flows. A bridge without any, as after a reboot, forwards nothing until
         # northd is upgraded, so there a newer ovn-controller goes first, as in OVN's rolling upgrade.
         ahead = bool(mismatch) and versions.newer(self._release, northd)
-        ahead = ahead and (bool(self._ahead) or SavedFlows(run_directory()).bridge_is_empty())
-        if ahead != self._ahead:
-            _set_or_remove("external_ids", "ovn-match-northd-version", str(not ahead).lower())
-            self._ahead = ahead
+        ahead = ahead and (self._ahead or SavedFlows(run_directory()).bridge_is_empty())
+        self._ahead = ahead
+        # Written each time, because each start of ovs-vswitchd turns the check on. An equal value is no change.
+        _set_or_remove("external_ids", "ovn-match-northd-version", str(not ahead).lower())
         self._publish(mismatch)
         self._compared = time.monotonic()
 

@@ -184,6 +184,18 @@ def test_a_node_without_flows_does_not_wait_for_an_older_northd(node, northd, wo
     assert northd.partition("-")[0] in node.setting("external_ids:ovn-version-mismatch")
 
 
+@pytest.mark.slow
+def test_a_node_that_is_ahead_of_northd_stays_so_when_the_switch_restarts(node):
+    check = "external_ids:ovn-match-northd-version"
+    node.start_southbound()
+    node.set_northd_version("21.03.0-20.16.1-56.0")
+    node.container("switch")
+    node.container("controller")
+    until("the version check is off", lambda: node.setting(check) == "false")
+    node.vsctl("--no-wait", "set", "Open_vSwitch", ".", f"{check}=true")  # as the switch's container does at its start
+    until("the version check is off again", lambda: node.setting(check) == "false", 60)
+
+
 def test_only_provider_bridges_of_the_kernel_datapath_are_removed_after_a_reboot(node):
     bridges = {
         "br-int": ["external_ids:vendor=kube-ovn"],
