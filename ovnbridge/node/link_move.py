@@ -13,7 +13,7 @@ import contextlib
 import errno
 import ipaddress
 import struct
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
 from pyroute2.netlink import NLM_F_APPEND, NLM_F_CREATE
@@ -307,4 +307,8 @@ def _encoded(attributes: list[tuple[int, bytes]]) -> bytes:
     )
 
 
-_COPY: Final = {RTM_NEWADDR: _address, RTM_NEWROUTE: _route, RTM_NEWNEIGH: _neighbour}
+_COPY: Final[Mapping[int, Callable[[bytes, int, int], bytes]]] = {
+    RTM_NEWADDR: _address,
+    RTM_NEWROUTE: _route,
+    RTM_NEWNEIGH: _neighbour,
+}

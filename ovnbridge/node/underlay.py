@@ -218,7 +218,7 @@ class Underlay:
         if moved or self._announced.get(uplink.network) != bridge.index:
             self._announced[uplink.network] = bridge.index
             self._kernel.later(_announce, bridge)
-        await self._note(uplink, bridge)
+        await self._note(uplink, bridge, interface)
         await self._change(uplink, served=True)
 
     async def _move(self, uplink: Uplink, interface: HostLink, bridge: HostLink) -> int:
@@ -283,16 +283,15 @@ class Underlay:
             await self._kernel.run(link_move.restore, bridge.index, things)
             log.info("restored on the bridge", bridge=uplink.bridge, things=len(things))
 
-    async def _note(self, uplink: Uplink, *links: HostLink) -> None:
-        """Write down what these links have for the host; the first one is the bridge's."""
-        read = link_move.carried if links[1:] else link_move.snapshot
-        things = await self._kernel.run(read, *(link.index for link in links))
-        for link in links:
+    async def _note(self, uplink: Uplink, bridge: HostLink, interface: HostLink) -> None:
+        """Record in the bridge's row which addresses, routes and neighbours the bridge is to have."""
+        things = await self._kernel.run(link_move.carried, bridge.index, interface.index)
+        for link in (bridge, interface):
             now = await self._link(link.name)
             if now is None or now.index != link.index or not now.up:
                 # What goes has lost its routes and addresses already: that is not what is to be remembered.
                 raise UnderlayError(f"link {link.name} went while its addresses were read")
-        text = msgspec.json.encode([_boot(), links[0].index, [[k, base64.b64encode(p).decode()] for k, p in things]])
+        text = msgspec.json.encode([_boot(), bridge.index, [[k, base64.b64encode(p).decode()] for k, p in things]])
         await self._change(uplink, carried=text.decode())
 
     async def _release(self, network: str, bridge: ProviderBridge) -> None:
