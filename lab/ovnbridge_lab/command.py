@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from ovnbridge import output
 from ovnbridge.settings import FLAGS_VARIABLE
 from ovnbridge.shell import INTERRUPTED
 from ovnbridge_lab.arguments import Parser
@@ -36,6 +37,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
 
     status = commands.add_parser("status", help="show labs and their daemons")
     _add_name(status, default="")
+    output.add_option(status)
     status.set_defaults(run=_sync(_status))
 
     down = commands.add_parser("down", help="end a lab; nothing of it is left")
@@ -227,16 +229,16 @@ async def _status(values: argparse.Namespace) -> int:
     from ovnbridge_lab.show import status_text
 
     names = [values.name] if values.name else paths.lab_names()
+    found = []
     for name in names:
         async with _attached(argparse.Namespace(name=name)) as lab:
             status = await lab.status()
             for component in status["components"]:
                 if component["pid"] is not None:
                     component["pid"] = lab.remote.outer_pid(component["pid"])
-            print(status_text(status))
-    if not names:
-        print("no lab is up")
-    return 0
+            found.append(status)
+    result = output.Result(found, lambda labs: ("\n".join(map(status_text, labs)) or "no lab is up").split("\n"))
+    return output.show(result, values.output)
 
 
 async def _down(values: argparse.Namespace) -> int:

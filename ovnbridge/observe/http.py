@@ -1,4 +1,4 @@
-"""/metrics, /livez, /readyz and /healthz of a process, shared by its roles (spec E.8, node B2 step 10).
+"""/metrics, /livez, /readyz, /healthz and /observed of a process, shared by its roles (spec E.8, node B2 step 10).
 
 Roles may add actions, which are asked for by POST; an action may be for this machine's own users only, and one that
 costs much is not done again at once. `secure` puts everything behind TLS, and all but health behind a token.
@@ -10,9 +10,10 @@ import ipaddress
 import math
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, TypeAlias
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any, Final, TypeAlias
 
+import msgspec
 from aiohttp import web
 
 from ovnbridge.observe.log import logger
@@ -28,6 +29,17 @@ Action: TypeAlias = Callable[[], Awaitable[Mapping[str, Any]]]
 """Does something and says as JSON what came of it."""
 
 
+class Observation(msgspec.Struct, frozen=True):
+    """Something that does not work just now. `subject` is ovn-controller, ovs, agent, cluster or other."""
+
+    subject: str
+    text: str
+
+
+Observe: TypeAlias = Callable[[], Awaitable[Iterable[Observation]]]
+"""Looks at what a role sees of its node, for `GET /observed`."""
+_WITHHELD: Final = "it fails; with --secure-serving only the log has the details"
+
 Guard: TypeAlias = Callable[[str, str, str], Awaitable[int]]
 """The HTTP status for an `Authorization` header, a path and a verb: 200, or why not."""
 
@@ -39,6 +51,7 @@ class HealthServer:
         self.metrics = Metrics()
         self._live: dict[str, Check] = {}
         self._ready: dict[str, Check] = {}
+        self._observers: list[Observe] = []
         self._actions: dict[str, tuple[Action, str, float]] = {}
         self._runners: list[web.AppRunner] = []
         self._refresh: list[Callable[[], Awaitable[None] | None]] = []
@@ -59,6 +72,10 @@ class HealthServer:
         """Add a readiness check."""
         self._ready[name] = check
 
+    def observer(self, observe: Observe) -> None:
+        """Add what `ovnbridge status` and `doctor` ask for. It changes neither liveness nor readiness."""
+        self._observers.append(observe)
+
     def action(self, name: str, do: Action, *, refusal: str = "", rests: float = 0.0) -> None:
         """Do something at `POST /name`. Other machines are answered `refusal`, which says what to do instead; when it
         is empty they may ask too. What costs much `rests` for so many seconds before it is done again."""
@@ -75,6 +92,7 @@ class HealthServer:
         app.router.add_get("/livez", lambda _: self._checks(self._live))
         app.router.add_get("/healthz", lambda _: self._checks(self._live))
         app.router.add_get("/readyz", lambda _: self._checks(self._ready))
+        app.router.add_get("/observed", self._observed)
         app.router.add_post("/{action}", self._act)
         runner = web.AppRunner(app, access_log=None)
         await runner.setup()
@@ -131,6 +149,13 @@ class HealthServer:
             return web.json_response(await do())
         finally:
             self._busy[name] = time.monotonic() + rests
+
+    async def _observed(self, _: web.Request) -> web.Response:
+        """Like health, this needs no token. So a secured server tells the subjects only."""
+        found = [one for observe in self._observers for one in await observe()]
+        if self._guard is not None:
+            found = [Observation(name, f"{name}: {_WITHHELD}") for name in sorted({one.subject for one in found})]
+        return web.Response(body=msgspec.json.encode(found), content_type="application/json")
 
     async def _checks(self, checks: dict[str, Check]) -> web.Response:
         failed = {name: problem for name, check in checks.items() if (problem := check()) is not None}

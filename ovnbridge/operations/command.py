@@ -4,25 +4,28 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import functools
+import itertools
 import os
 import shlex
 import sys
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
+from ovnbridge import output
 from ovnbridge.controller import SB_COLUMNS, ControllerState
-from ovnbridge.model.text import printable
 from ovnbridge.observe.log import configure
 from ovnbridge.operations import (
     archive,
     doctor,
     node_report,
     obstacles,
+    ovn_trace,
     policy_command,
     status,
     sysdump,
-    trace,
+    trace_command,
     uninstall,
 )
 from ovnbridge.operations.dry_run import dry_run
@@ -39,14 +42,14 @@ from ovnbridge.operations.explain import (
 from ovnbridge.operations.inputs import FLAGS_TOO, InputError, Notes, from_files
 from ovnbridge.operations.live import from_cluster, open_connection
 from ovnbridge.operations.report import PlanReport
-from ovnbridge.operations.words import as_json, as_text, key_text, not_examined
+from ovnbridge.operations.words import key_text, not_examined
+from ovnbridge.output import FAILED, NEGATIVE, Command, Result, remark
 from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems, flags_of
 from ovnbridge.roles.ovn import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.settings import FLAGS_VARIABLE, KLOG_FLAGS, parse
 
-_FAILED = 1
-_DIFFERENT = 2
 _AGAIN_SECONDS = 2.0
+_CLUSTER_POLICIES = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
 
 
 def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -78,17 +81,14 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     _add_inputs(seen)
     seen.add_argument("--wait", type=float, default=0, metavar="SECONDS", help="look again until all is well")
     seen.add_argument("-n", "--namespace", default="kube-system", help="where ovnbridge is installed")
+    doctor.add_agent_port(seen)
     seen.set_defaults(run=_runner(_status))
     path = subparsers.add_parser(
         "trace",
-        help="where a pod's packet goes, hop by hop, and what stops it",
-        description="FROM is [NAMESPACE/]POD or node//NODE; TO is an address, a pod or a node. " + FLAGS_TOO,
+        help="where a packet goes, hop by hop, and what stops it; exit status 2 when it does not arrive",
+        description=FLAGS_TOO,
     )
-    path.add_argument("source", metavar="FROM")
-    path.add_argument("target", metavar="TO")
-    path.add_argument("protocol", nargs="?", default="icmp", choices=("icmp", "tcp", "udp", "arp"))
-    path.add_argument("port", nargs="?", type=int, default=0)
-    path.add_argument("--ovn-trace", action="store_true", help="ovn-trace's own text as well")
+    trace_command.add_arguments(path)
     _add_inputs(path)
     path.set_defaults(run=_runner(_trace))
     doctor.add_command(subparsers, _add_inputs, _runner, _state)
@@ -98,30 +98,30 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
 
 
 def _add_inputs(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--from-dir", type=Path, help="read the YAML and JSON files of this directory, or a sysdump")
+    parser.add_argument("--from-dir", type=Path, help="read manifests or a dump: a directory, one file, or a sysdump")
     parser.add_argument("--nb", help="NB database: with --from-dir a file (or its JSON dump), else remotes")
     parser.add_argument("--sb", default="", help="SB database: with --from-dir a file (or its JSON dump), else remotes")
     parser.add_argument("--kubeconfig", default="", help="cluster to read when there is no --from-dir")
-    parser.add_argument("--output", choices=("text", "json"), default="text")
+    output.add_option(parser)
 
     def error(message: str) -> NoReturn:
         parser.print_usage(sys.stderr)
-        parser.exit(_FAILED, f"{parser.prog}: error: {message}\n")  # argparse's status 2 would say "not empty"
+        parser.exit(FAILED, f"{parser.prog}: error: {message}\n")  # argparse's status 2 would say "not empty"
 
     parser.error = error  # type: ignore[method-assign]
 
 
-def _runner(command: Callable[[argparse.Namespace], Coroutine[Any, Any, int]]) -> Callable[[argparse.Namespace], int]:
+def _runner(command: Command) -> Callable[[argparse.Namespace], int]:
     def run(values: argparse.Namespace) -> int:
         configure(verbosity=-2)  # what cannot be read is told by the command itself
         try:
             with archive.opened(values):
-                return asyncio.run(command(values))
+                return output.show(asyncio.run(command(values)), values.output)
         except InputError as error:
-            print(printable(f"ovnbridge: {error}"), file=sys.stderr)
-            return _FAILED
+            remark(str(error))
+            return FAILED
         except SystemExit as error:  # a flag's bad value: status 2 would say "not empty"
-            return _FAILED if error.code else 0
+            return FAILED if error.code else 0
 
     return run
 
@@ -172,10 +172,11 @@ async def _state(
 ) -> tuple[ControllerState, Notes, argparse.Namespace]:
     settings = _settings(values)
     if values.from_dir is not None:
-        if not values.nb:
-            raise InputError("--from-dir needs --nb FILE")
-        sb = Path(values.sb) if values.sb else None
-        state, notes = await from_files(values.from_dir, Path(values.nb), sb, sb_columns)
+        nb, sb = (Path(given) if given else None for given in (values.nb, values.sb))
+        namespace = getattr(values, "namespace", "") or "default"
+        state, notes = await from_files(values.from_dir, nb, sb, sb_columns, namespace=namespace)
+        if nb is None and nb_needed:
+            remark("not examined: OVN NB, which is taken to be empty (give --nb FILE)")
     else:
         state, notes = await from_cluster(
             values.kubeconfig,
@@ -187,21 +188,20 @@ async def _state(
             namespace=settings.pod_namespace,
         )
     for warning in notes.warnings:
-        print(printable(f"ovnbridge: ignored: {warning}"), file=sys.stderr)
+        remark(f"ignored: {warning}")
     for problem in notes.problems:
-        print(printable(f"ovnbridge: cannot be read: {problem}"), file=sys.stderr)
+        remark(f"cannot be read: {problem}")
     return state, notes, settings
 
 
 async def _compiled(values: argparse.Namespace) -> ControllerState:
     """The state for questions about what the controller wants; no NB database is needed."""
-    if values.from_dir is None or values.nb:
-        state, _, settings = await _state(values, nb_needed=False)
-    else:
-        settings = _settings(values)
-        state, notes = await from_files(values.from_dir, None, also=policy_command.with_workloads)
-        for problem in notes.problems:
-            print(f"ovnbridge: cannot be read: {problem}", file=sys.stderr)
+    state, notes, settings = await _state(values, nb_needed=False)
+    if notes.problems and notes.manifests:
+        raise InputError("no verdict without the objects that cannot be read: correct them")
+    for kind in () if settings.enable_anp else _CLUSTER_POLICIES:
+        if count := state.world.size(kind):
+            remark(f"ignored: {count} {kind}: the controller enforces them only with --enable-anp")
     await dry_run(state, compile_options(settings))
     return state
 
@@ -213,40 +213,27 @@ async def _node_rows(values: argparse.Namespace) -> list[node_report.NodeRow]:
     return await node_report.node_rows(values.agent_port, values.node)
 
 
-async def _plan_node(values: argparse.Namespace) -> int:
+async def _plan_node(values: argparse.Namespace) -> Result[Any]:
     rows = await _node_rows(values)
     differing = [row for row in rows if row.changes]
-    if values.output == "json":
-        sys.stdout.buffer.write(as_json({"operations": differing, "summary": {"rows": len(rows)}}))
-    else:
-        print(as_text(node_report.plan_lines(rows)))
-    return _DIFFERENT if differing else 0
+    document = {"operations": differing, "summary": {"rows": len(rows)}}
+    return Result(document, lambda _: node_report.plan_lines(rows), NEGATIVE if differing else 0)
 
 
-async def _plan(values: argparse.Namespace) -> int:
+async def _plan(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
         return await _plan_node(values)
     state, notes, settings = await _state(values)
     report = PlanReport(state, await dry_run(state, compile_options(settings)), notes, obstacles.of_flags(settings))
-    if values.output == "json":
-        sys.stdout.buffer.write(as_json(report.document()))
-    else:
-        print(report.text())
-    if notes.problems:
-        return _FAILED  # without these objects the plan cannot be trusted
-    return 0 if report.empty else _DIFFERENT
+    # A plan that lacks unreadable objects cannot be trusted.
+    status = FAILED if notes.problems else 0 if report.empty else NEGATIVE
+    return Result(report.document(), lambda _: report.text().split("\n"), status)
 
 
-async def _explain(values: argparse.Namespace) -> int:
+async def _explain(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
-        found = node_report.explained(await _node_rows(values), values.what, values.name)
-    else:
-        found = await _explained(values)
-    if values.output == "json":
-        sys.stdout.buffer.write(as_json(found))
-    else:
-        print("\n\n".join(as_text(_text(entry)) for entry in found))
-    return 0
+        return Result(node_report.explained(await _node_rows(values), values.what, values.name), _explanations)
+    return Result(await _explained(values), _explanations)
 
 
 async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
@@ -257,7 +244,7 @@ async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
         said = not_examined(notes.unseen)
         if table is not None:
             raise InputError(said)
-        print(f"ovnbridge: {said}", file=sys.stderr)
+        remark(said)
     if table is not None:
         return [explain_row(state, row) for row in rows_named(state, table, values.name)]
     if kind is not None:
@@ -267,7 +254,7 @@ async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
     raise unknown(state, values.what)
 
 
-async def _status(values: argparse.Namespace) -> int:
+async def _status(values: argparse.Namespace) -> Result[Any]:
     if values.from_dir is not None:
         raise InputError("status is about a running cluster; `ovnbridge doctor` reads files")
     deadline = asyncio.get_running_loop().time() + values.wait
@@ -278,26 +265,28 @@ async def _status(values: argparse.Namespace) -> int:
             daemons, happened = await status.read(connection, values.namespace)
         finally:
             await connection.close()
-        lines, well = status.screen(facts, daemons, happened, findings)
-        if well or asyncio.get_running_loop().time() >= deadline:
-            print("\n".join(lines))
-            return 0 if well else _DIFFERENT
+        found = status.summary(facts, daemons, happened, findings)
+        if found.well or asyncio.get_running_loop().time() >= deadline:
+            return Result(found, status.lines, 0 if found.well else NEGATIVE)
         await asyncio.sleep(_AGAIN_SECONDS)
 
 
-async def _trace(values: argparse.Namespace) -> int:
+async def _trace(values: argparse.Namespace) -> Result[Any]:
     if values.from_dir is not None:
         raise InputError("trace asks a running OVN SB; for objects in files there is `ovnbridge policy`")
+    # argparse leaves over the words that follow an option.
+    words = list(itertools.takewhile(lambda word: not word.startswith("-"), values.rest))
+    values.rest = values.rest[len(words) :]
+    request = trace_command.parse(values.source, values.target, [*values.words, *words])
     state, _, settings = await _state(values)
     await dry_run(state, compile_options(settings))
-    tracer = trace.Tracer(state)
-    packet = tracer.packet(values.source, values.target, values.protocol, values.port)
-    text = await trace.ask(southbound_remotes(values.sb or settings.ovn_sb_addr), tls_files(settings), packet)
-    lines, arrives = tracer.lines(packet, trace.read(text))
-    print(as_text(lines))
-    if values.ovn_trace:
-        print(f"\n{text}")
-    return 0 if arrives else _DIFFERENT
+    run = functools.partial(ovn_trace.run, southbound_remotes(values.sb or settings.ovn_sb_addr), tls_files(settings))
+    return trace_command.trace(state, request, run, texts=values.ovn_trace, openflow=values.openflow)
+
+
+def _explanations(found: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    for number, entry in enumerate(found):
+        yield from [""] * bool(number) + _text(entry)
 
 
 def _text(entry: Mapping[str, Any], indent: str = "") -> list[str]:

@@ -10,9 +10,8 @@ from __future__ import annotations
 import argparse
 import asyncio
 import socket
-import sys
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 import aiohttp
@@ -26,8 +25,8 @@ from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.names import abridged
 from ovnbridge.model.ovn import NORTHBOUND, Key
 from ovnbridge.model.resource import LEASE, POD
-from ovnbridge.operations import corrections, doctor_node, obstacles
-from ovnbridge.operations.doctor_checks import examine
+from ovnbridge.operations import corrections, doctor_node, observers, obstacles
+from ovnbridge.operations.doctor_checks import examine, examine_objects
 from ovnbridge.operations.doctor_matches import switches_of_ports
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
@@ -35,23 +34,25 @@ from ovnbridge.operations.foreign import foreign_entries
 from ovnbridge.operations.inputs import FLAGS_TOO, InputError, Malformed, Notes
 from ovnbridge.operations.live import SECONDS, Unreadable, loaded, open_connection
 from ovnbridge.operations.node_report import AGENT_PORT
-from ovnbridge.operations.words import as_json, as_text, change_text, key_text, not_examined, write_text
+from ovnbridge.operations.words import as_text, change_text, key_text, not_examined, write_text
+from ovnbridge.output import NEGATIVE, Result, Runner
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles
 from ovnbridge.roles.controller_flags import compile_options
 from ovnbridge.roles.ovn import northbound_remotes, southbound_remotes, tls_files
 
-_FINDINGS: Final = 2
 _SEVERITIES: Final = ("error", "warning", "note")
 _CONTROLLER_PORT: Final = 10660
-_SB_COLUMNS: Final = {**SB_COLUMNS, "Port_Binding": ("logical_port", "chassis", "up", "type")}
+_SB_COLUMNS: Final = {
+    **SB_COLUMNS,
+    "Port_Binding": ("logical_port", "chassis", "up", "type"),
+    "Chassis_Private": ("name", "nb_cfg"),
+    "SB_Global": ("nb_cfg",),
+}
 
 Read: TypeAlias = Callable[
     [argparse.Namespace, Mapping[str, Sequence[str]]],
     Awaitable[tuple[ControllerState, Notes, argparse.Namespace]],
-]
-Runner: TypeAlias = Callable[
-    [Callable[[argparse.Namespace], Coroutine[Any, Any, int]]], Callable[[argparse.Namespace], int]
 ]
 
 
@@ -72,14 +73,20 @@ def add_command(
     parser.add_argument("--node", nargs="?", const=socket.gethostname().lower(), default="", metavar="NAME",
                         help="look at this machine too, which is the node NAME (its host name by default)")  # fmt: skip
     parser.add_argument("--ovs", default="unix:/run/openvswitch/db.sock", help="database of the local Open vSwitch")
-    parser.add_argument("--agent-port", type=int, default=AGENT_PORT, help="port of the node's agent; 0: not asked")
+    add_agent_port(parser)
     parser.add_argument("--fix", action="store_true", help="ask the controller that leads to compare everything")
     parser.add_argument("--controller", default="", metavar="URL", help="where that is; found by its lease when absent")
 
-    async def run(values: argparse.Namespace) -> int:
+    async def run(values: argparse.Namespace) -> Result[Any]:
         return await _doctor(values, read)
 
     parser.set_defaults(run=runner(run))
+
+
+def add_agent_port(parser: argparse.ArgumentParser) -> None:
+    """Add `--agent-port`, which `look` reads."""
+    about = "port of the nodes' agents, if their pods name none; 0: ask no agent and no pinger"
+    parser.add_argument("--agent-port", type=int, default=AGENT_PORT, help=about)
 
 
 async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, list[Finding]]:
@@ -88,10 +95,18 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
     southbound = southbound_of(state.southbound.database.rows) if state.southbound is not None else None
     servers = [] if values.from_dir is not None else await _servers(values, settings)
     facts = await gather(state, notes, settings, southbound, servers)
-    return facts, notes, [_unreadable(problem) for problem in notes.problems] + examine(facts)
+    if values.from_dir is None:
+        connection = await open_connection(values.kubeconfig)
+        try:
+            namespace = getattr(values, "namespace", "") or settings.pod_namespace
+            facts = await observers.observed(facts, connection, namespace, getattr(values, "agent_port", AGENT_PORT))
+        finally:
+            await connection.close()
+    found = examine_objects(facts) if values.from_dir is not None and not values.nb else examine(facts)
+    return facts, notes, [_unreadable(problem) for problem in notes.problems] + found
 
 
-async def _doctor(values: argparse.Namespace, read: Read) -> int:
+async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
     if values.fix and values.from_dir is not None:
         raise InputError("--fix needs a running cluster")
     asked = await fix(values) if values.fix else {}
@@ -103,14 +118,14 @@ async def _doctor(values: argparse.Namespace, read: Read) -> int:
             raise InputError(f"this machine is no node called {values.node!r}: give --node NAME (nodes: {known})")
         from ovnbridge.operations.node_facts import collect  # pyroute2 takes a third of a second to import
 
-        findings += doctor_node.examine(facts, await collect(facts, node, values.ovs, values.agent_port))
+        here = doctor_node.examine(facts, await collect(facts, node, values.ovs, values.agent_port))
+        # The agent has told some of it already, in fewer words.
+        told = {(finding.check, (f"Node {values.node}",)) for finding in here}
+        findings = [finding for finding in findings if (finding.check, finding.objects) not in told] + here
     findings.sort(key=lambda finding: _SEVERITIES.index(finding.severity))
-    if values.output == "json":
-        document = report(findings, southbound=facts.southbound is not None, node=values.node, fix=asked)
-        sys.stdout.buffer.write(as_json(document))
-    else:
-        print(text(findings, unseen=notes.unseen, fix=asked))
-    return _FINDINGS if any(finding.severity != "note" for finding in findings) else 0
+    document = report(findings, southbound=facts.southbound is not None, node=values.node, fix=asked)
+    status = NEGATIVE if any(finding.severity != "note" for finding in findings) else 0
+    return Result(document, lambda _: text(findings, unseen=notes.unseen, fix=asked).split("\n"), status)
 
 
 def _unreadable(problem: Malformed) -> Finding:
@@ -246,7 +261,12 @@ def southbound_of(rows: Mapping[str, Mapping[str, Mapping[str, Any]]]) -> Southb
         for row in rows["Port_Binding"].values()
         if not row["type"]
     }
-    return Southbound({row["name"]: row["hostname"] for row in rows["Chassis"].values()}, bindings)
+    return Southbound(
+        {row["name"]: row["hostname"] for row in rows["Chassis"].values()},
+        bindings,
+        next((row["nb_cfg"] for row in rows.get("SB_Global", {}).values()), None),
+        {row["name"]: row["nb_cfg"] for row in rows.get("Chassis_Private", {}).values() if "nb_cfg" in row},
+    )
 
 
 async def _server(name: str, remote: str, tls: TlsFiles | None = None) -> DatabaseState:

@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.lease import vip_subnet
 from ovnbridge.compile.options import external_id, ours
 from ovnbridge.compile.workload import alive
 from ovnbridge.engine.diff import ActualRow
@@ -20,7 +21,7 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import VERSION_MISMATCH, abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
-from ovnbridge.operations import doctor_limits, doctor_matches
+from ovnbridge.operations import doctor_limits, doctor_matches, doctor_observed
 from ovnbridge.operations.doctor_pods import (
     addresses_that_differ,
     connected,
@@ -220,7 +221,10 @@ def stuck_deletions(facts: Facts) -> Iterator[Finding]:
 
 
 _ENDS: Final = {
-    "Subnet": "it goes when their pods have ended and reservations are deleted; never delete the IP of a running pod",
+    "Subnet": (
+        "it goes when their pods have ended, and Vips and reservations are deleted; "
+        "never delete the IP of a running pod"
+    ),
     "Vpc": "it goes when they are gone: delete them too",
     "IP": "it goes when the pod has ended",
 }
@@ -229,7 +233,8 @@ _ENDS: Final = {
 
 def _users(facts: Facts, kind: str, key: str) -> list[str]:
     if kind == "Subnet":
-        return sorted(f"IP {n}" for n, ip in facts.all("IP").items() if isinstance(ip, IP) and ip.spec.subnet == key)
+        leases = (f"IP {n}" for n, ip in facts.all("IP").items() if isinstance(ip, IP) and ip.spec.subnet == key)
+        return sorted((*leases, *(f"Vip {n}" for n, vip in facts.all("Vip").items() if vip_subnet(vip) == key)))
     if kind == "Vpc":
         return sorted(f"Subnet {n}" for n, subnet in facts.all("Subnet").items() if subnet.spec.vpc == key)
     if kind == "IP":
@@ -276,6 +281,10 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     nodes_without_join,
     chassis_and_nodes,
     version_mismatches,
+    doctor_observed.observations,
+    doctor_observed.progress,
+    doctor_observed.pods_that_cannot_start,
+    doctor_observed.node_ports_down,
     unbound_ports,
     subnets_nearly_full,
     doctor_limits.tunnel_keys_low,
@@ -298,3 +307,9 @@ def examine(facts: Facts) -> list[Finding]:
     found += [finding for finding in refusals(facts) if finding.objects[0] not in told]
     written = {finding.about for finding in found if finding.about}
     return found + [finding for finding in drift(facts) if finding.objects[0] not in written]
+
+
+def examine_objects(facts: Facts) -> list[Finding]:
+    """The findings that need no database: what is wrong with the objects themselves."""
+    checks = (double_addresses, subnets_nearly_full, doctor_limits.unsupported_settings, failing_conditions, refusals)
+    return [finding for check in (*checks, stuck_deletions) for finding in check(facts)]

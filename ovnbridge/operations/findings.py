@@ -11,12 +11,14 @@ import msgspec
 from ovnbridge.compile.options import Options
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model.ovn import Key
+from ovnbridge.observe.http import Observation
 from ovnbridge.operations.obstacles import Obstacle
 
 Severity = Literal["error", "warning", "note"]
 Check = Literal[
     "address-differs",
     "agent-not-ready",
+    "chassis-behind",
     "chassis-differs",
     "chassis-without-node",
     "database-disconnected",
@@ -39,6 +41,8 @@ Check = Literal[
     "node-interface",
     "node-without-chassis",
     "node-without-join",
+    "northd-behind",
+    "not-observed",
     "not-supported",
     "old-prefix",
     "ovn-controller-disconnected",
@@ -46,6 +50,7 @@ Check = Literal[
     "ovs-down",
     "ovs-port-error",
     "ovs-port-without-pod",
+    "pod-not-started",
     "pod-without-lease",
     "pod-without-ovs-port",
     "pod-without-port",
@@ -53,6 +58,7 @@ Check = Literal[
     "port-on-wrong-chassis",
     "port-without-link",
     "port-without-pod",
+    "probe-failed",
     "refused",
     "stale-netns",
     "stale-veth",
@@ -104,6 +110,21 @@ class Southbound(msgspec.Struct, frozen=True):
 
     chassis: Mapping[str, str] = {}
     bindings: Mapping[str, Binding] = {}
+    sequence: int | None = None
+    """`nb_cfg` of SB_Global, None when it was not read."""
+    progress: Mapping[str, int] = {}
+    """By chassis name, the `nb_cfg` that its ovn-controller has processed."""
+
+
+class Observer(msgspec.Struct, frozen=True):
+    """A node's agent or pinger, and its answer. `unknown` says why there is none, unless the port `refused`."""
+
+    role: Literal["agent", "pinger"]
+    node: str
+    address: str
+    observations: tuple[Observation, ...] = ()
+    refused: bool = False
+    unknown: str = ""
 
 
 class DatabaseState(msgspec.Struct, frozen=True):
@@ -152,6 +173,9 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     obstacles: tuple[Obstacle, ...] = ()
     switches: Mapping[str, str] = {}
     """The switch of each port, by the port's UUID."""
+    observers: tuple[Observer, ...] = ()
+    pod_warnings: Mapping[str, str] = {}
+    """By pod, the latest event that says why it has no network."""
 
     def all(self, kind: str) -> Mapping[str, Any]:
         """Objects of one kind by key."""

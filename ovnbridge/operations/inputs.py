@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -21,6 +23,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
+from ovnbridge.operations import manifests
 from ovnbridge.ovsdb.dumps import documents
 from ovnbridge.ovsdb.file import NB_SCHEMA, SB_SCHEMA, FileDatabase
 from ovnbridge.settings import FLAGS_VARIABLE
@@ -29,6 +32,7 @@ Json: TypeAlias = dict[str, Any]
 _BY_KIND = {kind.resource.kind: (kind.resource, kind.type) for kind in FEATURES.kinds}
 _BY_PLURAL = {kind.resource.plural: kind.resource.kind for kind in FEATURES.kinds}
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
+_KIND = re.compile(r'\bkind"?: *"?(\w+)')
 
 
 FLAGS_TOO = (
@@ -64,6 +68,8 @@ class Notes(msgspec.Struct):
     """How many rows the NB tables have that the controller never looks at, those with none left out."""
     unseen: str = ""
     """Why OVN SB is not examined, "" when it is."""
+    manifests: bool = False
+    """Whether the objects are an application's manifests, and no cluster's."""
 
 
 def why(error: Exception) -> str:
@@ -86,28 +92,64 @@ _Loader.yaml_implicit_resolvers = {
 }
 
 
-def read_objects(directory: Path, warn: Callable[[str], None], *, leave: Sequence[Path] = ()) -> Iterator[Json]:
-    """All Kubernetes objects in the YAML and JSON files of a directory and those below it.
+def read_objects(
+    directory: Path,
+    warn: Callable[[str], None],
+    *,
+    leave: Sequence[Path] = (),
+    broken: Callable[[Path, str], None] | None = None,
+) -> Iterator[Json]:
+    """All Kubernetes objects in one YAML or JSON file, or in those of a directory and the directories below it.
 
     Files hold one or many documents: objects, lists of them (`List`, `PodList`, …, plain arrays), or maps from plural
-    to objects as in `reference/parity/*/k8s.json`. Of an empty list `{"kind": "…List"}` comes.
-    `warn` is told of whatever else there is; files of `leave` are not read. Raises InputError.
+    to objects. Of an empty list `{"kind": "…List"}` comes. `warn` is told of whatever else there is; files of `leave`
+    are not read. `broken` is told of files that cannot be parsed; without it they are an error. Raises InputError.
     """
-    if not directory.is_dir():
-        raise InputError(f"{directory}: {'a file, and no' if directory.exists() else 'no such'} directory")
-    files = sorted(p for p in directory.glob("**/*") if p.suffix.lower() in _SUFFIXES and p.is_file())
+    if not directory.exists():
+        raise InputError(f"{directory}: no such directory")
+    files = sorted(_files(directory, warn)) if directory.is_dir() else [directory]
     if not files:
         raise InputError(f"{directory}: no YAML or JSON files")
     for path in files:
         if any(path.samefile(left) for left in leave):
             continue
+        if path.stem.lower() == "kustomization":
+            warn(f"{path}: it is not applied; for its effect, read what `kubectl kustomize` prints")
+            continue
         try:
             found = list(_documents(path))
         except (yaml.YAMLError, OSError, ValueError) as error:
-            raise InputError(f"{path}: {why(error)}") from error
+            if broken is None:
+                raise InputError(f"{path}: {why(error)}") from error
+            broken(path, why(error))
+            continue
         for number, document in enumerate(found):
             place = f"{path}, document {number + 1}" if len(found) > 1 else str(path)
             yield from _objects(document, place, warn)
+
+
+def _files(directory: Path, warn: Callable[[str], None]) -> Iterator[Path]:
+    for place, folders, names in os.walk(directory, onerror=lambda error: warn(f"{error.filename}: {why(error)}")):
+        for name in sorted(folders):
+            if name.startswith(".") or name == "node_modules" or Path(place, name).is_symlink():
+                folders.remove(name)
+                if name != ".git":
+                    warn(f"{Path(place, name)}: hidden directories, linked ones and node_modules are not searched")
+        paths = (Path(place, name) for name in names)
+        yield from (path for path in paths if path.suffix.lower() in _SUFFIXES and path.is_file())
+
+
+def _unparsed(path: Path, reason: str) -> str:
+    """Why a file among manifests is left out. Raises InputError when it seems to define what counts."""
+    try:
+        text = path.read_text(errors="replace")
+    except OSError as error:
+        raise InputError(f"{path}: {why(error)}") from error
+    if "{{" in text:
+        return f"{path}: a template; for its objects, read what `helm template` prints"
+    if {*_KIND.findall(text)} & {*_BY_KIND, "DaemonSet", "Job", "CronJob"}:
+        raise InputError(f"{path}: {reason}")
+    return f"{path}: {reason}"
 
 
 def _documents(path: Path) -> Iterator[Any]:
@@ -213,15 +255,26 @@ async def from_files(
     sb: Path | None = None,
     sb_columns: Mapping[str, Sequence[str]] = SB_COLUMNS,
     also: Callable[[Iterable[Json]], Iterable[Json]] = iter,
+    namespace: str = "default",
 ) -> tuple[ControllerState, Notes]:
     """State from dumped objects and databases in any form (`ovsdb/file.py`). Raises InputError.
 
-    Without `nb` the database is empty. `also` may add objects to those that were read.
+    Without `nb` the database is empty. Manifests are completed as if they were applied in `namespace`. `also` may add
+    objects to those that were read.
     """
     database = await _database(nb, NB_COLUMNS, NB_SCHEMA) if nb is not None else FileDatabase.empty(NB_COLUMNS)
     southbound = await _database(sb, sb_columns, SB_SCHEMA) if sb is not None else None
     notes = Notes(unread=database.unread, unseen=GIVE_SB if southbound is None else "")
-    objects = read_objects(directory, notes.warnings.append, leave=[path for path in (nb, sb) if path is not None])
+    broken: dict[Path, str] = {}
+    leave = [path for path in (nb, sb) if path is not None]
+    objects = list(read_objects(directory, notes.warnings.append, leave=leave, broken=broken.__setitem__))
+    notes.manifests = not manifests.is_dump(objects)
+    for path, reason in broken.items():
+        if not objects or (nb is not None and not notes.manifests):  # a dump with a gap would plan deletions
+            raise InputError(f"{path}: {reason}" if objects else _unparsed(path, reason))
+        notes.warnings.append(_unparsed(path, reason))
+    if notes.manifests or nb is None:
+        objects = manifests.applied(objects, namespace, notes.warnings.append)
     state = ControllerState(database, southbound)
     database.publish()
     if southbound is not None:
@@ -229,9 +282,11 @@ async def from_files(
     notes.problems = feed_objects(state, also(objects))
     if not database.says_uuids:
         _take_uuids(state)
-    notes.warnings += held(state)
+    notes.warnings += () if notes.manifests else held(state)
     if not any(state.world.size(kind) for kind in _BY_KIND):
-        raise InputError(f"{directory}: no objects of the kinds that the controller reads ({', '.join(_BY_KIND)})")
+        ignored = "".join(f"; ignored: {warning}" for warning in notes.warnings[:5])
+        kinds = ", ".join(_BY_KIND)
+        raise InputError(f"{directory}: no objects of the kinds that the controller reads ({kinds}){ignored}")
     return state, notes
 
 

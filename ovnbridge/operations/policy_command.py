@@ -1,38 +1,54 @@
 """`ovnbridge policy`: who may talk to whom, why, and what a manifest would change.
 
-It reads a running cluster or YAML files, compiles as the controller does, and asks the ACLs that come out
-(`policy_rows.py`); nothing is written.
+It reads a running cluster or YAML files, compiles as the controller does, and follows connections through the rows that
+come out (`policy_network.py`). It writes nothing.
 """
 
 from __future__ import annotations
 
 import argparse
-import sys
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 
-from ovnbridge.compile.network_policy import deciding_rule
+from ovnbridge.compile.workload import alive
 from ovnbridge.controller import ControllerState
-from ovnbridge.engine.desired import UnitKey
-from ovnbridge.engine.items import Row
+from ovnbridge.engine.items import Event
 from ovnbridge.engine.reader import Reader
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import abridged
+from ovnbridge.operations import manifests
 from ovnbridge.operations.inputs import InputError, Json, read_manifests
-from ovnbridge.operations.policy_ends import Ends
-from ovnbridge.operations.policy_match import Unreadable
-from ovnbridge.operations.policy_rows import End, Reach, Verdict
-from ovnbridge.operations.words import as_json
+from ovnbridge.operations.policy_check import Checker, check
+from ovnbridge.operations.policy_ends import Target
+from ovnbridge.operations.policy_rows import Reach
+from ovnbridge.output import NEGATIVE, Result, Runner, remark
 
 State: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, ControllerState]]
-Runner: TypeAlias = Callable[[Callable[[argparse.Namespace], Coroutine[Any, Any, int]]], Callable[..., int]]
-_DENIED: Final = 2
-_WORKLOADS: Final = frozenset({"Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job"})
 Flow: TypeAlias = tuple[str, str, str]
 """From, to, port as `tcp/80`."""
+
+
+class Cell(msgspec.Struct, frozen=True, rename={"source": "from", "target": "to"}):
+    """One connection of `policy matrix`."""
+
+    source: str
+    target: str
+    port: str
+    allowed: bool
+
+
+class Changed(msgspec.Struct, frozen=True, rename={"source": "from", "target": "to"}):
+    """One connection of `policy diff`."""
+
+    source: str
+    target: str
+    port: str
+    opens: bool
 
 
 def add_command(
@@ -44,11 +60,11 @@ def add_command(
     """Add `policy check`, `policy matrix` and `policy diff`."""
     parser = subparsers.add_parser("policy", help="who may talk to whom, and which policy says so")
     commands = parser.add_subparsers(dest="policy_command", metavar="COMMAND", required=True)
-    check = commands.add_parser("check", help="one connection; exit status 2 when it is denied")
-    check.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")
-    check.add_argument("target", metavar="TO", help="the same, or a Service or its address")
-    check.add_argument("port", metavar="PORT", help="80, http, udp/53 or icmp")
-    check.add_argument("-n", "--namespace", default="", help="of names that have none (default)")
+    one = commands.add_parser("check", help="one connection; exit status 2 when it is denied")
+    one.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")
+    one.add_argument("target", metavar="TO", help="the same, or a Service or its address")
+    one.add_argument("port", metavar="PORT", help="80, http, udp/53 or icmp")
+    one.add_argument("-n", "--namespace", default="", help="of names that have none (default)")
     matrix = commands.add_parser("matrix", help="all pods with one another, at the ports that their containers name")
     change = commands.add_parser(
         "diff", help="connections that would open or close if a manifest were applied, or deleted"
@@ -59,13 +75,13 @@ def add_command(
         command.add_argument("-n", "--namespace", default="", help="only connections from or to its pods")
         command.add_argument("--port", default="", help="ask about this port of all pods instead")
 
-    def of(work: Callable[[argparse.Namespace, ControllerState], int]) -> Callable[..., int]:
-        async def run(values: argparse.Namespace) -> int:
+    def of(work: Callable[[argparse.Namespace, ControllerState], Result[Any]]) -> Callable[..., int]:
+        async def run(values: argparse.Namespace) -> Result[Any]:
             return work(values, await compiled(values))
 
         return runner(run)
 
-    for command, work in ((check, _check), (matrix, _matrix), (change, _diff)):
+    for command, work in ((one, _check), (matrix, _matrix), (change, _diff)):
         add_inputs(command)
         command.set_defaults(run=of(work))
 
@@ -74,132 +90,85 @@ def with_workloads(objects: Iterable[Json]) -> Iterator[Json]:
     """Objects, and one pod for each workload: manifests rarely have pods."""
     for found in objects:
         yield found
-        template = (found.get("spec") or {}).get("template")
-        if found.get("kind") in _WORKLOADS and isinstance(template, Mapping):
-            meta = {**(template.get("metadata") or {}), "name": found["metadata"]["name"]}
-            meta["namespace"] = found["metadata"].get("namespace") or "default"
-            yield {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": template.get("spec") or {}}
+        if (pod := manifests.pod_of(found)) is not None:
+            yield pod
 
 
-# -- check
-
-
-def _check(values: argparse.Namespace, state: ControllerState) -> int:
-    reach = Reach(state.engine)
-    ends = Ends(state, reach, values.namespace)
-    source = ends.end(values.source)
-    asked = [(_answer(reach, source, t.end, t.protocol, t.port), t) for t in ends.targets(values.target, values.port)]
-    verdict, target = min(asked, key=lambda answer: answer[0].allowed)  # of several behind a Service one that is denied
-    because = list(_because(state, verdict)) or [verdict.where or "no policy is about it"]
-    told = {
-        "from": source.name,
-        "to": target.end.name,
-        "port": f"{target.protocol}/{target.port}" if target.port else target.protocol,
-        "allowed": verdict.allowed,
-        "because": because,
-    }
-    if target.service:
-        told["service"] = target.service
-    if values.output == "json":
-        sys.stdout.buffer.write(as_json(told))
-    else:
-        word, via = "allowed" if verdict.allowed else "denied", f"Service {target.service} → " if target.service else ""
-        print(f"{word}: {source.name} → {via}{target.end.name} {told['port']}")
-        for line in because:
-            print(f"  {line}")
-        if verdict.allowed is False and any(answer.allowed for answer, _ in asked):
-            print(
-                f"  {sum(answer.allowed for answer, _ in asked)} of {len(asked)} pods behind the Service can be reached"
-            )
-    return 0 if verdict.allowed else _DENIED
-
-
-def _answer(reach: Reach, source: End, target: End, protocol: str, port: int) -> Verdict:
-    try:
-        return reach.verdict(source, target, protocol, port)
-    except Unreadable as error:
-        raise InputError(f"cannot tell: an ACL's match is not understood here: {error}") from error
-
-
-def _because(state: ControllerState, verdict: Verdict) -> Iterator[str]:
-    """Which objects want the row that decides, and by which of their rules."""
-    if verdict.row is None:
-        return
-    for unit in verdict.units:
-        yield f"{verdict.where}: {_reason(state, unit, verdict.row)}"
-
-
-def _reason(state: ControllerState, unit: UnitKey, row: Row) -> str:
-    if unit.unit == "node-access":
-        return "a pod and its own node always reach each other"
-    if unit.unit == "network-policy":
-        rule = deciding_rule(Reader(state.engine), unit.key, row)
-        tries = row.columns["log"] and str(row.columns["name"]).startswith("dry-run ")
-        return f"NetworkPolicy {unit.key}, {'a dry run that would deny it: ' if tries else ''}{rule}"
-    if (kind := unit.unit.removeprefix("policy-")) != unit.unit:
-        _, way, rule = str(row.columns["name"]).split("/", 2)
-        return f"{kind} {unit.key}, {way} rule {rule}"
-    return f"{ {'switch': 'Subnet', 'security-group': 'SecurityGroup'}.get(unit.unit, unit.unit) } {unit.key}"
-
-
-# -- matrix and diff
+def _check(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
+    return check(Checker(state, values.namespace), values.source, values.target, values.port)
 
 
 def _flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
     """Verdicts about all pairs of pods."""
-    reach = Reach(state.engine)
-    pods, ends = list(reach.pods()), Ends(state, reach, values.namespace)
+    checker = Checker(state, values.namespace)
+    pods = list(checker.topology.pods.values())
     found: dict[Flow, bool] = {}
     for target in pods:
-        ports = ends.ports(target, values.port) if values.port else target.ports or (("icmp", 0),)
+        ports = checker.ends.ports(target, values.port) if values.port else target.ports or (("icmp", 0),)
         for source in pods:
             mine = any(end.name.startswith(f"{values.namespace}/") for end in (source, target))
             if source is target or (values.namespace and not mine):
                 continue
             for protocol, port in ports:
                 flow = (source.name, target.name, f"{protocol}/{port}" if port else protocol)
-                found[flow] = _answer(reach, source, target, protocol, port).allowed
+                found[flow] = all(path.arrives for path in checker.paths(source, Target(target, protocol, port)))
     return found
 
 
-def _matrix(values: argparse.Namespace, state: ControllerState) -> int:
-    flows = _flows(values, state)
-    if values.output == "json":
-        rows = [{"from": s, "to": t, "port": p, "allowed": allowed} for (s, t, p), allowed in flows.items()]
-        sys.stdout.buffer.write(as_json(rows))
-    else:
-        print("\n".join(_table(flows)))
-    return 0
+def _some_flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
+    """The same, after naming the pods that are left out. Raises InputError when no connection is left."""
+    reach, every = Reach(state.engine), Reader(state.engine).all(Pod)
+    pods = {pod.metadata.key: pod for pod in every if alive(pod) and values.namespace in ("", pod.metadata.namespace)}
+    if hosts := [key for key, pod in pods.items() if pod.spec.host_network]:
+        remark(f"ignored: pods on the host network, which policies do not select: {abridged(hosts, 10)}")
+    for key in pods:
+        if key not in hosts and reach.pod(key) is None:
+            events = (item for item in state.engine.desired.items("Pod", key) if isinstance(item, Event))
+            why = "; ".join(event.message for event in events if event.type == "Warning")
+            remark(f"ignored: pod {key}, which gets no port in OVN" + (f": {why}" if why else ""))
+    if flows := _flows(values, state):
+        return flows
+    names, where = [end.name for end in reach.pods()], f" in namespace {values.namespace}" if values.namespace else ""
+    if len(names) < 2 or not pods.keys() & names:
+        found = abridged(names) or "none"
+        raise InputError(
+            f"no connection to ask about{where}: it takes two pods or workloads with a port (found: {found})"
+        )
+    raise InputError(f"no container{where} has a port called {values.port}: give --port a number")
 
 
-def _table(flows: Mapping[Flow, bool]) -> Iterator[str]:
+def _matrix(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
+    return Result([Cell(*flow, allowed) for flow, allowed in _some_flows(values, state).items()], _table)
+
+
+def _table(found: Sequence[Cell]) -> Iterator[str]:
     """A line for each source, a column for each target: `.` all its ports, `X` none, else those that are open."""
-    sources, targets = sorted({s for s, _, _ in flows}), sorted({t for _, t, _ in flows})
-    cells: dict[tuple[str, str], list[tuple[str, bool]]] = {}
-    for (source, target, port), allowed in flows.items():
-        cells.setdefault((source, target), []).append((port, allowed))
+    sources, targets = sorted({cell.source for cell in found}), sorted({cell.target for cell in found})
+    cells: dict[tuple[str, str], list[Cell]] = {}
+    for cell in found:
+        cells.setdefault((cell.source, cell.target), []).append(cell)
     rows = [["from \\ to", *targets]]
     for source in sources:
         rows.append([source, *(_cell(cells.get((source, target), [])) for target in targets)])
     widths = [max(map(len, column)) for column in zip(*rows)]
     for row in rows:
-        yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths)).rstrip()
+        yield "  ".join(text.ljust(width) for text, width in zip(row, widths)).rstrip()
 
 
-def _cell(ports: Sequence[tuple[str, bool]]) -> str:
-    opened = [port for port, allowed in ports if allowed]
+def _cell(ports: Sequence[Cell]) -> str:
+    opened = [cell.port for cell in ports if cell.allowed]
     if not ports:
         return "-"
     return "." if len(opened) == len(ports) else ",".join(opened) or "X"
 
 
-def _diff(values: argparse.Namespace, state: ControllerState) -> int:
-    before = _flows(values, state)
+def _diff(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
+    before = _some_flows(values, state)
     kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
-    manifests = [found for found in read_manifests(values.manifest) if found.get("kind") in kinds]
-    if not manifests:
+    changes = list(_applicable(read_manifests(values.manifest), state, values.namespace or "default"))
+    if not changes:
         raise InputError(f"{values.manifest}: nothing in it is about the network")
-    for found in manifests:
+    for found in changes:
         kind = kinds[found["kind"]]
         if kind.resource.namespaced:
             found["metadata"].setdefault("namespace", values.namespace or "default")
@@ -210,14 +179,25 @@ def _diff(values: argparse.Namespace, state: ControllerState) -> int:
             raise InputError(f"{values.manifest}: {kind.resource.kind} {name}: {error}") from error
         state.source.apply(kind.resource, value.metadata.key, None if values.delete else value)
     state.reactor.settle()
-    after = _flows(values, state)
-    changed = {flow: allowed for flow, allowed in after.items() if before.get(flow, allowed) != allowed}
-    if values.output == "json":
-        rows = [{"from": s, "to": t, "port": p, "opens": allowed} for (s, t, p), allowed in changed.items()]
-        sys.stdout.buffer.write(as_json(rows))
-    else:
-        for (source, target, port), allowed in sorted(changed.items()):
-            print(f"{'opens ' if allowed else 'closes'} {source} → {target} {port}")
-        if not changed:
-            print("no connection opens or closes")
-    return _DENIED if changed else 0
+    after = sorted(_flows(values, state).items())
+    changed = [Changed(*flow, allowed) for flow, allowed in after if before.get(flow, allowed) != allowed]
+    return Result(changed, _changes, NEGATIVE if changed else 0)
+
+
+def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str) -> Iterator[Json]:
+    """The objects of a manifest that change the state. A workload changes the pod that stands for it."""
+    for found in (one for one in objects if "metadata" in one):
+        name, pod = found["metadata"]["name"], manifests.pod_of(found, namespace)
+        if pod is not None and state.world.get("Pod", f"{pod['metadata']['namespace']}/{name}") is not None:
+            yield pod
+        elif pod is not None:
+            remark(f"ignored: {found['kind']} {name}: only connections between the present pods are compared")
+        elif manifests.is_read(found):
+            yield found
+        else:
+            remark(f"ignored: {manifests.kind_text(found)} {name}: ovnbridge does not read this kind")
+
+
+def _changes(changed: Sequence[Changed]) -> list[str]:
+    lines = [f"{'opens ' if one.opens else 'closes'} {one.source} → {one.target} {one.port}" for one in changed]
+    return lines or ["no connection opens or closes"]

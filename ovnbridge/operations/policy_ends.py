@@ -6,16 +6,17 @@ Policies see a connection to a Service behind load balancing: what is asked abou
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import ip_address
 from typing import Final
 
 import msgspec
 
 from ovnbridge.controller import ControllerState
-from ovnbridge.model.kube import EndpointSlice, Pod, Service, ServicePort
-from ovnbridge.model.service import chosen, cluster_addresses, outer_addresses, service_of, slice_ports
+from ovnbridge.model.address import canonical, host_family
+from ovnbridge.model.kube import Pod, Service, ServicePort
+from ovnbridge.model.service import cluster_addresses, outer_addresses
 from ovnbridge.operations.inputs import InputError
 from ovnbridge.operations.policy_rows import End, Reach
+from ovnbridge.operations.topology import Topology
 
 _PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
 
@@ -32,35 +33,56 @@ class Target(msgspec.Struct, frozen=True):
 class Ends:
     """Finds ends in one state; names without a namespace are looked for in `namespace`."""
 
-    def __init__(self, state: ControllerState, reach: Reach, namespace: str) -> None:
+    def __init__(self, state: ControllerState, reach: Reach, namespace: str, topology: Topology | None = None) -> None:
         self._world = state.world
         self._reach = reach
         self._namespace = namespace or "default"
+        self._topology = topology or Topology(state)
 
     def end(self, text: str) -> End:
         """A pod, any pod of a workload, a node or an address. Raises InputError."""
+        topology = self._topology
         if _is_address(text):
-            return next((pod for pod in self._reach.pods() if text in pod.addresses), End(text, (text,)))
-        found = self._pod(text) or self._reach.node(text)
+            return self._at(canonical(text))
+        node = topology.nodes.get(text.removeprefix("node//"))
+        found = topology.pods.get(self._key(text)) or node or self._pod(text)
         if found is None:
             raise InputError(
                 f"{text} is no pod with a port in OVN, workload or Service ([namespace/]name), no node and no address"
             )
         return found
 
-    def targets(self, text: str, port: str) -> list[Target]:
-        """Where connections to a port of something end: one end, or all that answer for a Service.
+    def _at(self, host: str) -> End:
+        """Who sends with an address. The default VPC comes first."""
+        topology = self._topology
+        pods = [port for port in topology.holders(host) if port.kind == "pod"]
+        pods = [port for port in pods if topology.vpc(port.switch) == topology.default_vpc] or pods
+        if len(pods) > 1:
+            raise InputError(f"{host} is the address of {' and of '.join(map(str, pods))}: name one of them")
+        if pods:
+            return End(pods[0].owner, (host,), pods[0].name, pods[0].switch, node=pods[0].node)
+        return End(host, (host,), node=topology.node_at(host))
 
+    def targets(self, text: str, port: str, source: End | None = None) -> list[Target]:
+        """Where connections to a port of something go. An address means what it means in the VPC of `source`.
+
+        A Service in manifests has no address or no EndpointSlices: it stands for the pods that it selects.
         Raises InputError.
         """
         protocol, number = _port(port)
-        if service := self._service(text, protocol, number if number is not None else _name(port)):
+        if service := self._service(text, protocol, number if number is not None else _name(port), source):
             return service
-        end = self.end(text)
+        end = self._seen(canonical(text), source) if _is_address(text) else self.end(text)
         ports = self.ports(end, port)
         if not ports:
             raise InputError(f"{port}: no container of {end.name} has a {protocol} port of this name")
         return [Target(end, *ports[0])]
+
+    def _seen(self, host: str, source: End | None) -> End:
+        port = self._topology.holder(host, self._topology.vpc(source.switch if source is not None else ""))
+        if port is None or port.kind != "pod":
+            return End(host, (host,))
+        return End(port.owner, (host,), port.name, port.switch, node=port.node)
 
     def ports(self, end: End, text: str) -> list[tuple[str, int]]:
         """Protocol and number of a port of this number or name; none when nothing there has the name. Raises
@@ -74,43 +96,43 @@ class Ends:
         return text if "/" in text else f"{self._namespace}/{text}"
 
     def _pod(self, text: str) -> End | None:
-        wanted = self._key(text)
-        if (found := self._reach.pod(wanted)) is not None:
-            return found
-        return next((pod for pod in self._reach.pods() if wanted in _workloads(pod.name)), None)
+        wanted, topology = self._key(text), self._topology
+        keys = (key for key in sorted(self._world.keys("Pod")) if key == wanted or wanted in _workloads(key))
+        return next(filter(None, (topology.pods.get(key) or topology.host_pod(key) for key in keys)), None)
 
     # -- Services
 
-    def _service(self, text: str, protocol: str, port: int | str) -> list[Target]:
-        """The ends behind a port of a Service; none when it is no Service, or a pod of that name serves the port."""
-        for key in sorted(self._world.keys("Service")):
-            service = self._world.get("Service", key)
-            assert isinstance(service, Service)
-            addresses = {*cluster_addresses(service), *outer_addresses(service)}
-            if text not in addresses and (key != self._key(text) or self._reach.pod(key) is not None):
+    def _service(self, text: str, protocol: str, port: int | str, source: End | None) -> list[Target]:
+        """The targets for a port of a Service; none when it is no Service, or a pod of that name serves the port."""
+        host, topology = canonical(text) if _is_address(text) else "", self._topology
+        named = topology.service_named(self._key(text), protocol, port)
+        services = topology.services_at(host) if host else [named] if named is not None else []
+        for service in services:
+            key, ports = service.metadata.key, service.spec.ports or ()
+            wanted = [p for p in ports if p.protocol.lower() == protocol and port in (p.port, p.name)]
+            if not wanted:
                 continue
-            wanted = [
-                p for p in service.spec.ports or () if p.protocol.lower() == protocol and port in (p.port, p.name)
-            ]
-            if wanted:
-                found = list(self._behind(key, service, wanted[0]))
-                if not found:
-                    raise InputError(f"nobody answers for Service {key}, port {protocol}/{wanted[0].port}")
+            outside = source is not None and not source.port and not source.node
+            addresses = (
+                (host,) if host else (*(outer_addresses(service) if outside else ()), *cluster_addresses(service))
+            )
+            if addresses and topology.has_slices(service):
+                return [Target(End(f"Service {key}", addresses), protocol, wanted[0].port, key)]
+            if found := list(self._behind(service, wanted[0], source)):
                 return found
-            if text in addresses:
-                raise InputError(f"{text} is Service {key}, which has no port {protocol}/{port}")
+            raise InputError(f"nobody answers for Service {key}, port {protocol}/{wanted[0].port}")
+        if services and host in cluster_addresses(services[0]):
+            raise InputError(f"{text} is Service {services[0].metadata.key}, which has no port {protocol}/{port}")
         return []
 
-    def _behind(self, key: str, service: Service, port: ServicePort) -> Iterator[Target]:
-        protocol, wanted = port.protocol.lower(), service.spec.selector
+    def _behind(self, service: Service, port: ServicePort, source: End | None) -> Iterator[Target]:
+        key, protocol, wanted = service.metadata.key, port.protocol.lower(), service.spec.selector
         if not wanted:
-            slices = [self._world.get("EndpointSlice", name) for name in self._world.keys("EndpointSlice")]
-            ports = [p for s in slices if isinstance(s, EndpointSlice) and key in service_of(s) for p in slice_ports(s)]
             for family in (4, 6):
-                for address, number in sorted(chosen(ports, family, port.name, port.protocol)):
-                    yield Target(self.end(address), protocol, number, key)
+                for address, number in self._topology.backends(service, port, family):
+                    yield Target(self._seen(address, source), protocol, number, key)
             return
-        for end in self._reach.pods():
+        for end in self._topology.pods.values():
             pod = self._world.get("Pod", end.name)
             assert isinstance(pod, Pod)
             mine = pod.metadata.namespace == service.metadata.namespace
@@ -122,11 +144,7 @@ class Ends:
 
 
 def _is_address(text: str) -> bool:
-    try:
-        ip_address(text)
-    except ValueError:
-        return False
-    return True
+    return host_family(text) is not None
 
 
 def _workloads(pod: str) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ class Unreadable(Exception):
 
 
 class Packet(msgspec.Struct, frozen=True, kw_only=True):
-    """The first packet of a connection. Addresses are numbers; `protocol` is tcp, udp, sctp or icmp.
+    """The first packet of a connection, or its answer. Addresses are numbers; `protocol` is tcp, udp, sctp or icmp.
 
     `inport` and `outport` are names of switch ports, "" for none that ACLs may name.
     """
@@ -32,6 +32,8 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
     target: int = 0
     protocol: str = "tcp"
     port: int = 0
+    source_port: int = 40000
+    reply: bool = False
 
 
 class Sets(Protocol):
@@ -46,8 +48,8 @@ class Sets(Protocol):
 
 Test: TypeAlias = Callable[[Packet, Sets], bool]
 _TOKEN: Final = re.compile(r'\s*("[^"]*"|[$@][\w.]+|[\w.:]+(?:/[\w.:]+)?|==|!=|<=|>=|&&|\|\||[<>(){},!])')
-_EPHEMERAL: Final = 40000
-"""Source port of connections."""
+_ECHO: Final = {4: (8, 0), 6: (128, 129)}
+"""ICMP types of an echo request and of its reply."""
 _ORDER: Final[Mapping[str, Callable[[int, int], bool]]] = {
     "==": lambda a, b: a == b,
     "!=": lambda a, b: a != b,
@@ -174,8 +176,12 @@ class _Parser:
         protocol, _, end = name.partition(".")
         if protocol in ("tcp", "udp", "sctp") and end in ("src", "dst"):
             if end == "src":
-                return lambda packet: _EPHEMERAL if packet.protocol == protocol else None
+                return lambda packet: packet.source_port if packet.protocol == protocol else None
             return lambda packet: packet.port if packet.protocol == protocol else None
+        if protocol in ("icmp4", "icmp6") and end in ("type", "code"):
+            version = int(protocol[4])
+            echo = _ECHO[version] if end == "type" else (0, 0)
+            return lambda packet: echo[packet.reply] if (packet.protocol, packet.version) == ("icmp", version) else None
         if name == "flags.loopback":
             return lambda packet: 0  # who talks to itself is not asked about
         if name == "ip.proto":
@@ -186,6 +192,8 @@ class _Parser:
     def _predicate(self, name: str) -> Test:
         if name in ("ip", "arp", "tcp", "udp", "sctp", "icmp"):
             return lambda packet, sets: name in ("ip", packet.protocol)
+        if name in ("nd", "nd_ns", "nd_na", "nd_rs", "nd_ra"):
+            return lambda packet, sets: False
         if name in ("ip4", "ip6"):
             return lambda packet, sets: packet.version == int(name[2])
         if name in ("icmp4", "icmp6"):

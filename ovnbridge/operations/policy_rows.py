@@ -12,11 +12,13 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.nets import pod_nets
 from ovnbridge.compile.network_policy_sets import named_ports
-from ovnbridge.compile.workload import alive
+from ovnbridge.compile.workload import alive, holder
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Row
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import node_port_name, port_name
 from ovnbridge.model.ovn import Ref
@@ -32,6 +34,8 @@ class End(msgspec.Struct, frozen=True):
     switch: str = ""
     ports: tuple[tuple[str, int], ...] = ()
     """Protocol and number of what its containers say that they serve."""
+    node: str = ""
+    """The node that it is, or that it runs on."""
 
     def address(self, version: int) -> str:
         """Its address of a family, or ""."""
@@ -59,6 +63,7 @@ class Reach:
 
     def __init__(self, engine: Engine) -> None:
         self._desired, self._world = engine.desired, engine.world
+        self._reader = Reader(engine)
         self._ports: dict[str, Set[str]] = {}
         self._addresses: dict[str, tuple[Set[int], list[tuple[int, int]]]] = {}
         self._rows: dict[str, list[Row]] = {}
@@ -71,6 +76,17 @@ class Reach:
         for group in self._rows:
             for port in self.ports(group):
                 self._of_port.setdefault(port, []).append(group)
+        self._everywhere: dict[str, list[Row]] = {}
+        """By switch, the ACLs of port groups that name no port: OVN applies them wherever the group has a port."""
+        self._tracking: set[str] = set()
+        for place, rows in self._rows.items():
+            ports = (self._desired.row("Logical_Switch_Port", port) for port in self.ports(place))
+            switches = {str(row.parent.key) for row in ports if row is not None and row.parent is not None}
+            general = [row for row in rows if "port == @" not in str(row.columns["match"])]
+            for switch in switches:
+                self._everywhere.setdefault(switch, []).extend(general)
+            if any(row.columns["action"] == "allow-related" for row in rows):
+                self._tracking |= {place, *switches}
         self._stages: dict[tuple[str, str, str, bool], list[Row]] = {}
 
     # -- policy_match.Sets
@@ -126,16 +142,18 @@ class Reach:
                 yield end
 
     def pod(self, key: str) -> End | None:
-        """A pod's primary network, None when it has no port in OVN."""
+        """A pod's first network in OVN, None when it has no port in OVN."""
         pod = self._world.get("Pod", key)
         if not isinstance(pod, Pod) or pod.spec.host_network or not alive(pod):
             return None
-        port = port_name(pod.metadata.name, pod.metadata.namespace)
-        row = self._desired.row("Logical_Switch_Port", port)
+        name, nets = holder(self._reader, pod)[0], pod_nets(self._reader, pod)[0]
+        ports = (port_name(name, pod.metadata.namespace, net.provider) for net in nets)
+        row = next(filter(None, (self._desired.row("Logical_Switch_Port", port) for port in ports)), None)
         if row is None or row.parent is None:
             return None
+        port = str(row.key)
         serves = [(p.protocol.lower(), p.container_port) for c in pod.spec.containers or () for p in c.ports or ()]
-        return End(key, self.addresses_of(port), port, str(row.parent.key), tuple(serves))
+        return End(key, self.addresses_of(port), port, str(row.parent.key), tuple(serves), pod.spec.node_name)
 
     def node(self, name: str) -> End | None:
         """A node, as its pods see it."""
@@ -176,7 +194,7 @@ class Reach:
         last = Verdict(True)
         for direction, behind, where in _STAGES:
             end = source if direction == "from-lport" else target
-            row = self._decides(packet, end, direction, behind) if end.port else None
+            row = self.deciding(packet, end.switch, end.port, direction, behind=behind) if end.port else None
             if row is not None:
                 units = tuple(self._desired.units_of_row("ACL", row.key))
                 allowed = str(row.columns["action"]).startswith("allow")
@@ -185,9 +203,14 @@ class Reach:
                     return last
         return last
 
-    def _decides(self, packet: Packet, end: End, direction: str, behind: bool) -> Row | None:
+    def tracks(self, switch: str) -> bool:
+        """Whether an ACL turns connection tracking on for a switch."""
+        return switch in self._tracking
+
+    def deciding(self, packet: Packet, switch: str, port: str, direction: str, *, behind: bool) -> Row | None:
+        """The ACL that decides at a port, before or `behind` load balancing; None when none matches."""
         passed = -1
-        for row in self._stage(end, direction, behind):
+        for row in self._stage(switch, port, direction, behind):
             tier = int(str(row.columns["tier"]))
             if tier > passed and compiled(str(row.columns["match"]))(packet, self):
                 if row.columns["action"] != "pass":
@@ -195,18 +218,15 @@ class Reach:
                 passed = tier
         return None
 
-    def _stage(self, end: End, direction: str, behind: bool) -> list[Row]:
+    def _stage(self, switch: str, port: str, direction: str, behind: bool) -> list[Row]:
         """The rows of one stage for a port, in the order in which they are asked."""
-        key = (end.port, end.switch, direction, behind)
+        key = (port, switch, direction, behind)
         found = self._stages.get(key)
         if found is None:
-            places = [end.switch, *self._of_port.get(end.port, ())]
-            found = [
-                row
-                for place in places
-                for row in self._rows.get(place, ())
-                if row.columns["direction"] == direction and _behind(row) == behind
-            ]
+            places = [switch, *self._of_port.get(port, ())]
+            rows = [*(row for place in places for row in self._rows.get(place, ())), *self._everywhere.get(switch, ())]
+            unique = {row.key: row for row in rows}.values()
+            found = [row for row in unique if row.columns["direction"] == direction and _behind(row) == behind]
             found.sort(key=lambda row: (row.columns["tier"], -int(str(row.columns["priority"]))))
             self._stages[key] = found
         return found

@@ -1,7 +1,7 @@
 """`ovnbridge status`: one screen for the person called at night.
 
 What runs, what is not ready and why, addresses left, what changed last, what the databases lack. It reads what `doctor`
-reads; `screen` is pure. Exit status 0 when all is well, 2 when something needs attention.
+reads; `summary` and `lines` are pure. Exit status 0 when all is well, 2 when something needs attention.
 """
 
 from __future__ import annotations
@@ -15,8 +15,11 @@ import orjson
 
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import EVENT, POD
-from ovnbridge.operations.findings import Facts, Finding
+from ovnbridge.operations.doctor_pods import connected, lease_name
+from ovnbridge.operations.findings import Binding, Facts, Finding
 from ovnbridge.operations.inputs import InputError
 
 PARTS: Final = {
@@ -32,6 +35,7 @@ PARTS: Final = {
 }
 """Label `app` of what an installation runs, and what people call it."""
 _NECESSARY: Final = frozenset({"kube-ovn-controller", "kube-ovn-cni", "ovn-central", "ovs"})
+_SHOWN_NOTES: Final = ("not-observed", "probe-failed")
 _EVENTS: Final = 5
 _LINES: Final = 12
 _NEARLY_FULL: Final = 0.9
@@ -52,6 +56,39 @@ class Happened(msgspec.Struct, frozen=True):
     time: str
     about: str
     text: str
+
+
+class Count(msgspec.Struct, frozen=True):
+    """How many of some things work, and the names of the others."""
+
+    good: int
+    total: int
+    bad: tuple[str, ...]
+
+
+class Addresses(msgspec.Struct, frozen=True, rename="camel"):
+    """A subnet's addresses; a family that it lacks has None."""
+
+    used: int
+    free_v4: int | None
+    free_v6: int | None
+
+
+class Status(msgspec.Struct, frozen=True, kw_only=True):
+    """The result. `daemons` and `findings` are what needs attention; `southbound` says whether OVN SB was read."""
+
+    well: bool
+    parts: dict[str, Count]
+    nodes: Count
+    chassis: Count
+    probes: Count
+    pods: Count
+    subnets: dict[str, Addresses]
+    daemons: tuple[Daemon, ...]
+    findings: tuple[Finding, ...]
+    notes: tuple[Finding, ...]
+    warnings: tuple[Happened, ...]
+    southbound: bool
 
 
 def daemon(pod: Mapping[str, Any]) -> Daemon:
@@ -99,29 +136,69 @@ def _time(event: Mapping[str, Any]) -> str:
     return str(event.get("lastTimestamp") or event.get("eventTime") or event["metadata"]["creationTimestamp"])
 
 
+def summary(
+    facts: Facts, daemons: Sequence[Daemon], happened: Sequence[Happened], findings: Sequence[Finding]
+) -> Status:
+    """What the screen shows."""
+    wrong = (*_missing(daemons), *(d for d in daemons if d.problem))
+    told = tuple(finding for finding in findings if finding.severity != "note")
+    return Status(
+        well=not wrong and not told,
+        parts={name: _count({d.pod: not d.problem for d in daemons if d.part == part}) for part, name in PARTS.items()
+               if any(d.part == part for d in daemons)},
+        nodes=_count({name: _ready(node) for name, node in facts.all("Node").items()}),
+        chassis=_observed(facts, "agent", ("ovn-controller", "ovs")),
+        probes=_observed(facts, "pinger", ("cluster",)),
+        pods=_count(dict(_pods(facts))),
+        subnets={name: _addresses(usage) for name, usage in sorted(facts.usage.items())},
+        daemons=wrong,
+        findings=told,
+        notes=tuple(finding for finding in findings if finding.check in _SHOWN_NOTES and finding.severity == "note"),
+        warnings=tuple(happened),
+        southbound=facts.southbound is not None,
+    )  # fmt: skip
+
+
+def lines(status: Status) -> Iterator[str]:
+    """The screen."""
+    count = len(status.daemons) + len(status.findings)
+    yield (
+        "all is well" if status.well else "1 thing needs attention" if count == 1 else f"{count} things need attention"
+    )
+    yield ""
+    for name, part in status.parts.items():
+        yield f"{name:<14} {part.good} of {part.total} ready"
+    for name, found, what in (
+        ("nodes", status.nodes, "ready"),
+        ("chassis", status.chassis, "are seen to work"),
+        ("probes", status.probes, "nodes reach the API server, all nodes and all pingers"),
+        ("pods", status.pods, "have their network"),
+    ):
+        if found.total or name in ("nodes", "pods"):
+            others = f": not {abridged(found.bad)}" if found.bad else ""
+            yield f"{name:<14} {found.good} of {found.total} {what}{others}"
+    yield from [f"{'subnet':<14} {name}: {_free(usage)}" for name, usage in status.subnets.items()][:_LINES]
+    if not status.well:
+        yield from ("", "needs attention")
+        yield from (f"  {d.part} {d.pod or 'has no pod'} on {d.node or 'no node'}: {d.problem}" for d in status.daemons)
+        yield from (f"  {finding.text()}" for finding in status.findings[:_LINES])
+        if len(status.findings) > _LINES:
+            yield f"  … {len(status.findings) - _LINES} more: ovnbridge doctor"
+    if status.notes or not status.southbound:
+        yield from ("", "notes")
+        yield from (f"  {abridged(note.objects)}: {note.message}" for note in status.notes[:_LINES])
+        yield from () if status.southbound else ("  OVN SB was not read, so ports and chassis are not examined",)
+    if status.warnings:
+        yield from ("", "last warnings")
+        yield from (f"  {event.time} {event.about}: {event.text}" for event in status.warnings)
+
+
 def screen(
     facts: Facts, daemons: Sequence[Daemon], happened: Sequence[Happened], findings: Sequence[Finding]
 ) -> tuple[list[str], bool]:
     """The lines, and whether all is well."""
-    wrong = [*_missing(daemons), *(d for d in daemons if d.problem)]
-    told = [finding for finding in findings if finding.severity != "note"]
-    lines = ["all is well" if not wrong and not told else f"{len(wrong) + len(told)} things need attention", ""]
-    for part, name in PARTS.items():
-        mine = [d for d in daemons if d.part == part]
-        if mine:
-            lines.append(f"{name:<14} {sum(not d.problem for d in mine)} of {len(mine)} ready")
-    lines += _nodes(facts)
-    lines += [f"{'pods':<14} {_connected(facts)}"]
-    lines += [f"{'subnet':<14} {name}: {_free(usage)}" for name, usage in sorted(facts.usage.items())][:_LINES]
-    if wrong or told:
-        lines += ["", "needs attention"]
-        lines += [f"  {d.part} {d.pod or 'has no pod'} on {d.node or 'no node'}: {d.problem}" for d in wrong]
-        lines += [f"  {finding.text()}" for finding in told[:_LINES]]
-        lines += [f"  … {len(told) - _LINES} more: ovnbridge doctor"] if len(told) > _LINES else []
-    if happened:
-        lines += ["", "last warnings"]
-        lines += [f"  {event.time} {event.about}: {event.text}" for event in happened]
-    return lines, not wrong and not told
+    status = summary(facts, daemons, happened, findings)
+    return list(lines(status)), status.well
 
 
 def _missing(daemons: Iterable[Daemon]) -> Iterator[Daemon]:
@@ -131,29 +208,43 @@ def _missing(daemons: Iterable[Daemon]) -> Iterator[Daemon]:
         yield from (Daemon(part, "", "", "no pod exists") for part in PARTS if part in _NECESSARY - there)
 
 
-def _nodes(facts: Facts) -> Iterator[str]:
-    nodes = facts.all("Node").values()
-    bad = [
-        node.metadata.name
-        for node in nodes
-        if not any(c.type == "Ready" and c.status == "True" for c in node.status.conditions or ())
-    ]
-    yield f"{'nodes':<14} {len(nodes) - len(bad)} of {len(nodes)} ready{': not ' + ', '.join(bad) if bad else ''}"
+def _count(good: Mapping[str, bool]) -> Count:
+    return Count(sum(good.values()), len(good), tuple(sorted(name for name, fine in good.items() if not fine)))
 
 
-def _connected(facts: Facts) -> str:
-    pods = [pod for pod in facts.all("Pod").values() if not pod.spec.host_network and pod.status.phase != "Succeeded"]
-    given = sum(pod.metadata.annotation("ovn.kubernetes.io/allocated") == "true" for pod in pods)
-    return f"{given} of {len(pods)} have their network"
+def _ready(node: Node) -> bool:
+    return any(c.type == "Ready" and c.status == "True" for c in node.status.conditions or ())
 
 
-def _free(usage: SubnetUsage) -> str:
+def _observed(facts: Facts, role: str, subjects: Sequence[str]) -> Count:
+    """The nodes whose agent or pinger answers, and has nothing to say against these subjects."""
+    return _count(
+        {
+            one.node: not (one.refused or one.unknown or any(said.subject in subjects for said in one.observations))
+            for one in facts.observers
+            if one.role == role
+        }
+    )
+
+
+def _pods(facts: Facts) -> Iterator[tuple[str, bool]]:
+    """For each scheduled pod, whether the kubelet reports its address and OVN reports its port as up."""
+    for key, pod in connected(facts):
+        if pod.spec.node_name and not pod.metadata.deleting:
+            name = lease_name(facts, pod)
+            binding = facts.southbound.bindings.get(name, Binding()) if facts.southbound is not None else None
+            yield key, bool(pod.status.pod_ip) and (binding is None or name not in facts.ports() or binding.up)
+
+
+def _addresses(usage: SubnetUsage) -> Addresses:
+    four, six = usage.v4_available_range or usage.v4_using_range, usage.v6_available_range or usage.v6_using_range
+    return Addresses(usage.using, usage.v4_available if four else None, usage.v6_available if six else None)
+
+
+def _free(usage: Addresses) -> str:
     families = [
-        f"{free:,} {name} addresses free" + (" (nearly full)" if free < usage.using * (1 / _NEARLY_FULL - 1) else "")
-        for name, free, known in (
-            ("IPv4", usage.v4_available, usage.v4_available_range or usage.v4_using_range),
-            ("IPv6", usage.v6_available, usage.v6_available_range or usage.v6_using_range),
-        )
-        if known
+        f"{free:,} {name} addresses free" + (" (nearly full)" if free < usage.used * (1 / _NEARLY_FULL - 1) else "")
+        for name, free in (("IPv4", usage.free_v4), ("IPv6", usage.free_v6))
+        if free is not None
     ]
-    return f"{usage.using} used, {', '.join(families) or 'no addresses'}"
+    return f"{usage.used} used, {', '.join(families) or 'no addresses'}"

@@ -14,9 +14,9 @@ import sys
 import tarfile
 import tempfile
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 import orjson
@@ -30,6 +30,7 @@ from ovnbridge.operations.archive import FLAGS, MISSING, NB, OBJECTS, SB, scrubb
 from ovnbridge.operations.inputs import FLAGS_TOO, InputError
 from ovnbridge.operations.live import open_connection
 from ovnbridge.operations.status import PARTS
+from ovnbridge.output import Result, Runner, add_option, remark
 from ovnbridge.ovsdb.transport import TlsFiles
 
 _PAGE: Final = 500
@@ -37,9 +38,12 @@ _SECONDS: Final = 120.0
 """Time for one program or request."""
 _LOG_BYTES: Final = 20_000_000
 
-Runner: TypeAlias = Callable[
-    [Callable[[argparse.Namespace], Coroutine[Any, Any, int]]], Callable[[argparse.Namespace], int]
-]
+
+class Packed(msgspec.Struct, frozen=True):
+    """The result: the archive's file, and what could not be put into it."""
+
+    file: str
+    missing: list[str]
 
 
 class Sources(msgspec.Struct, frozen=True):
@@ -70,8 +74,11 @@ def add_command(
     parser.add_argument("--kubeconfig", default="", help="cluster to read")
     parser.add_argument("-n", "--namespace", default="kube-system", help="where ovnbridge is installed")
     parser.add_argument("--lines", type=int, default=5000, help="last lines of each log")
+    add_option(parser)
 
-    async def run(values: argparse.Namespace) -> int:
+    async def run(values: argparse.Namespace) -> Result[Packed]:
+        if values.file == "-" and values.output == "json":
+            raise InputError("-o - writes the archive to standard output: with --output json, give -o FILE")
         name = time.strftime("ovnbridge-sysdump-%Y%m%d-%H%M%S")
         with tempfile.TemporaryDirectory(prefix="ovnbridge-") as place:
             missing = await _Collector(Path(place), values, sources(values)).everything()
@@ -81,10 +88,8 @@ def add_command(
             except OSError as error:
                 raise InputError(f"{target}: {error.strerror}") from error
         for line in missing:
-            print(f"ovnbridge: not in the archive: {line}", file=sys.stderr)
-        if target != "-":
-            print(target)
-        return 0
+            remark(f"not in the archive: {line}")
+        return Result(Packed(target, missing), lambda packed: [packed.file] if packed.file != "-" else [])
 
     parser.set_defaults(run=runner(run))
 

@@ -1,309 +1,258 @@
-"""`ovnbridge trace`: what becomes of a packet, hop by hop, with the Kubernetes object behind each hop.
-
-The judge is `ovn-trace`, which reads OVN SB; its text is turned into hops here, and names of rows into objects by the
-dry-run state that `plan` and `explain` use. Pure but for the one call.
-"""
+"""OVN's part of `ovnbridge trace`: asks `ovn-trace`, and names the Kubernetes object behind each hop."""
 
 from __future__ import annotations
 
-import asyncio
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
-from ovnbridge.compile.lease import lease_of
-from ovnbridge.compile.options import service_cidrs
-from ovnbridge.compile.workload import holder
 from ovnbridge.controller import ControllerState
-from ovnbridge.engine.reader import Reader
-from ovnbridge.model import address
-from ovnbridge.model.crd.address import IP
-from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.kube import Pod, Service
-from ovnbridge.model.names import node_port_name, port_name, router_port_name
-from ovnbridge.model.service import cluster_addresses, outer_addresses
+from ovnbridge.model.names import abridged
+from ovnbridge.model.ovn import Key
+from ovnbridge.model.service import Backend
 from ovnbridge.operations.inputs import InputError
+from ovnbridge.operations.ovn_trace import BROADCAST, Hop, Packet, Step, ask, read
+from ovnbridge.operations.path import ITSELF, Flow, Leg, Path, Place, path_lines
+from ovnbridge.operations.path_node import backend_names
+from ovnbridge.operations.path_walk import service_name
+from ovnbridge.operations.policy_network import no_backend, nobody
+from ovnbridge.operations.topology import Port, Topology, parse_backends
+from ovnbridge.operations.trace_ends import first_flow, first_port, receiver, sender
 from ovnbridge.operations.words import unit_text
-from ovnbridge.ovsdb.transport import TlsFiles
 
-_SECONDS: Final = 20.0
-_HEAD: Final = re.compile(r'(ingress|egress)\(dp="([^"]+)", inport="([^"]+)"(?:, outport="([^"]+)")?\)')
-_STAGE: Final = re.compile(r"\s*\d+\. (\w+) \([^)]*\): (.*), priority (\d+), uuid (\w+)")
-_OUTPUT: Final = re.compile(r'/\* output to "([^"]+)", type "([^"]*)" \*/')
-_BACKEND: Final = re.compile(r"ct_lb\w*\(backends=([^;)]+)")
-_ENDPOINT: Final = re.compile(r"(\[[^]]+\]|[^,\s:]+):(\d+)")
-_STOPS: Final = re.compile(r"\b(drop|reject)\b")
-_TOLD: Final = ("lr_in_policy", "ls_in_acl", "ls_out_acl", "lr_in_ip_routing")
-"""Stages whose match says why a packet goes where it goes."""
-_OWN: Final = "a rule of OVN's own"
-_TRIVIAL: Final = frozenset({"1", "ip"})
+__all__ = ["Hop", "Packet", "Step", "Tracer", "ask", "read"]
 
-
-class Step(msgspec.Struct, frozen=True):
-    """A rule that decided something: its stage in OVN, its match and priority, and what it did."""
-
-    stage: str
-    match: str
-    priority: int
-    actions: str
+_BACKENDS: Final = re.compile(r"ct_lb\w*\(backends=([^;)]+)")
+_NEXT_HOP: Final = re.compile(r"\b(?:xx)?reg0 = ([0-9a-f]*[.:][0-9a-f.:]+|ip[46]\.dst);")
+_ASKS: Final = re.compile(r"\b(arp|nd_ns) ?\{")
+_REFUSES: Final = re.compile(r"\b(reject|tcp_reset|icmp4|icmp6|icmp4_error|icmp6_error|sctp_abort) ?\{")
+_BEFORE_BALANCING: Final = ("ls_in_acl", "ls_in_acl_eval", "ls_in_acl_action")
+_ACL_PRIORITY: Final = 1000
+"""What ovn-northd adds to the priority of an ACL."""
+_SOMEBODY: Final = "02:00:00:00:00:01"
+"""Stands for a MAC address on the physical network, which OVN does not know."""
+_MOST_BACKENDS: Final = 8
+"""Each one costs two runs of ovn-trace, and each run reads all of SB."""
 
 
-class Hop(msgspec.Struct, frozen=True):
-    """A packet in one switch or router."""
-
-    datapath: str
-    inport: str
-    steps: tuple[Step, ...]
-    outputs: tuple[tuple[str, str], ...]
-    """(port, type) that it left by."""
-
-    @property
-    def dropped(self) -> bool:
-        """Whether it ended here."""
-        return not self.outputs
-
-
-class Packet(msgspec.Struct, frozen=True, kw_only=True):
-    """What is sent: from a port of a switch, to an address."""
-
-    switch: str
-    port: str
-    source_mac: str
-    source: str
-    target_mac: str
-    target: str
-    protocol: str
-    target_port: int = 0
-
-    def flow(self) -> str:
-        """The packet in OVN's words."""
-        version = address.host_family(self.target)
-        start = f'inport == "{self.port}" && eth.src == {self.source_mac} && eth.dst == {self.target_mac}'
-        if self.protocol == "arp":
-            asks = f"arp.op == 1 && arp.sha == {self.source_mac} && arp.spa == {self.source}"
-            return f"{start} && {asks} && arp.tpa == {self.target}"
-        kind = {"icmp": "icmp4.type == 8" if version == 4 else "icmp6.type == 128"}.get(
-            self.protocol, f"{self.protocol}.src == 30000 && {self.protocol}.dst == {self.target_port}"
-        )
-        kind += " && tcp.flags == 2" if self.protocol == "tcp" else ""
-        ends = f"ip{version}.src == {self.source} && ip{version}.dst == {self.target}"
-        return f"{start} && ip.ttl == 64 && {ends} && {kind}"
-
-
-def read(text: str) -> list[Hop]:
-    """The hops in an answer of `ovn-trace --detailed`. Ingress and egress of one switch or router are one hop."""
-    hops: list[Hop] = []
-    for head, body in _sections(text):
-        direction, datapath, inport, _ = head.groups()
-        steps, outputs = tuple(_steps(body)), tuple(_OUTPUT.findall(body))
-        if direction == "egress" and hops and hops[-1].datapath == datapath:
-            before = hops.pop()
-            hops.append(Hop(datapath, before.inport, before.steps + steps, before.outputs + outputs))
-        else:
-            hops.append(Hop(datapath, inport, steps, outputs))
-    return hops
-
-
-def _sections(text: str) -> Iterator[tuple[re.Match[str], str]]:
-    heads = list(_HEAD.finditer(text))
-    for number, head in enumerate(heads):
-        end = heads[number + 1].start() if number + 1 < len(heads) else len(text)
-        yield head, text[head.end() : end]
-
-
-def _steps(body: str) -> Iterator[Step]:
-    found = list(_STAGE.finditer(body))
-    for number, stage in enumerate(found):
-        end = found[number + 1].start() if number + 1 < len(found) else len(body)
-        actions = " ".join(body[stage.end() : end].split())
-        yield Step(stage[1], stage[2], int(stage[3]), actions)
+def _not_connected(packet: Packet) -> str:
+    raise InputError("this tracer has no way to run ovn-trace")
 
 
 class Tracer:
-    """Finds the ends of a trace among the cluster's objects, and the objects behind its hops."""
+    """A `path.Network`. `run` returns the text of ovn-trace; `mac` replaces the destination MAC of the first packet."""
 
-    def __init__(self, state: ControllerState) -> None:
-        self._state = state
-        self._reader = Reader(state.engine)
+    def __init__(self, state: ControllerState, run: Callable[[Packet], str] = _not_connected, mac: str = "") -> None:
+        self.topology = Topology(state)
+        self.packets: list[Packet] = []
+        self.texts: list[str] = []
+        """What ovn-trace said of each of `packets`."""
+        self.limits: list[str] = []
+        self._state, self._run, self._mac = state, run, mac
 
     def packet(self, source: str, target: str, protocol: str, port: int) -> Packet:
-        """A packet from `[namespace/]pod` or `node//name` to an address, pod or node. Raises InputError."""
-        lease = self._lease(source)
-        to, found = self._target(target)
-        version = address.host_family(to)
-        own = lease.spec.v4_ip_address if version == 4 else lease.spec.v6_ip_address
-        if not own:
-            raise InputError(f"{source} has no IPv{version} address")
-        if protocol in ("tcp", "udp") and not port:
-            raise InputError(f"{protocol} needs a port")
-        return Packet(
-            switch=lease.spec.subnet,
-            port=lease.metadata.name,
-            source_mac=lease.spec.mac_address,
-            source=own,
-            target_mac=self._next_mac(lease.spec.subnet, to, found, protocol),
-            target=to,
-            protocol=protocol,
-            target_port=port,
-        )
-
-    def _lease(self, name: str) -> IP:
-        if name.startswith("node//"):
-            owner, what = node_port_name(name[6:]), f"node {name[6:]}"
-        else:
-            namespace, _, own = name.rpartition("/")
-            namespace = namespace or "default"
-            pod = self._reader.get(Pod, f"{namespace}/{own}")
-            # A virtual machine's port has the machine's name.
-            owner = port_name(holder(self._reader, pod)[0] if pod is not None else own, namespace)
-            what = f"pod {namespace}/{own}"
-        found = lease_of(self._reader, owner)
-        if found is None:
-            raise InputError(f"{what} has no address: `ovnbridge explain` says why")
-        return found
-
-    def _target(self, text: str) -> tuple[str, IP | None]:
-        if address.host_family(text) is None:
-            lease = self._lease(text)
-            return lease.spec.v4_ip_address or lease.spec.v6_ip_address, lease
-        leases = (lease_of(self._reader, key) for key in self._state.world.keys("IP"))
-        return text, next(
-            (one for one in leases if one and text in (one.spec.v4_ip_address, one.spec.v6_ip_address)), None
-        )
-
-    def _next_mac(self, switch: str, target: str, lease: IP | None, protocol: str) -> str:
-        """Whom the sender hands the packet to: the target itself in its own subnet, else the router."""
-        if protocol == "arp":
-            return "ff:ff:ff:ff:ff:ff"
-        if lease is not None and lease.spec.subnet == switch:
-            return lease.spec.mac_address
-        subnet = self._state.world.get("Subnet", switch)
-        port = router_port_name(subnet.spec.vpc, switch) if subnet is not None else ""
-        row = self._state.replica.find("Logical_Router_Port", port)
-        if row is None:
-            raise InputError(f"subnet {switch} has no router: what its pods send elsewhere is not OVN's to say")
-        return str(row.columns["mac"])
-
-    # -- objects behind rows -------------------------------------------------------------------------------------------
+        """The packet that `[namespace/]pod` or `node//name` sends into OVN. Raises InputError."""
+        start = sender(self.topology, source)
+        flow = first_flow(start, receiver(self.topology, target, protocol, port), protocol, port)
+        return self._packet(first_port(self.topology, start), flow)
 
     def lines(self, packet: Packet, hops: Sequence[Hop]) -> tuple[list[str], bool]:
-        """The verdict, then each hop; and whether the packet arrives."""
-        silent = "" if not hops or self._translated(hops) else self._nobody(packet)
-        lines = [f"UNANSWERED: {silent}" if silent else self._verdict(hops)]
-        lines += [f"  from {self._port(hops[0].inport)}"] if hops else []
-        for hop in hops:
-            kind = "subnet" if self._state.world.get("Subnet", hop.datapath) is not None else "vpc"
-            lines.append(f"  {kind} {hop.datapath}")
-            told = dict.fromkeys(self._told(step, packet) for step in hop.steps)
-            lines += [f"    {line}" for line in told if line]
-        return lines, not silent and bool(hops) and not hops[-1].dropped
+        """The verdict of one run of ovn-trace, then each hop; and whether the packet leaves OVN."""
+        leg = self._leg(Flow(packet.source, packet.target, packet.protocol, packet.target_port), hops)
+        path = Path(flow=leg.flow, verdict=leg.verdict, text=leg.text or f"to {leg.port}", places=leg.places)
+        return list(path_lines(str(self.topology.ports.get(packet.port, packet.port)), path)), path.arrives
 
-    def _verdict(self, hops: Sequence[Hop]) -> str:
-        """One line: where the packet arrives, or what stops it."""
+    def _packet(self, entry: Port, flow: Flow) -> Packet:
+        topology = self.topology
+        hop = topology.neighbour(entry.switch, flow.target)
+        if hop is None and not (entry.switch in topology.localnets and topology.on_link(entry.switch, flow.target)):
+            hop = topology.gateway(entry.switch)
+        found = BROADCAST if flow.protocol == "arp" else hop.mac if hop is not None else _SOMEBODY
+        return Packet(
+            switch=entry.switch,
+            port=entry.name,
+            source_mac=entry.mac or _SOMEBODY,
+            source=flow.source,
+            target_mac=self._mac if self._mac and not self.packets else found,
+            target=flow.target,
+            protocol=flow.protocol,
+            target_port=flow.port,
+            source_port=flow.source_port,
+            reply=flow.reply,
+        )
+
+    def _hops(self, packet: Packet) -> list[Hop]:
+        self.packets.append(packet)
+        self.texts.append(self._run(packet))
+        return read(self.texts[-1])
+
+    def carry(self, entry: Port, flow: Flow) -> list[Leg]:
+        """What becomes of a packet that enters at a port. Raises InputError."""
+        packet = self._packet(entry, flow)
+        hops = self._hops(packet)
+        leg = self._leg(flow, hops)
+        if flow.reply or _stopped_before_balancing(hops):
+            return [leg]
+        steps = (step for hop in hops for step in hop.steps)
+        picked = next((parse_backends(found[1]) for step in steps if (found := _BACKENDS.search(step.actions))), None)
+        vip = Backend(flow.target, flow.port)
+        # ovn-trace does not read Chassis_Template_Var, and so it skips load balancers with backends by node.
+        backends = picked or self.topology.balanced("Logical_Switch", entry.switch, entry.node, flow.protocol, vip)
+        if backends is None:
+            return [leg]
+        if not backends:
+            text = no_backend(vip, entry)
+            return [Leg(flow=flow, verdict="unanswered", text=text, places=leg.places[:1], because=(text,))]
+        if len(backends) > _MOST_BACKENDS:
+            self.limits.append(f"{_MOST_BACKENDS} of the {len(backends)} backends of {vip} were traced")
+        name = service_name(self.topology, flow)
+        names = backend_names(self.topology, backends, self.topology.vpc(entry.switch))
+        note = f"{f'Service {name}' if name else f'load balancer of {vip}'}: one of {names}"
+        first = leg if picked else None
+        legs = self._to_backends(entry, packet, flow, backends[:_MOST_BACKENDS], first, only=len(backends) == 1)
+        return [_noted(one, entry.switch, note) for one in legs]
+
+    def _to_backends(
+        self, entry: Port, packet: Packet, flow: Flow, backends: Iterable[Backend], first: Leg | None, *, only: bool
+    ) -> Iterator[Leg]:
+        """ovn-trace picks a backend at random. A packet with the backend's address takes the same way as that one."""
+        for backend in backends:
+            if entry.kind == "pod" and backend.address in entry.addresses:  # ovn-trace does not simulate hairpins
+                yield Leg(flow=flow.to(backend), port=entry, because=(ITSELF,))
+            elif first is not None and only:
+                yield replace(first, flow=flow.to(backend))
+            else:
+                hops = self._hops(replace(packet, target=backend.address, target_port=backend.port))
+                if not _stopped_before_balancing(hops):
+                    yield self._leg(flow.to(backend), hops)
+                    continue
+                # That ACL sees the Service's address in real packets, and it has let that address pass.
+                self.limits.append(
+                    f"an ACL of subnet {entry.switch} keeps ovn-trace from following the way to {backend}"
+                )
+                found = self._leg(flow.to(backend), hops) if first is None else first
+                there = found.port.addresses if found.port is not None and found.port.kind == "pod" else ()
+                yield replace(found, flow=flow.to(Backend(next(iter(there), backend.address), backend.port)))
+
+    # -- hops
+
+    def _leg(self, flow: Flow, hops: Sequence[Hop]) -> Leg:
+        """Where the packet ends. ovn-trace goes on with what OVN sends in its place, which is left out here."""
         if not hops:
-            return "DROPPED: OVN does not know the sender's port"
-        last = hops[-1]
-        if last.dropped:
-            why = f", {self._rule(last.steps[-1])}" if last.steps else ""
-            return f"DROPPED in {last.datapath}{why}"
-        ends = [self._port(port) for port, kind in last.outputs if kind != "patch"]
-        ends = [f"{end}, which sends it on" if end.startswith("node ") else end for end in ends]
-        return f"DELIVERED to {', '.join(ends) or last.datapath}"
+            text = "before it enters OVN, which does not know the sender's port: `ovnbridge doctor` says why"
+            return Leg(flow=flow, verdict="dropped", text=text)
+        leg, host = Leg(flow=flow), flow.target
+        for number, hop in enumerate(hops):
+            leg = replace(leg, places=(*leg.places, self._place(hop)))
+            for at, step in enumerate(hop.steps):
+                if found := _NEXT_HOP.search(step.actions):
+                    host = flow.target if found[1].endswith("dst") else found[1]
+                if step.stage == "lr_in_arp_request" and _ASKS.search(step.actions):
+                    return self._unresolved(leg, hops[number + 1 :], host)
+                if _REFUSES.search(step.actions):
+                    return self._dropped(leg, hop, hop.steps[: at + 1])
+                if step.stage == "lr_in_ip_input" and "<->" in step.actions:
+                    return replace(leg, text=f"to the router of vpc {hop.datapath}")
+            if hop.dropped:
+                return self._dropped(leg, hop, hop.steps)
+            ports = [self._port(name, hop.datapath) for name, kind in hop.outputs if kind not in ("patch", "l3gateway")]
+            if ports:
+                own = (port for port in ports if host in port.addresses)
+                return replace(leg, port=next(own, None) or min(ports, key=lambda port: port.kind != "localnet"))
+        return self._dropped(leg, hops[-1], hops[-1].steps)
 
-    @staticmethod
-    def _translated(hops: Sequence[Hop]) -> bool:
-        return any(_BACKEND.search(step.actions) for hop in hops for step in hop.steps)
+    def _unresolved(self, leg: Leg, rest: Sequence[Hop], host: str) -> Leg:
+        """A router asks for the MAC address of its next hop. Only the physical network may still answer."""
+        switch = rest[0].datapath if rest else ""
+        if switch in self.topology.localnets:
+            place = Place("subnet", switch, (f"the router asks the physical network for the MAC address of {host}",))
+            return replace(leg, port=self.topology.localnets[switch], places=(*leg.places, place))
+        return replace(
+            leg, verdict="unanswered", text=nobody(host, switch) if switch else f"nobody has the address {host}"
+        )
 
-    def _nobody(self, packet: Packet) -> str:
-        """Why there is nobody at an address of the cluster, though OVN forwards what is sent there; "" elsewhere."""
-        target, world = packet.target, self._state.world
-        if (service := self._service(target)) is not None:
-            ports = [f"{(port.protocol or 'TCP').lower()} {port.port}" for port in service.spec.ports or ()]
-            asked = f"{packet.protocol} {packet.target_port}"
-            name = f"Service {service.metadata.key}"
-            return f"{name} has no ready endpoint" if asked in ports else f"{name} serves {', '.join(ports)} only"
-        if any(address.contains(cidr, target) for cidr in service_cidrs(self._reader)):
-            return f"no Service has the address {target}"
-        if self._target(target)[1] is not None:
+    def _dropped(self, leg: Leg, hop: Hop, steps: Sequence[Step]) -> Leg:
+        # OVN with ACL tiers matches an ACL in one stage, and drops the packet in a later one.
+        ending = steps[-1].stage.removesuffix("_action") if steps else ""
+        stage = [step for step in steps if step.stage.removesuffix("_eval") in (ending, steps[-1].stage)]
+        rule = next(filter(None, (self._rule(hop, step) for step in reversed(stage))), "")
+        if rule.startswith("stopped"):
+            return replace(leg, verdict="dropped", text=f"in {hop.datapath}, {rule}", because=(rule,))
+        return replace(leg, verdict="dropped", text=f"in {hop.datapath}: {_own_reason(steps, leg.flow)}")
+
+    def _port(self, name: str, switch: str) -> Port:
+        return self.topology.ports.get(name) or Port(name, switch, "port")
+
+    def _place(self, hop: Hop) -> Place:
+        rules = tuple(dict.fromkeys(filter(None, (self._rule(hop, step) for step in hop.steps))))
+        return Place("vpc" if hop.steps and hop.steps[0].stage.startswith("lr_") else "subnet", hop.datapath, rules)
+
+    def _rule(self, hop: Hop, step: Step) -> str:
+        """What the ACL or router policy behind a logical flow does, and who wants it; "" for a flow of OVN's own."""
+        table = "ACL" if "_acl" in step.stage else "Logical_Router_Policy" if step.stage == "lr_in_policy" else ""
+        key = max(self._rows(table, hop.datapath, step), key=lambda key: len(str(key)), default=None) if table else None
+        row = self._state.replica.find(table, key) if key is not None else None
+        if key is None or row is None:
             return ""
-        for name in world.keys("Subnet"):
-            subnet = self._reader.get(Subnet, name)
-            if subnet is None or subnet.spec.vlan or target in address.split(subnet.spec.gateway):
-                continue
-            if any(address.contains(cidr, target) for cidr in address.split(subnet.spec.cidr_block) if cidr):
-                return f"nobody has the address {target} of subnet {name}"
-        return ""
+        owner = self._state.engine.desired.row_owner(table, key)
+        whose = unit_text(owner) if owner is not None else "a rule that no object asks for"
+        action = row.columns["action"]
+        does = "stopped" if action in ("drop", "reject") else "allowed" if table == "ACL" else "sent on"
+        return f"{'passed on' if action == 'pass' else does} by {whose}: {row.columns['match']}"
 
-    def _service(self, target: str) -> Service | None:
-        found = (self._reader.get(Service, key) for key in self._state.world.keys("Service"))
-        return next((one for one in found if one is not None and target in _addresses(one)), None)
+    def _rows(self, table: str, datapath: str, step: Step) -> Iterator[Key]:
+        """The rows that a logical flow may come from. Other switches and routers may have rows with the same match."""
+        direction = "from-lport" if step.stage.startswith("ls_in") else "to-lport"
+        replica = self._state.replica
+        if table != "ACL":
+            yield (datapath, step.priority, step.match)
+            return
+        for key in replica.keys(table):
+            same = (key[1], key[2]) == (direction, step.priority - _ACL_PRIORITY) and f"({key[3]})" in f"({step.match})"
+            if same and (key[0] == datapath or replica.find("Logical_Switch", str(key[0])) is None):
+                yield key
 
-    def _port(self, name: str) -> str:
-        row = self._state.replica.find("Logical_Switch_Port", name)
-        ids: dict[str, Any] = row.columns.get("external_ids") or {} if row is not None else {}
-        if ids.get("pod"):
-            return f"pod {ids['pod']}"
-        if name.startswith(node_port_name("")) and self._state.world.get("Node", name[len(node_port_name("")) :]):
-            return f"node {name[len(node_port_name('')) :]}"
-        if name.startswith("localnet."):
-            return "the physical network"
-        return f"port {name}"
+    # -- ARP
 
-    def _told(self, step: Step, packet: Packet) -> str:
-        if found := _BACKEND.search(step.actions):
-            service = self._service(packet.target)
-            name = f"Service {service.metadata.key}" if service is not None else f"load balancer of {packet.target}"
-            return f"{name}: one of {', '.join(map(self._backend, _ENDPOINT.findall(found[1])))}"
-        if step.stage in _TOLD and step.match not in _TRIVIAL and step.priority > 1:
-            told = self._rule(step)
-            return "" if _OWN in told else told
-        return ""
-
-    def _backend(self, endpoint: tuple[str, str]) -> str:
-        """A pod by its name, anything else by its address."""
-        host, port = endpoint[0].strip("[]"), endpoint[1]
-        lease = self._target(host)[1]
-        return f"pod {lease.spec.namespace}/{lease.spec.pod_name}" if lease is not None else f"{host} port {port}"
-
-    def _rule(self, step: Step) -> str:
-        """What a rule does and who wants it, by the NB row that it comes from, and its match."""
-        table, place = ("ACL", -2) if "acl" in step.stage else ("Logical_Router_Policy", -1)
-        longest, whose = 0, _OWN
-        for key in self._state.replica.keys(table):
-            match = str(key[place])
-            if longest < len(match) and match in step.match:
-                owner = self._state.engine.desired.row_owner(table, key)
-                longest, whose = len(match), unit_text(owner) if owner is not None else "a rule that is not ovnbridge's"
-        stops = _STOPS.search(step.actions) is not None
-        does = "stopped by" if stops else "allowed by" if "acl" in step.stage else "sent on by"
-        return f"{does} {whose}: {step.match}"
+    def arp(self, entry: Port, flow: Flow) -> Path:
+        """What becomes of an ARP request or reply. Raises InputError."""
+        hops = self._hops(self._packet(entry, flow))
+        if not hops or hops[0].dropped:
+            leg = self._leg(flow, hops[:1])
+            return Path(flow=flow, verdict="dropped", text=leg.text, places=leg.places)
+        path, topology = Path(flow=flow, places=(self._place(hops[0]),)), self.topology
+        answering = next((hop for hop in hops for step in hop.steps if "arp.op = 2" in step.actions), None)
+        if answering is not None:
+            owner = topology.neighbour(entry.switch, flow.target)
+            whom = owner if isinstance(owner, Port) else f"the router of vpc {topology.vpc(entry.switch)}"
+            return replace(path, text=f"to OVN, which answers for {whom}")
+        ports = [self._port(name, entry.switch) for name, _ in hops[0].outputs]
+        owners = [port for port in ports if flow.target in port.addresses or port.kind == "localnet"]
+        if not owners and not flow.reply:
+            return path.stopped("unanswered", nobody(flow.target, entry.switch))
+        return replace(path, text=f"to {abridged([str(port) for port in owners or ports])}")
 
 
-def _addresses(service: Service) -> tuple[str, ...]:
-    return (*cluster_addresses(service), *outer_addresses(service))
+def _stopped_before_balancing(hops: Sequence[Hop]) -> bool:
+    return not hops or (hops[0].dropped and (not hops[0].steps or hops[0].steps[-1].stage in _BEFORE_BALANCING))
 
 
-async def ask(remotes: Iterable[str], tls: TlsFiles, packet: Packet) -> str:
-    """The answer of ovn-trace. Raises InputError."""
-    remote = ",".join(remotes)
-    command = ("ovn-trace", f"--db={remote}", *tls.arguments(remote), "--no-leader-only", "--ct=new")
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *command, *["--ct=new"] * 3, packet.switch, packet.flow(),
-            stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
-        )  # fmt: skip
-    except FileNotFoundError as error:
-        raise InputError(
-            "ovn-trace is not installed here: run this in a pod of ovnbridge (kubectl ko trace)"
-        ) from error
-    try:
-        async with asyncio.timeout(_SECONDS):
-            output, errors = await process.communicate()
-    except TimeoutError:
-        process.kill()
-        raise InputError("ovn-trace does not get an answer from OVN SB") from None
-    if process.returncode:
-        raise InputError(f"ovn-trace: {errors.decode(errors='replace').strip()}")
-    return output.decode(errors="replace")
+def _noted(leg: Leg, switch: str, note: str) -> Leg:
+    first, *rest = leg.places or (Place("subnet", switch),)
+    return replace(leg, places=(replace(first, notes=(note, *first.notes)), *rest))
+
+
+def _own_reason(steps: Sequence[Step], flow: Flow) -> str:
+    """Why one of OVN's own flows drops a packet."""
+    stage = steps[-1].stage if steps else ""
+    if "port_sec" in stage:
+        return "port security does not allow these addresses at the port"
+    if stage in ("ls_in_l2_lkup", "ls_in_l2_unknown"):
+        return "no port has the destination MAC address"
+    if stage.startswith("lr_in_ip_routing"):
+        return f"no route to {flow.target}"
+    if stage == "lr_in_ip_input":
+        return f"the router does not forward packets for {flow.target}"
+    return f"by OVN's stage {stage}: {steps[-1].match}" if steps else "no logical flow matches"

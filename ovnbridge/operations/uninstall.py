@@ -14,10 +14,13 @@ import argparse
 import asyncio
 import os
 import posixpath
+import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
+
+import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import (
@@ -33,6 +36,7 @@ from ovnbridge.model.resource import (
     Resource,
 )
 from ovnbridge.node.tunnel_keys import KEYS
+from ovnbridge.output import FAILED, Result, add_option, show
 
 GROUP: Final = "kubeovn.io"
 CLEANER: Final = "ovnbridge-uninstall"
@@ -345,37 +349,51 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser])
     parser.add_argument("--node", action="store_true", help="clean the machine that this runs on, and nothing else")
     parser.add_argument("--cni-conf-dir", type=Path, default=Path("/etc/cni/net.d"))
     parser.add_argument("--cni-bin-dir", type=Path, default=Path("/opt/cni/bin"))
+    add_option(parser)
     parser.set_defaults(run=_run)
 
 
+class Outcome(msgspec.Struct, frozen=True):
+    """The result: whether all is done, the steps that were taken, and the last words."""
+
+    done: bool
+    steps: list[str]
+    message: str = ""
+
+
 def _run(values: argparse.Namespace) -> int:
+    steps: list[str] = []
+
+    def tell(step: str) -> None:
+        """Steps take minutes, so each is told at once."""
+        steps.append(step)
+        print(step, file=sys.stderr if values.output == "json" else sys.stdout)
+
     if values.node:
         from ovnbridge.node.uninstall import clean_node, clean_rules
 
-        done = clean_rules() if values.keep_pods else clean_node(values.cni_conf_dir, values.cni_bin_dir)
-        for line in done:
-            print(line)
-        return 0
-    if not values.yes:
+        for step in clean_rules() if values.keep_pods else clean_node(values.cni_conf_dir, values.cni_bin_dir):
+            tell(step)
+        done, message = True, ""
+    elif not values.yes:
         what = "no pod can start until it is installed again" if values.keep_pods else "with all subnets and addresses"
-        print(f"This takes the network off the cluster, {what}. Say --yes to do it.")
-        return 1
-    return asyncio.run(_uninstall(values))
+        done, message = False, f"This takes the network off the cluster, {what}. Say --yes to do it."
+    else:
+        done, message = asyncio.run(_uninstall(values, tell))
+    result = Result(Outcome(done, steps, message), lambda outcome: outcome.message.splitlines(), 0 if done else FAILED)
+    return show(result, values.output)
 
 
-async def _uninstall(values: argparse.Namespace) -> int:
+async def _uninstall(values: argparse.Namespace, tell: Callable[[str], None]) -> tuple[bool, str]:
     try:
         connection = await Connection.open(kubeconfig=values.kubeconfig or None)
         try:
-            uninstaller = Uninstaller(connection, values.namespace, print)
+            uninstaller = Uninstaller(connection, values.namespace, tell)
             await (uninstaller.hand_over() if values.keep_pods else uninstaller.run())
         finally:
             await connection.close()
     except (ApiError, TimeoutError) as error:
-        print(f"ovnbridge uninstall: {error}\nRun it again when that is mended: it does what is left.")
-        return 1
+        return False, f"ovnbridge uninstall: {error}\nRun it again when that is mended: it does what is left."
     if values.keep_pods:
-        print("ready for ovnbridge or Kube-OVN to be installed; until then no pod can start")
-    else:
-        print("nothing is left; pods that need a network have to be restarted with the next one")
-    return 0
+        return True, "ready for ovnbridge or Kube-OVN to be installed; until then no pod can start"
+    return True, "nothing is left; pods that need a network have to be restarted with the next one"

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from ovnbridge import output
 from ovnbridge.ovn import central, node, operate
 from ovnbridge.ovn.databases import DATABASES
 from ovnbridge.ovn.supervise import Supervisor
@@ -37,6 +38,11 @@ def _fill(parser: argparse.ArgumentParser) -> None:
         part.set_defaults(run=lambda values: _told(run, values))
         return part
 
+    def ask(name: str, help: str, run: Callable[[argparse.Namespace], output.Result[Any]]) -> argparse.ArgumentParser:
+        part = add(name, help, lambda values: output.show(run(values), values.output))
+        output.add_option(part)
+        return part
+
     def add_database(part: argparse.ArgumentParser) -> None:
         part.add_argument("database", choices=sorted(DATABASES), help="nb: what is wanted; sb: what nodes are told")
 
@@ -46,15 +52,15 @@ def _fill(parser: argparse.ArgumentParser) -> None:
     add("switch-db", "run Open vSwitch's database", lambda _: Supervisor(node.database_command).run())
     add("switch", "run ovs-vswitchd", lambda _: node.Switch().run())
     add("controller", "run ovn-controller", lambda _: node.OvnController().run())
-    add("status", "what the databases and their clusters are doing", lambda _: operate.show_status())
+    ask("status", "what the databases and their clusters are doing", lambda _: operate.status())
     file = "file of the backup"
-    backup = add("backup", "write a database to a file", lambda v: operate.back_up(DATABASES[v.database], v.file))
-    restore = add("restore", "replace a database by a backup", lambda v: operate.restore(DATABASES[v.database], v.file))
+    backup = ask("backup", "write a database to a file", lambda v: operate.back_up(DATABASES[v.database], v.file))
+    restore = ask("restore", "replace a database by a backup", lambda v: operate.restore(DATABASES[v.database], v.file))
     for part in (backup, restore):
         add_database(part)
         part.add_argument("file", type=Path, help=file)
     text = "found a new cluster from this member's data, when the old one will never have a quorum again"
-    add_database(add("recover", text, lambda v: operate.recover(DATABASES[v.database])))
+    add_database(ask("recover", text, lambda v: operate.recover(DATABASES[v.database])))
 
 
 def _told(run: Callable[[argparse.Namespace], int | None], values: argparse.Namespace) -> int:

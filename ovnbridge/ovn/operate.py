@@ -6,10 +6,12 @@ import json
 import os
 import subprocess
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from ovnbridge.output import Result, show
 from ovnbridge.ovn import raft, store
 from ovnbridge.ovn.databases import DATABASES, Database
 from ovnbridge.ovn.members import latest, own_address
@@ -20,27 +22,60 @@ _NOT_COMPARED: Final = frozenset({"Connection", "SSL"})
 """Tables that a server changes by itself."""
 
 
+@dataclass(frozen=True)
+class ServerState:
+    """What `ovn status` says of one database. `members` maps each address of its cluster to what is known of it."""
+
+    database: str
+    healthy: bool
+    state: str
+    members: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Copied:
+    """The result of a backup or a restore."""
+
+    database: str
+    file: str
+    rows: int
+
+
+@dataclass(frozen=True)
+class Recovering:
+    """The result of a recovery that was asked for."""
+
+    database: str
+
+
+def status() -> Result[list[ServerState]]:
+    """What each database's server and its cluster are doing; exit status 1 if something is not as it should be."""
+    found = [_status(database) for database in DATABASES.values()]
+    return Result(found, _status_lines, 0 if all(one.healthy for one in found) else 1)
+
+
+def _status_lines(found: list[ServerState]) -> Iterator[str]:
+    for one in found:
+        yield f"{one.database}: {one.state}"
+        yield from (f"  {address:<15} {text}" for address, text in one.members.items())
+
+
 def show_status() -> int:
-    """Print what each database's server and its cluster are doing; 1 if something is not as it should be."""
-    healthy = True
-    for database in DATABASES.values():
-        lines, fine = _status(database)
-        print(f"{database.name}: {lines[0]}", *(f"  {line}" for line in lines[1:]), sep="\n")
-        healthy &= fine
-    return 0 if healthy else 1
+    """Print `status`. Returns its exit status."""
+    return show(status(), "text")
 
 
-def _status(database: Database) -> tuple[list[str], bool]:
+def _status(database: Database) -> ServerState:
     if not database.control.exists():
-        return [f"no server runs here ({database.control} is missing)"], False
+        return ServerState(database.name, False, f"no server runs here ({database.control} is missing)")
     if not store.clustered(database.file):
-        return [f"one server, {database.file.stat().st_size >> 10} KiB in {database.file}"], True
-    status = raft.status(database)
-    listed = {raft.host(server.address): server for server in status.servers}
-    lines = [f"{address:<15} {_heard(server, status)}" for address, server in listed.items()]
-    missing = [address for address in latest(()) if address not in listed]
-    lines += [f"{address:<15} has not joined" for address in missing]
-    return [f"{status.state}, {status.role}", *lines], status.member and not missing
+        return ServerState(
+            database.name, True, f"one server, {database.file.stat().st_size >> 10} KiB in {database.file}"
+        )
+    found = raft.status(database)
+    members = {raft.host(server.address): _heard(server, found) for server in found.servers}
+    missing = {address: "has not joined" for address in latest(()) if address not in members}
+    return ServerState(database.name, found.member and not missing, f"{found.state}, {found.role}", members | missing)
 
 
 def _heard(server: raft.Server, status: raft.Status) -> str:
@@ -51,7 +86,7 @@ def _heard(server: raft.Server, status: raft.Status) -> str:
     return "silent" if server.silent == float("inf") else f"heard {server.silent:.1f} s ago"
 
 
-def back_up(database: Database, file: Path) -> None:
+def back_up(database: Database, file: Path) -> Result[Copied]:
     """Write all of a database to a file, which appears whole or not at all. Raises ToolError."""
     command = ["ovsdb-client", f"--timeout={_SECONDS}", "backup", f"unix:{database.socket}", database.name]
     with tempfile.NamedTemporaryFile(dir=file.resolve().parent, prefix=f".{file.name}.", delete=False) as new:
@@ -63,10 +98,11 @@ def back_up(database: Database, file: Path) -> None:
         except ToolError:
             os.unlink(new.name)
             raise
-    print(f"{file}: {sum(rows.values())} rows of {database.name}")
+    copied = Copied(database.name, str(file), sum(rows.values()))
+    return Result(copied, lambda done: [f"{done.file}: {done.rows} rows of {done.database}"])
 
 
-def restore(database: Database, file: Path) -> None:
+def restore(database: Database, file: Path) -> Result[Copied]:
     """Replace all of a database by a backup in one transaction, while everything runs. Raises ToolError."""
     if (name := run("ovsdb-tool", "db-name", file)) != database.name:
         raise ToolError(f"{file} is a backup of {name}, not of {database.name}")
@@ -78,7 +114,8 @@ def restore(database: Database, file: Path) -> None:
     wrong = [table for table, rows in wanted.items() if rows != found[table] and table not in _NOT_COMPARED]
     if wrong:
         raise ToolError(f"{', '.join(wrong)} differ from the backup already: ovnbridge or northd has written since")
-    print(f"{database.name}: {sum(wanted.values())} rows restored and compared")
+    copied = Copied(database.name, str(file), sum(wanted.values()))
+    return Result(copied, lambda done: [f"{done.database}: {done.rows} rows restored and compared"])
 
 
 def _transfer(command: list[str], **files: object) -> None:
@@ -104,11 +141,12 @@ def _count(database: Database, tables: list[str], ask: Callable[[str], str]) -> 
     return {table: len(answer["rows"]) for table, answer in zip(tables, answers, strict=True)}
 
 
-def recover(database: Database) -> None:
+def recover(database: Database) -> Result[Recovering]:
     """Let this member found a new cluster from what it has; others that come back join it. Raises ToolError."""
     if not store.clustered(database.file):
         raise ToolError(f"{database.file} is no cluster member's: there is nothing to recover")
     if any(one.connected for one in raft.ask(database, [own_address()])):
         raise ToolError("this member is part of a quorum: the cluster works")
     store.recovery_asked(database).touch()
-    print(f"{database.name}: its server starts anew within seconds; see `ovnbridge ovn status`")
+    told = "its server starts anew within seconds; see `ovnbridge ovn status`"
+    return Result(Recovering(database.name), lambda done: [f"{done.database}: {told}"])

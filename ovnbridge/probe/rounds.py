@@ -54,6 +54,8 @@ class Prober:
         self._here = here
         self._metrics = metrics
         self._api_server = api_server
+        self.unreached: list[str] = []
+        """The failures of the last round that concern the API server, other pingers and nodes."""
 
     async def round(self, plan: Plan, *, spread: float = _SPREAD) -> list[str]:
         """All questions of a plan; what got no answer, in words."""
@@ -66,6 +68,7 @@ class Prober:
             self._each(plan.external, self._external, spread),
             self._each((*plan.ports, *plan.check_ports), self._port, spread),
         )
+        self.unreached = [*found[0], *found[3], *found[4]]
         return [problem for problems in found for problem in problems]
 
     async def _each(self, things: Sequence[T], ask: Callable[[T], Awaitable[str]], spread: float) -> list[str]:

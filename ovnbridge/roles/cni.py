@@ -18,7 +18,7 @@ from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import NODE, POD, SUBNET
-from ovnbridge.node import install, traffic
+from ovnbridge.node import daemons, install, traffic
 from ovnbridge.node.agent import Agent, AgentOptions
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
@@ -27,6 +27,7 @@ from ovnbridge.node.ledger import Ledger
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.switch_keeper import COLUMNS
+from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.ovsdb import exchange_observer
 from ovnbridge.ovsdb.client import Database
@@ -92,6 +93,12 @@ class CniRole:
     ) -> None:
         shared.health.live("cni", agent.alive)
         shared.health.ready("cni", agent.not_ready)
+
+        async def observe() -> list[Observation]:
+            found = await daemons.observe(daemons.run_directories(ovs_remote(settings.ovs_socket)))
+            return [*found, Observation("agent", problem)] if (problem := agent.not_ready()) else found
+
+        shared.health.observer(observe)
         shared.health.before_scrape(lambda: traffic.publish(agent.machine, shared.health.metrics))
         shared.health.action("rows", agent.machine.report, refusal="ask on the node itself: ovnbridge plan --node")
         if settings.pprof_port:

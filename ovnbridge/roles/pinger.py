@@ -20,6 +20,7 @@ from ovnbridge.model.resource import DAEMON_SET, NODE, POD
 from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.monitor.ovs import COLUMNS, SwitchMonitor
 from ovnbridge.monitor.query import select
+from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
@@ -89,6 +90,7 @@ class Pinger:
         self._local: Database | None = None
         self._switch: SwitchMonitor | None = None
         self._rounds = 0
+        self._last: list[Observation] = []
 
     async def run(self) -> None:
         """Ask until cancelled; a job asks once."""
@@ -99,6 +101,7 @@ class Pinger:
         cache.want(NODE, Node, consistent=False)
         cache.want(POD, Pod, consistent=False, label_selector=selector, namespace=settings.pod_namespace)
         shared.health.ready("pinger", lambda: None if self._rounds else "no round has ended yet")
+        shared.health.observer(self._observed)
         async with asyncio.TaskGroup() as tasks:
             if settings.network_mode == "kube-ovn":
                 self._follow_switch(tasks)
@@ -114,6 +117,9 @@ class Pinger:
                 if settings.mode == _JOB:
                     self._end(problems)
                 await asyncio.sleep(settings.interval * random.uniform(0.9, 1.1))
+
+    async def _observed(self) -> list[Observation]:
+        return self._last
 
     def _end(self, problems: list[str]) -> None:
         for problem in problems:
@@ -140,6 +146,8 @@ class Pinger:
             prober.round(plan, spread=0.0 if self._settings.mode == _JOB else 1.0), self._look_at_switch()
         )
         self._rounds += 1
+        inside = {*switch, *prober.unreached}
+        self._last = [Observation("cluster" if text in inside else "other", text) for text in (*switch, *found)]
         for problem in (*switch, *found):
             log.warning("probe failed", problem=problem)
         return [*switch, *found]

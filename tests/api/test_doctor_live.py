@@ -81,8 +81,8 @@ async def test_doctor_and_fix(
 
     process = controller()
     try:
-        # No ovn-controller runs here, so the node has no chassis: that is all.
-        document = await until({"node-without-chassis"})
+        # No ovn-controller runs here, so the node has no chassis; and no ovn-northd, so its port has no binding.
+        document = await until({"node-without-chassis", "northd-behind"})
         assert document["examined"]["southbound"] is True
         status, document, err = await run("--fix", "--controller", url)
         assert status == 2, err
@@ -104,7 +104,7 @@ async def test_doctor_and_fix(
     assert url in err
     process = controller()
     try:
-        await until({"node-without-chassis"})
+        await until({"node-without-chassis", "northd-behind"})
         assert "gone.app" not in ovsdb.nbctl(northbound, "show")
     finally:
         process.terminate()

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import argparse
+import asyncio
 import json
 import sys
+from collections.abc import Iterator
+from importlib.metadata import entry_points
 
 import pytest
 from cluster_harness import ROOT, Cluster
 from ovnbridge_lab import Completed
 
+from ovnbridge.cli import main
+from tests.support.commands import python
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -174,3 +180,65 @@ async def test_one_screen(cluster: Cluster) -> None:
     said = await ovnbridge(cluster, "status", "--wait=30")
     assert said.stdout.startswith("all is well\n")
     assert "ovn-default" in said.stdout
+
+
+EVERY_COMMAND = """
+import contextlib, io, json, sys
+from ovnbridge.cli import main
+printed = []
+for words in json.loads(sys.argv[1]):
+    with contextlib.redirect_stdout(io.StringIO()) as out:
+        main([*words, "--output", "json"])
+    printed.append(out.getvalue())
+print(json.dumps(printed))
+"""
+WITHOUT_RESULT = {
+    *(f"ovn {daemon}" for daemon in ("db", "relay", "northd", "switch-db", "switch", "controller")),
+    *(f"lab {verb}" for verb in ("up", "down", "run", "load", "exec", "logs", "node", "outside", "kubectl")),
+}
+"""Commands that run other programs, and pass on what these print."""
+ON_DATABASE_FILES = {"ovn backup", "ovn restore", "ovn recover"}
+"""`tests/ovn/test_raft_members.py` reads their JSON."""
+
+
+def leaves(parser: argparse.ArgumentParser, name: str = "") -> Iterator[tuple[str, argparse.ArgumentParser]]:
+    groups = [action for action in parser._actions if isinstance(action, argparse._SubParsersAction)]
+    if not groups:
+        yield name, parser
+    for word, inner in groups[0].choices.items() if groups else ():
+        yield from leaves(inner, f"{name} {word}".strip())
+
+
+async def test_every_command_prints_json(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    lab = cluster.lab
+    pods = (await cluster.get("pod", "-n", "first-light"))["items"]
+    one, other = (f"first-light/{pod['metadata']['name']}" for pod in pods[:2])
+    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "none"}, "spec": {}}
+    (lab.directory / "policy.json").write_text(json.dumps(policy))
+    asked = {
+        "plan": ("", "operations"),
+        "explain": (f"pod {one}", "kind"),
+        "status": ("", "well"),
+        "doctor": ("", "findings"),
+        "trace": (f"{one} {other}", "arrives"),
+        "policy check": (f"{one} {other} 80", "allowed"),
+        "policy matrix": ("", "allowed"),
+        "policy diff": (f"-n first-light {lab.directory}/policy.json", "opens"),
+        "sysdump": (f"-o {lab.directory}/dump.tar.gz", "file"),
+        "uninstall": ("", "done"),  # without --yes
+        "ovn status": ("", "healthy"),
+    }
+    parser = argparse.ArgumentParser()
+    commands = parser.add_subparsers()
+    for point in entry_points(group="ovnbridge.commands"):
+        point.load()(commands)
+    with_json = {name for name, leaf in leaves(parser) if "--output" in leaf._option_string_actions}
+    assert with_json == dict(leaves(parser)).keys() - WITHOUT_RESULT == {*asked, *ON_DATABASE_FILES, "lab status"}
+    lines = [f"{name} {words}".split() for name, (words, _) in asked.items()]
+    done = await python(lab, "-c", EVERY_COMMAND, json.dumps(lines), timeout=180)
+    assert not done.returncode, done.stderr
+    for (name, (_, key)), text in zip(asked.items(), json.loads(done.stdout), strict=True):
+        found = json.loads(text)
+        assert key in (found[0] if isinstance(found, list) else found), name
+    assert await asyncio.to_thread(main, ["lab", "status", "--name", lab.options.name, "--output", "json"]) == 0
+    assert json.loads(capsys.readouterr().out)[0]["components"]

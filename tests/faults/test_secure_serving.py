@@ -13,7 +13,9 @@ import pytest
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.kube.guard import ACCESS_REVIEW, TOKEN_REVIEW
 from ovnbridge.model.resource import Resource
-from ovnbridge.observe.http import HealthServer
+from ovnbridge.observe.http import HealthServer, Observation
+from ovnbridge.operations import observers
+from ovnbridge.operations.findings import Observer
 from ovnbridge.roles import cni, controller, serving
 from ovnbridge.settings import parse
 from tests.support.ovsdb import free_port
@@ -99,3 +101,20 @@ def test_what_cannot_be_done_is_refused(role: Any, flags: list[str], message: st
     values, _ = parse(role.flags, [*flags, "--ovn-nb-addr=tcp:192.0.2.1:6641"], prog="test")
     said = "; ".join(role.problems(values))
     assert message in said if message else not said
+
+
+async def test_without_a_token_doctor_learns_what_fails_and_no_details() -> None:
+    shared, port = Shared(), free_port()
+
+    async def observe() -> list[Observation]:
+        return [Observation("cluster", "pod 10.16.0.9 on n-2 answered 0 of 3 pings")]
+
+    shared.health.observer(observe)
+    await serving.serve(settings("--secure-serving=true"), shared, port)  # type: ignore[arg-type]
+    try:
+        async with aiohttp.ClientSession() as session:
+            answer = await observers.ask(session, Observer("pinger", "n-1", f"127.0.0.1:{port}"))
+    finally:
+        await shared.health.close()
+    (found,) = answer.observations
+    assert (found.subject, "10.16.0.9" in found.text) == ("cluster", False)

@@ -5,6 +5,7 @@ What a user would do is done here: nothing, or the one command that the document
 
 from __future__ import annotations
 
+import json
 import random
 import subprocess
 from pathlib import Path
@@ -106,7 +107,10 @@ def test_quorum_lost_for_good_is_recovered_by_one_command(tmp_path: Path) -> Non
             member.cut_power()
             member.wipe()
         until("no quorum", lambda: not survivor.is_member())
-        until("it says so", lambda: survivor.ovn("recover", "nb").returncode == 0)
+        until(
+            "it says so",
+            lambda: '"database": "OVN_Northbound"' in survivor.ovn("recover", "nb", "--output=json").stdout,
+        )
         until("the survivor leads a cluster of its own", survivor.is_member)
         for member in lost:
             member.start()
@@ -185,8 +189,11 @@ def test_backup_and_verified_restore(tmp_path: Path) -> None:
         backup = tmp_path / "nb.backup"
         assert "rows of OVN_Northbound" in made[0].ovn("backup", "nb", str(backup)).stdout
         made.nbctl("ls-del", "a", "--", "ls-add", "c")
-        restored = made[0].ovn("restore", "nb", str(backup))
+        restored = made[0].ovn("restore", "nb", str(backup), "--output=json")
         assert restored.returncode == 0, restored.stderr
+        again = made[0].ovn("backup", "nb", str(backup), "--output=json")
+        assert json.loads(restored.stdout) == json.loads(again.stdout)
+        assert json.loads(again.stdout)["file"] == str(backup)
         assert made.switches() == {"a", "b"}
         backup.write_bytes(backup.read_bytes()[:5000])
         assert made[0].ovn("restore", "nb", str(backup)).returncode == 1

@@ -10,8 +10,9 @@ from typing import get_args
 import pytest
 
 from ovnbridge.ipam import SubnetUsage
+from ovnbridge.observe.http import Observation
 from ovnbridge.operations.doctor_checks import examine
-from ovnbridge.operations.findings import Binding, Check, DatabaseState, Entries, Planned
+from ovnbridge.operations.findings import Binding, Check, DatabaseState, Entries, Observer, Planned
 from tests.support.cluster import Json, ip, merged, node, subnet, vpc
 from tests.support.plant import Plant, port, running
 
@@ -225,8 +226,55 @@ def two_leaders(at: Plant) -> None:
     at.databases[2] = DatabaseState("OVN_Northbound", "tcp:3", True, True, True, True)
 
 
+def vip_keeps_subnet(at: Plant) -> None:
+    at.add(merged(subnet("old", cidrBlock="10.30.0.0/24"), DYING))
+    at.add({"kind": "Vip", "metadata": {"name": "v"}, "spec": {"subnet": "old"}})
+
+
+def not_translated(at: Plant) -> None:
+    del at.bindings["a.app"]
+
+
+def node_port_down(at: Plant) -> None:
+    at.bindings["node-n-1"] = Binding()
+
+
+def lags(at: Plant) -> None:
+    at.progress = {"c-1": 7, "c-2": 6}
+
+
+def dead_controller(at: Plant) -> None:
+    at.observers = [Observer("agent", "n-2", "", (Observation("ovn-controller", "it does not answer"),))]
+
+
+def dead_agent(at: Plant) -> None:
+    at.observers = [Observer("agent", "n-2", "192.168.0.2:10665", refused=True)]
+
+
+def filtered_agent(at: Plant) -> None:
+    at.observers = [Observer("agent", "n-2", "192.168.0.2:10665", unknown="no answer")]
+
+
+def lost_pings(at: Plant) -> None:
+    at.observers = [Observer("pinger", "n-1", "", (Observation("cluster", "node n-2 answered 0 of 3 pings"),))]
+
+
+def no_sandbox(at: Plant) -> None:
+    at.edit("Pod", "app/a", {"status": {"phase": "Pending"}})
+    at.pod_warnings = {"app/a": "PodNetworkWaiting: no answer from gateway", "app/b": "of before it ran"}
+
+
 A, B = "Pod app/a", "Pod app/b"
 DEFECTS: list[tuple[Callable[[Plant], None], str, tuple[str, ...], str]] = [
+    (vip_keeps_subnet, "stuck-deletion", ("Subnet old", "Vip v"), "waits for Vip v"),
+    (not_translated, "northd-behind", ("Logical_Switch_Port a.app",), "no binding in SB"),
+    (node_port_down, "port-down", ("Node n-1", "Port_Binding node-n-1"), "ovn0 is not up"),
+    (lags, "chassis-behind", ("Node n-2", "Chassis c-2"), "nb_cfg 7, this ovn-controller has processed 6"),
+    (dead_controller, "ovn-controller-disconnected", ("Node n-2",), "it does not answer"),
+    (dead_agent, "agent-not-ready", ("Node n-2",), "nothing listens on 192.168.0.2:10665"),
+    (filtered_agent, "not-observed", ("Node n-2",), "cannot be asked"),
+    (lost_pings, "probe-failed", ("Node n-1",), "answered 0 of 3"),
+    (no_sandbox, "pod-not-started", (A,), "no answer from gateway"),
     (
         other_annotation,
         "address-differs",
@@ -295,7 +343,7 @@ DEFECTS: list[tuple[Callable[[Plant], None], str, tuple[str, ...], str]] = [
         subnet_waits,
         "stuck-deletion",
         ("Subnet s", "IP a.app", "IP b.app"),
-        "waits for IP a.app, IP b.app it goes when their pods have ended and reservations are deleted; never delete",
+        "waits for IP a.app, IP b.app it goes when their pods have ended, and Vips and reservations are deleted",
     ),
     (vpc_waits, "stuck-deletion", ("Vpc old",), "will change it"),
     (silent, "database-unreachable", ("OVN_Northbound tcp:3",), "no answer"),
@@ -323,7 +371,7 @@ def test_a_defect_has_exactly_its_finding(
     (found,) = examine(at.facts())
     assert (found.check, found.objects) == (check, objects)
     assert words in f"{found.message} {found.action}"
-    assert (found.severity == "note") == check.startswith(("foreign-", "held-"))
+    assert (found.severity == "note") == check.startswith(("foreign-", "held-", "not-observed"))
 
 
 LEASE, PORT = "IP {}.app", "Logical_Switch_Port {}.app"
@@ -395,6 +443,7 @@ def test_what_shares_an_address_on_purpose() -> None:
     at.edit("Pod", "app/d", {"status": {"phase": "Failed"}, "spec": {"restartPolicy": "Never"}})
     at.ports["c.app"] = port("app/c", "10.20.0.6", switch="t")
     at.wanted.add(("Logical_Switch_Port", "c.app"))
+    at.bindings["c.app"] = Binding("c-1", True)
     assert examine(at.facts()) == []
 
 
@@ -432,6 +481,7 @@ def test_a_virtual_machines_lease_bears_its_name() -> None:
     at.add(launcher, merged(ip("app/vm", "s", "10.20.0.8"), {"spec": {"podType": "VirtualMachine"}}))
     at.ports["vm.app"] = port("app/vm", "10.20.0.8")
     at.wanted.add(("Logical_Switch_Port", "vm.app"))
+    at.bindings["vm.app"] = Binding("c-1", True)
     assert examine(at.facts()) == []
 
 

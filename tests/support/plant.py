@@ -9,7 +9,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.kinds import KINDS as CRDS
-from ovnbridge.operations.findings import Binding, DatabaseState, Entries, Facts, Planned, Southbound
+from ovnbridge.operations.findings import Binding, DatabaseState, Entries, Facts, Observer, Planned, Southbound
 from tests.support.cluster import Json, ip, key_of, merged, node, pod, subnet, vpc
 
 TYPES = {
@@ -58,6 +58,10 @@ class Plant:
         self.usage = {"s": SubnetUsage(2, 251, "", "", 0, "", "")}
         self.chassis = {"c-1": "n-1", "c-2": "n-2"}
         self.bindings = {"a.app": Binding("c-1", True), "b.app": Binding("c-2", True)}
+        self.bindings |= {"node-n-1": Binding("c-1", True), "node-n-2": Binding("c-2", True)}
+        self.progress = {"c-1": 7, "c-2": 7}
+        self.observers: list[Observer] = []
+        self.pod_warnings: dict[str, str] = {}
         self.warnings: dict[tuple[str, str], tuple[str, ...]] = {}
         self.unread: dict[str, int] = {}
         self.entries: list[Entries] = []
@@ -83,7 +87,9 @@ class Plant:
             wanted=frozenset(self.wanted),
             planned=tuple(self.planned),
             usage=self.usage,
-            southbound=Southbound(self.chassis, self.bindings),
+            southbound=Southbound(self.chassis, self.bindings, 7, self.progress),
+            observers=tuple(self.observers),
+            pod_warnings=self.pod_warnings,
             databases=tuple(self.databases),
             warnings=self.warnings,
             unread=self.unread,

@@ -131,6 +131,10 @@ class Ovn:
         quiet = ("-vconsole:off", f"--log-file={self._directory / f'{name}.log'}")
         self._processes.append(spawn(program, "--no-chdir", *quiet, f"--unixctl={control}", *arguments))
 
+    @property
+    def southbound_remote(self) -> str:
+        return f"unix:{self._path('sb')}"
+
     def _path(self, name: str) -> Path:
         return self._directory / f"{name}.sock"
 

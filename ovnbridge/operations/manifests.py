@@ -1,0 +1,112 @@
+"""Makes of an application's manifests the objects that a cluster would have after `kubectl apply`.
+
+Manifests name no namespace or one that they do not define, and they have workloads in place of pods.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Final, TypeAlias
+
+from ovnbridge.features import FEATURES
+
+Json: TypeAlias = dict[str, Any]
+_KINDS: Final = {kind.resource.kind: kind.resource for kind in FEATURES.kinds}
+_NAME_LABEL: Final = "kubernetes.io/metadata.name"
+
+
+def is_dump(objects: Iterable[Json]) -> bool:
+    """Whether objects come from a cluster: manifests have no nodes, no leases and no uids."""
+    return any(one.get("kind") in ("Node", "IP") or one.get("metadata", {}).get("uid") for one in objects)
+
+
+def is_read(found: Json) -> bool:
+    """Whether the controller reads objects of this kind. Other products have kinds of the same names."""
+    resource = _KINDS.get(str(found.get("kind")))
+    return resource is not None and _group(found, resource.api_version) == resource.group
+
+
+def kind_text(found: Json) -> str:
+    """The kind, with its group where the kind alone would mislead."""
+    kind = str(found.get("kind"))
+    return f"{kind}.{_group(found)}" if kind in _KINDS else kind
+
+
+def _group(found: Json, default: str = "") -> str:
+    return str(found.get("apiVersion") or default).rpartition("/")[0]
+
+
+def pod_of(found: Json, namespace: str = "default") -> Json | None:
+    """One pod of a workload, under the workload's name; None for other objects. Any kind with a pod template counts."""
+    template = _at(found, "spec", "template") or _at(found, "spec", "jobTemplate", "spec", "template")
+    if not isinstance(_at(template, "spec"), Mapping) or "metadata" not in found:
+        return None
+    given = _at(template, "metadata")
+    meta = {**(given if isinstance(given, Mapping) else {}), "name": found["metadata"]["name"]}
+    meta["namespace"] = found["metadata"].get("namespace") or namespace
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": template["spec"]}
+
+
+def _at(value: Any, *path: str) -> Any:
+    for name in path:
+        value = value.get(name) if isinstance(value, Mapping) else None
+    return value
+
+
+def applied(objects: Iterable[Json], namespace: str, warn: Callable[[str], None]) -> list[Json]:
+    """The objects, a pod for each workload and the namespaces that they need. `warn` is told what is left out.
+
+    Objects that name no namespace are in `namespace`. What a server has stored stays as it is.
+    """
+    lists, others = list[Json](), Counter[str]()
+    found: dict[tuple[str, str, str], Json] = {}
+    for one in objects:
+        if "metadata" not in one:
+            lists.append(one)
+        elif is_read(one) or pod_of(one) is not None:
+            _add(found, _placed(one, namespace), warn)
+        else:
+            others[kind_text(one)] += 1
+    if others:
+        counted = ", ".join(f"{count} {kind}" for kind, count in sorted(others.items()))
+        warn(f"objects of kinds that ovnbridge does not read: {counted}")
+    for one in list(found.values()):
+        if not one["metadata"].get("uid") and (pod := pod_of(one)) is not None:
+            if _key(pod) in found:  # workloads of two kinds may have one name
+                pod["metadata"]["name"] += f"-{str(one['kind']).lower()}"
+            found[_key(pod)] = pod
+    return [*lists, *(one for one in found.values() if one["kind"] != "Namespace"), *_namespaces(found)]
+
+
+def _placed(found: Json, namespace: str) -> Json:
+    resource = _KINDS.get(str(found["kind"]))
+    if found["metadata"].get("namespace") or (resource is not None and not resource.namespaced):
+        return found
+    return {**found, "metadata": {**found["metadata"], "namespace": namespace}}
+
+
+def _key(found: Json) -> tuple[str, str, str]:
+    return str(found["kind"]), str(found["metadata"].get("namespace") or ""), str(found["metadata"]["name"])
+
+
+def _add(found: dict[tuple[str, str, str], Json], one: Json, warn: Callable[[str], None]) -> None:
+    """Keep one definition of an object: the stored one, else the first. Patches of kustomize come after whole ones."""
+    key = _key(one)
+    known = found.setdefault(key, one)
+    if known == one:
+        return
+    found[key] = max(known, one, key=lambda it: (bool(it["metadata"].get("uid")), bool(_at(it, "spec", "selector"))))
+    if not found[key]["metadata"].get("uid"):
+        name = f"{key[0]} {'/'.join(filter(None, key[1:]))}"
+        warn(f"a further, different definition of {name}: give the directory of one variant, or render it first")
+
+
+def _namespaces(found: Mapping[tuple[str, str, str], Json]) -> Iterator[Json]:
+    """All namespaces, with the label that the API server gives each."""
+    names = {name if kind == "Namespace" else space for kind, space, name in found}
+    for name in sorted(names - {""}):
+        given = found.get(("Namespace", "", name)) or {"apiVersion": "v1", "kind": "Namespace", "metadata": {}}
+        labels = given["metadata"].get("labels") or {}
+        labels = {**labels, _NAME_LABEL: name} if isinstance(labels, Mapping) else labels
+        yield {**given, "metadata": {**given["metadata"], "name": name, "labels": labels}}

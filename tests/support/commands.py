@@ -1,0 +1,27 @@
+"""Runs Python on a lab's machine with the environment of the controller's pod, as `kubectl ko` does."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+
+from ovnbridge_lab import Completed, Lab
+from ovnbridge_lab.role_processes import network_flags
+
+from ovnbridge.settings import FLAGS_VARIABLE
+
+
+async def python(lab: Lab, *arguments: str, machine: str = "central", timeout: float = 90) -> Completed:
+    environment = {
+        "KUBECONFIG": lab.remote.paths.nodes_kubeconfig,
+        "OVN_NB_ADDR": lab.options.remotes(6641),
+        "OVN_SB_ADDR": lab.options.remotes(6642),
+        FLAGS_VARIABLE: shlex.join(network_flags(lab.options)),
+    }
+    settings = (f"{name}={value}" for name, value in environment.items())
+    return await lab.node_exec(machine, "env", *settings, sys.executable, *arguments, check=False, timeout=timeout)
+
+
+async def command(lab: Lab, *arguments: str, machine: str = "central") -> Completed:
+    """One of ovnbridge's commands."""
+    return await python(lab, "-m", "ovnbridge", *arguments, machine=machine)
