@@ -99,7 +99,9 @@ async def test_what_is_in_ovn_and_open_vswitch(cluster: Lab) -> None:
 
 async def test_where_packets_go(cluster: Lab) -> None:
     ((client, _),), ((web, address), *_) = await pods(cluster, "client"), await pods(cluster, "web")
-    assert (await ko(cluster, "trace", client, web, "tcp", "80")).startswith(f"DELIVERED to pod {web}\n")
+    traced = await ko(cluster, "trace", client, web, "tcp", "80")
+    assert traced.startswith(f"DELIVERED to pod {web}\n")
+    assert "Datapath actions: " in traced
     assert "ls_in_l2_lkup" in await ko(cluster, "ovn-trace", client, address, "tcp", "80")
     assert "nobody has the address 10.16.99.99" in await ko(cluster, "trace", client, "10.16.99.99", status=2)
     assert (await ko(cluster, "policy", "check", client, web, "80")).startswith("allowed: ")
@@ -117,7 +119,7 @@ async def test_probes_and_measurements(cluster: Lab) -> None:
     assert (await ko(cluster, "diagnose", "subnet", "ovn-default")).count("all is well") == 2
     said = await ko(cluster, "diagnose", "IPPorts", "tcp-172.30.0.10-6443,tcp-172.30.0.10-1")
     assert said.count("FAILED tcp 172.30.0.10 1 does not answer\n1 problem\n") == 2
-    measured = await ko(cluster, "perf", PERF_SECONDS="1", PERF_SIZES="64")
+    measured = await ko(cluster, "perf", "--delete-leaders", PERF_SECONDS="1", PERF_SIZES="64")
     assert len(re.findall(r"^64 +[\d.]+.?s +[\d.]+Mbits/sec +[\d.]+.?s ", measured, re.MULTILINE)) == 3
     assert len(re.findall(r"^64 +[\d.]+ms +[\d.]+% +[\d.]+Mbits/sec$", measured, re.MULTILINE)) == 2, measured
     recovered = re.findall(r"^(\w+): all members are ready \d+ s after", measured, re.MULTILINE)

@@ -150,3 +150,43 @@ def test_databases_that_joined_clusters_share(ko: Plugin, short: Path) -> None:
     finally:
         for server in servers:
             server.kill()
+
+
+RECORDING_KUBECTL = """#!/bin/sh
+echo "$*" >> {log}
+case $* in
+    *"ovnbridge trace"*) printf 'DROPPED in s\\nopenflow n web.app icmp,nw_ttl=64\\n'; exit 2 ;;
+    *"--columns=ofport"*) echo 7 ;;
+    *cluster/status*) echo "Role: leader" ;;
+    *ovn-northd.ctl*) echo "Status: active" ;;
+    *" apply "*) cat > /dev/null ;;
+    *" get "* | "get "*) echo one ;;
+esac
+"""
+
+
+@pytest.fixture
+def recorded(short: Path) -> tuple[Plugin, Path]:
+    """The plug-in on a kubectl that writes down its arguments, and the file with them."""
+    ko = Plugin(short, short / "no-kubeconfig")
+    ko.program("kubectl", RECORDING_KUBECTL.format(log=short / "calls"))
+    ko.program("sleep", "#!/bin/sh\n")
+    return ko, short / "calls"
+
+
+def test_perf_deletes_leaders_only_when_asked(recorded: tuple[Plugin, Path]) -> None:
+    ko, calls = recorded
+    ko("perf")
+    assert "delete pod one" not in calls.read_text()
+    ko("perf", "other/image", "--delete-leaders")
+    assert calls.read_text().count("delete pod one") == 3
+    assert "perf has no flag --delete" in ko("perf", "--delete", status=1)
+
+
+def test_trace_goes_on_in_open_vswitch(recorded: tuple[Plugin, Path]) -> None:
+    ko, calls = recorded
+    assert ko("trace", "app/web", "192.0.2.1", status=2) == "DROPPED in s\n\n== Open vSwitch on n\n"
+    assert "ofproto/trace br-int in_port=7,icmp,nw_ttl=64" in calls.read_text()
+    # Scripts written for Kube-OVN's plug-in expect status 0.
+    ko("trace", "app/web", "192.0.2.1", "02:11:22:33:44:55", "icmp")
+    ko("trace", "app/web", "192.0.2.1", "arp", "request")
