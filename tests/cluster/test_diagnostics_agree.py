@@ -240,6 +240,24 @@ def agrees(question: Question, answers: list[str], said: Json) -> bool:
     )
 
 
+@pytest.mark.parametrize(
+    ("line", "begins"),
+    [
+        ("trace blue/a 192.0.2.12 icmp", "DELIVERED to pod blue/b"),
+        ("trace green/a 192.0.2.12 icmp", "DELIVERED to pod green/b"),
+        ("policy check blue/a green/b 8080", "denied"),
+        ("trace flat/a 172.31.0.1 icmp", "DELIVERED to the physical network"),
+        (f"trace {HOST_POD} default/b tcp 8080", "DELIVERED to pod default/b"),
+        ("trace node//node1 10.96.0.1 tcp 443", "DELIVERED"),
+        ("trace default/a 10.16.0.1 arp request", "DELIVERED"),
+        ("trace default/a 10.16.0.12 02:00:00:00:00:99 --ovn-trace arp reply", "DROPPED"),
+    ],
+)
+async def test_command_lines_before_any_policy(lab: Lab, line: str, begins: str) -> None:
+    done = await commands.command(lab, *line.split())
+    assert (done.returncode, done.stdout[: len(begins)]) == (0 if "DELIVERED" in begins else 2, begins), done.stderr
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_verdicts_are_those_of_packets(lab: Lab, seed: int) -> None:
     draw, outside = random.Random(seed), lab.options.outside_addresses[0]
