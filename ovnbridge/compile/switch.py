@@ -25,6 +25,7 @@ from ovnbridge.compile.subnet import SubnetView, checked, closing, clusters_own,
 from ovnbridge.compile.subnet_spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.vip import balanced
 from ovnbridge.compile.vlan import Waiting
+from ovnbridge.compile.vpc import EXTERNAL_VPC
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
@@ -105,7 +106,9 @@ def _write_back(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
 
 def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Row:
     lbs: tuple[str, ...] = (*reader.query(node_load_balancers),) if view.name == opts.node_switch else ()
-    if view.enable_lb and opts.enable_lb:
+    vpc = reader.get(Vpc, view.vpc)
+    # The VPC of another program's router has no load balancers, and the row would wait for them for ever.
+    if view.enable_lb and opts.enable_lb and not (vpc and vpc.metadata.label(EXTERNAL_VPC) == "true"):
         lbs = (*opts.load_balancer_names(view.vpc), *reader.query(further_load_balancers, view.vpc))
     return Row(
         "Logical_Switch",

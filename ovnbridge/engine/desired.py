@@ -2,8 +2,8 @@
 
 Fed by `Engine` (one `set` per evaluated unit), read by `engine/diff.py`, `kube/` and the claim allocator; drained by
 `take_touched`. Knows for each item the unit that yielded it (`explain`). Units may share a row by wanting the same; if
-they want different ones, that is a bug in `compile/` or a clash of user objects: the smaller unit key wins, the clash
-is kept for `doctor`.
+they want different ones, that is a bug in `compile/` or a clash of user objects: the smaller unit key wins, and
+`engine/conflicts.py` reports it.
 """
 
 from __future__ import annotations
@@ -268,6 +268,14 @@ class DesiredStore:
     def held(self, scope: str | Ref) -> bool:
         """Whether undesired rows of a scope must stay (`Hold`)."""
         return scope in self._holds
+
+    def shared_rows(self) -> Iterator[tuple[RowKey, Mapping[UnitKey, Row]]]:
+        """Rows that several units want, with each one's version; the store may change meanwhile."""
+        return ((key, self._rows.all(key)) for key in self._rows.shared())
+
+    def shared_objects(self) -> Iterator[tuple[ObjectKey, Mapping[UnitKey, tuple[ObjectItem, ...]]]]:
+        """Objects that several units have items about, with these items; the store may change meanwhile."""
+        return ((key, self._objects.all(key)) for key in self._objects.shared())
 
     def clashes(self) -> list[tuple[RowKey, list[UnitKey]]]:
         """Rows that units want differently."""

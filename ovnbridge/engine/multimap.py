@@ -67,6 +67,10 @@ class Owners(Generic[K, U, V]):
             return {}
         return found if isinstance(found, dict) else {found[0]: found[1]}
 
+    def shared(self) -> list[K]:
+        """Keys that several units want."""
+        return [key for key, found in self._of.items() if type(found) is dict]
+
     def keys(self) -> KeysView[K]:
         """Keys that somebody wants."""
         return self._of.keys()

@@ -45,6 +45,7 @@ def _writer(writer: Writer) -> Iterator[Figure]:
     for name, doc, value in (
         ("write_conflicts", "Writes whose object had changed meanwhile", stats.conflicts),
         ("write_retries", "Writes put off by a transient failure", stats.retries),
+        ("write_repeats", "Writes put off because the object needs them again and again", stats.repeats),
         ("write_refusals", "Writes that the server does not accept as they are", stats.refusals),
         ("write_throttled", "Writes answered by 429, 503, 401 or not at all", stats.throttled),
         ("write_paused_seconds", "Seconds for which all writes waited, as the server or the back-off asked",

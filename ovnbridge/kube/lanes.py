@@ -83,7 +83,7 @@ class Lanes:
             self._lanes[lane].append(entry)
 
     def take(self, now: float) -> Entry | None:
-        """The next object to write; it is running until `done`, `retry`, `refuse` or `put_back`."""
+        """The next object to write; it is running until `done`, `retry`, `postpone`, `refuse` or `put_back`."""
         while self._retries and self._retries[0][0] <= now:
             due, _, entry = heapq.heappop(self._retries)
             if entry.due == due and not entry.running and self._entries.get(entry.key) is entry:
@@ -122,6 +122,13 @@ class Lanes:
         """A transient failure: again after a back-off. Returns the delay."""
         self._forgive(entry)
         return self._delay(entry, now, Backoff(first=0.2, longest=30.0), least)
+
+    def postpone(self, entry: Entry, due: float) -> None:
+        """Not written now, though nothing failed: again at `due`, however often it is touched until then."""
+        self._forgive(entry)
+        entry.running = False
+        entry.due = due
+        heapq.heappush(self._retries, (due, next(self._order), entry))
 
     def refuse(self, entry: Entry, now: float, refusal: Refusal) -> float:
         """A failure that lasts as long as the content: again when touched with other content, or much later."""

@@ -4,6 +4,7 @@ Pulled, level-triggered: `touch` says that an object may differ; when its turn c
 store wants with what the World has, and the difference is sent. So nothing is lost when a request fails, touches are
 merged while an object waits, and a plan is never older than the moment it is sent. Replies go to `observe` at once,
 and from there into the World: the next plan knows them. Per object one request at a time; new pods overtake.
+An object that needs the same write again and again waits longer each time (`repeats.py`).
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, delete_
 from ovnbridge.kube.events import EventPoster
 from ovnbridge.kube.lanes import Entry, Lanes, ObjectKey, Refusal
 from ovnbridge.kube.plan import DesiredObjects, Objects, PlanError, Write, plan_writes, timestamp
+from ovnbridge.kube.repeats import Repeats
 from ovnbridge.kube.wire import UNREADABLE, Head, decode, heads
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.log import logger
@@ -51,6 +53,7 @@ class Stats(msgspec.Struct):
     refusals: int = 0
     throttled: int = 0
     paused_seconds: float = 0.0
+    repeats: int = 0
 
 
 class _Gone(Exception):
@@ -96,6 +99,7 @@ class Writer:
         self._own_finalizers = own_finalizers
         self._status_with_object = status_with_object
         self._lanes = Lanes()
+        self._repeats = Repeats()
         self._exists: set[ObjectKey] = set()
         self._deleted: OrderedDict[ObjectKey, str] = OrderedDict()
         self._outage = Backoff(first=0.2, longest=10.0)
@@ -209,9 +213,10 @@ class Writer:
     async def _write(self, entry: Entry) -> None:
         """One turn of one object; leaves the entry in its next state whatever happens."""
         kind, key = entry.key
-        conflicts = 0
+        conflicts, wrote, loop = 0, False, asyncio.get_running_loop()
+        started = loop.time()
         try:
-            for _ in range(ROUNDS):
+            for attempt in range(ROUNDS):
                 now = timestamp(self._now())
                 try:
                     writes = self._plan(kind, key, now)
@@ -220,6 +225,8 @@ class Writer:
                         if self._plan(kind, key, refusal.now) == refusal.writes:
                             self._lanes.still_refused(entry, asyncio.get_running_loop().time())
                             return
+                    if writes and not attempt and self._postponed(entry, started):
+                        return
                 except PlanError as error:
                     self._refused(entry, Refusal((), now), ApiError(0, "PlanFailed", str(error)))
                     return
@@ -227,6 +234,7 @@ class Writer:
                     again = False
                     for write in writes:
                         again |= await self._send(kind, key, write)
+                        wrote = True
                 except ApiError as error:
                     if not await self._conflict(kind, key, writes, error):
                         self._failed(entry, Refusal(writes, now), error)
@@ -247,7 +255,18 @@ class Writer:
         except asyncio.CancelledError:
             self._lanes.put_back(entry)
             raise
+        self._repeats.finished(entry.key, started, loop.time(), wrote=wrote)
         self._lanes.done(entry)
+
+    def _postponed(self, entry: Entry, now: float) -> bool:
+        """Whether the object must wait, because its writes repeat (`repeats.py`)."""
+        kind, key = entry.key
+        delay = self._repeats.delay(entry.key, now, lambda: self._plan(kind, key, ""))
+        if delay:
+            self.stats.repeats += 1
+            log.warning("write repeats", kind=kind, key=key, retry=round(delay, 2))
+            self._lanes.postpone(entry, now + delay)
+        return bool(delay)
 
     def _plan(self, kind: str, key: str, now: str) -> tuple[Write, ...]:
         actual = self._objects.get(kind, key)

@@ -272,7 +272,11 @@ LABELS: Final = (
         ("endpointslice.kubernetes.io/skip-mirror", _MESSAGE, "Tells Kubernetes that the rule has slices already",
          "anyone: the rules for EndpointSlices apply to a mirrored slice"),
     ),
-    *_of("Namespace", ("ovnbridge.io/network-admin", _IN, "`true`: strict tenancy does not apply to the namespace")),
+    *_of(
+        "Namespace",
+        ("ovnbridge.io/network-admin", _IN, "`true`: strict tenancy does not apply to the namespace"),
+        ("kubernetes.io/metadata.name", _IN, "Set by the API server. Offline commands add it for selectors"),
+    ),
     *_of(
         "Node",
         (f"{_OVN}external-gw", _IN, "`true`: the node is a gateway chassis for external subnets"),

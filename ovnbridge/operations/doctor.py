@@ -19,6 +19,7 @@ import msgspec
 import orjson
 
 from ovnbridge.controller import SB_COLUMNS, ControllerState
+from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.engine.items import Event
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError
@@ -172,6 +173,7 @@ async def gather(
         entries=tuple(foreign_entries(state)),
         obstacles=tuple(obstacles.of_objects(state)),
         switches=switches_of_ports(state.replica),
+        conflicts=tuple(conflicts(desired)),
     )
 
 

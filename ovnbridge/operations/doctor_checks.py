@@ -22,6 +22,7 @@ from ovnbridge.model.kube import Node
 from ovnbridge.model.names import VERSION_MISMATCH, abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
 from ovnbridge.operations import doctor_limits, doctor_matches, doctor_observed
+from ovnbridge.operations.doctor_conflicts import conflicts
 from ovnbridge.operations.doctor_pods import (
     addresses_that_differ,
     connected,
@@ -292,6 +293,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     doctor_matches.unresolved_matches,
     failing_conditions,
     stuck_deletions,
+    conflicts,
     databases,
     refusals,
     drift,

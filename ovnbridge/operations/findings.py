@@ -9,6 +9,7 @@ from typing import Any, Literal
 import msgspec
 
 from ovnbridge.compile.options import Options
+from ovnbridge.engine.conflicts import Conflict
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model.ovn import Key
 from ovnbridge.observe.http import Observation
@@ -21,6 +22,7 @@ Check = Literal[
     "chassis-behind",
     "chassis-differs",
     "chassis-without-node",
+    "conflict",
     "database-disconnected",
     "database-leader",
     "database-unreachable",
@@ -176,6 +178,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     observers: tuple[Observer, ...] = ()
     pod_warnings: Mapping[str, str] = {}
     """By pod, the latest event that says why it has no network."""
+    conflicts: tuple[Conflict, ...] = ()
 
     def all(self, kind: str) -> Mapping[str, Any]:
         """Objects of one kind by key."""

@@ -46,6 +46,7 @@ from ovnbridge.ovsdb.fence import NORTHBOUND_TABLE, SOUTHBOUND_TABLE
 from ovnbridge.ovsdb.figures import figures as database_figures
 from ovnbridge.ovsdb.replica import Replica
 from ovnbridge.roles.certificates import DatabaseCertificates
+from ovnbridge.roles.conflicts import ConflictWatch
 from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems
 from ovnbridge.roles.node_certificates import Issuer, NodeCertificates
 from ovnbridge.roles.ovn import follow_members, northbound_remotes, remote_problems, southbound_remotes, tls_files
@@ -89,6 +90,7 @@ class Controller:
         remotes = southbound_remotes(settings.ovn_sb_addr)
         self.southbound = self._database("OVN_Southbound", remotes, SB_COLUMNS) if remotes else None
         self.state = ControllerState(self.database, self.southbound, now=time.time)
+        self._conflicts = ConflictWatch(self.state.reactor)
         self.leading = False
         self._writer: Writer | None = None
         self._committers: dict[str, Committer] = {}
@@ -147,6 +149,7 @@ class Controller:
             tasks.create_task(self.state.overdue.run(), name="overdue pods")
             polling = config_maps.poll(connection, self.state.source, settings.pod_namespace)
             tasks.create_task(polling, name="ConfigMaps of unsupported features")
+            tasks.create_task(self._conflicts.run(), name="conflicts between units")
             tasks.create_task(checks.every(settings.self_check_interval), name="self-check")
             try:
                 await elector.run(lambda leadership: self._lead(leadership, cache))
@@ -275,6 +278,7 @@ class Controller:
 
     def _figures(self, cache: Cache) -> Iterable[Figure]:
         yield from kubernetes_figures(cache, self._writer)
+        yield from self._conflicts.figures()
         for database in self._databases():
             yield from database_figures(database, self._committers.get(database.name))
             for table in database.rows:

@@ -1,0 +1,71 @@
+"""Two units that want one row or object differently are reported: by the search, the log, a metric and the doctor."""
+
+from __future__ import annotations
+
+import pytest
+
+from ovnbridge.engine.conflicts import Conflict, conflicts
+from ovnbridge.engine.desired import DesiredStore, UnitKey
+from ovnbridge.engine.items import STANDS, Absent, Annotations, Finalizer, Item, Labels, Member, Object, Row, Spec
+from ovnbridge.operations.doctor_checks import examine
+from ovnbridge.operations.findings import Facts
+from ovnbridge.roles.conflicts import ConflictWatch
+from tests.support.cluster import Cluster, namespace, settled
+from tests.support.everything import endpoints, service
+
+ONE, OTHER = UnitKey("one", "a"), UnitKey("other", "b")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "part"),
+    [
+        (Row("T", "k", {"c": 1}), Row("T", "k", {"c": 2}), "the row"),
+        (Row("T", "k", {"c": 1}), Row("T", "k", {"c": 1}), ""),
+        (Member("T", "k", "vips", "x", "1"), Member("T", "k", "vips", "x", "2"), "vips[x]"),
+        (Member("T", "k", "vips", "x", "1"), Member("T", "k", "vips", "y", "2"), ""),
+        (Member("T", "k", "ports", "x"), Member("T", "k", "ports", "x", STANDS), ""),
+        (Object("T", "k", {}), Absent("T", "k"), "whether it exists"),
+        (Annotations("T", "k", {"n": "1"}), Annotations("T", "k", {"n": None}), "annotation n"),
+        (Annotations("T", "k", {"n": "1"}), Labels("T", "k", {"n": "2"}), ""),
+        (Spec("T", "k", {"f": 1}), Spec("T", "k", {"f": 2, "g": 1}), "spec.f"),
+        (Finalizer("T", "k", "f"), Finalizer("T", "k", "f", present=False), "finalizer f"),
+    ],
+)
+def test_what_is_a_conflict(first: Item, second: Item, part: str) -> None:
+    desired = DesiredStore()
+    desired.set(ONE, (first,))
+    desired.set(OTHER, (second,))
+    assert conflicts(desired) == ([Conflict("T", "k", part, (ONE, OTHER))] if part else [])
+
+
+def contested() -> Cluster:
+    """Return a cluster in which two Services have one external address and port."""
+    cluster = settled(namespace("a"))
+    for number, name in enumerate(("a/one", "a/two"), 10):
+        cluster.apply(service(name, number, externalIPs=["203.0.113.9"]), endpoints(name, f"192.0.2.{number}"))
+    cluster.run()
+    return cluster
+
+
+def test_the_doctor_names_both_objects() -> None:
+    facts = Facts(conflicts=tuple(conflicts(contested().engine.desired)))
+    (found,) = (finding for finding in examine(facts) if finding.check == "conflict")
+    assert found.objects[0].startswith("Load_Balancer ")
+    assert found.objects[1:] == ("Service a/one", "Service a/two")
+    assert "203.0.113.9:80" in found.message
+
+
+async def test_the_controller_logs_a_conflict_once_and_counts_it_while_it_lasts(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    cluster = contested()
+    watch = ConflictWatch(cluster.state.reactor)
+
+    async def counted() -> list[float]:
+        await watch.once()
+        return [figure.value for figure in watch.figures() if figure.name == "ovnbridge_conflicts"]
+
+    assert [await counted() for _ in range(3)] == [[0], [1], [1]]
+    assert len([record for record in caplog.records if "units conflict" in record.getMessage()]) == 1
+    cluster.delete("Service", "a/two").run()
+    assert await counted() == [0]
