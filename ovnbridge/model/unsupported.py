@@ -407,12 +407,6 @@ FLAGS: Final = (
     FlagSetting("cni", ("cert-manager-ipsec-cert", "cert-manager-issuer-name"), _SIGNED),
     FlagSetting(
         "cni",
-        ("mac-learning-fallback",),
-        "provider bridges use the MAC learning of unpatched Open vSwitch",
-        "Turn off hairpin mode on the physical switch",
-    ),
-    FlagSetting(
-        "cni",
         ("enable-verbose-conn-check", "tcp-conn-check-port", "udp-conn-check-port"),
         "the node agent does not answer connection checks",
     ),

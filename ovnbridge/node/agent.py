@@ -67,6 +67,7 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     mirror_all: bool = False
     probe_relay: int = 0
     """Port on the loopback interface for probes into custom VPCs; 0 for none."""
+    learn_pod_macs: bool = False
     keys: Path = KEYS
     """Where the keys of encrypted tunnels are."""
     strongswan: Path = Path("/run/openvswitch/charon.vici")
@@ -109,6 +110,7 @@ class Agent:
                 mirror=options.mirror,
                 mirror_all=options.mirror_all,
                 probe_relay=options.probe_relay,
+                learn_pod_macs=options.learn_pod_macs,
             ),
         )
         self.host = Host(

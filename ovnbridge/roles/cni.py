@@ -145,6 +145,7 @@ def agent_options(settings: argparse.Namespace) -> AgentOptions:
         mirror_all=settings.enable_mirror,
         probe_relay=PROBE_RELAY if settings.enable_tproxy else 0,
         certificate_seconds=settings.ovn_ipsec_cert_duration,
+        learn_pod_macs=settings.mac_learning_fallback,
         service_cidrs=tuple(comma_list(settings.service_cluster_ip_range)),
     )
 

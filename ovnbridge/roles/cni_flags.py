@@ -32,7 +32,7 @@ _DECLARED: Final = (
     Flag("encap-checksum", True, "checksum tunnel packets", boolean),
     Flag("enable-pprof", False, "serve profiles", boolean, inert="it profiles Go programs"),
     Flag("pprof-port", 10665, "port of /metrics, /livez and /readyz; 0 for none", int),
-    Flag("mac-learning-fallback", False, "fallback for MAC learning of provider bridges", boolean),
+    Flag("mac-learning-fallback", False, "provider bridges learn local pods' MAC addresses", boolean),
     Flag("network-type", "geneve", "tunnel type", choices=("geneve", "vxlan", "stt", "vlan")),
     Flag("default-provider-name", "provider", "default provider network", inert=_OBJECTS),
     Flag("default-interface-name", "", "interface of the default provider network", inert=_OBJECTS),

@@ -259,7 +259,7 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
 
     async def static(count: int) -> bool:
         shown = await lab.node_exec("node1", "ovs-appctl", "fdb/show", "br-net1")
-        return shown.stdout.count("static") == count
+        return len(re.findall(f"{mac} +static", shown.stdout)) == count
 
     await lab.node_exec("node1", "ovs-appctl", "fdb/del", "br-net1", "0", mac)  # as a restart of vswitchd does
     await until(lambda: static(1), what="the router's entry back")
@@ -299,6 +299,28 @@ async def test_a_router_port_on_one_node_uses_its_mac_address_on_one_switch_port
     await until(lambda: sent_by("node1", "node2"), timeout=30, what="frames from both nodes again")
     await lab.node_exec("fabric", "nft", "delete table netdev count")
     await lab.kubectl("delete", "pod", *addresses)
+    for kind, name in (("subnet", "flat"), ("vlan", "v0"), ("provider-network", "net1")):
+        await lab.kubectl("delete", kind, name)
+    await moved(lab, "eth1")
+
+
+@pytest.mark.slow
+async def test_pods_start_on_a_switch_that_reflects_frames(lab: Lab) -> None:
+    """With hairpin mode, the bridge sees its own pods' broadcasts arrive from the wire."""
+    await lab.node_exec("fabric", "bridge", "link", "set", "dev", "x-node1", "hairpin", "on")
+    subnet = made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0", excludeIps=[*HOSTS.values()])
+    pods = [pod(node, node, subnet="flat") for node in HOSTS]
+    await apply(lab, NETWORK, made("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
+    found = {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
+    for target in (WIRE, found["node2"]):
+        await lab.exec("node1", "ping", "-c2", "-i0.2", "-w5", target)
+    await lab.kubectl("delete", "pod", "--all")
+
+    async def removed() -> bool:
+        return "static" not in (await lab.node_exec("node1", "ovs-appctl", "fdb/show", "br-net1")).stdout
+
+    await until(removed, what="the pod's entry is removed")
+    await lab.node_exec("fabric", "bridge", "link", "set", "dev", "x-node1", "hairpin", "off")
     for kind, name in (("subnet", "flat"), ("vlan", "v0"), ("provider-network", "net1")):
         await lab.kubectl("delete", kind, name)
     await moved(lab, "eth1")

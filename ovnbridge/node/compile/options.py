@@ -37,6 +37,8 @@ class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it gets those of all pods, not only of those that ask for it."""
     probe_relay: int = 0
     """Port of `node/probe_relay.py`, 0 when kubelets' probes into custom VPCs are not served."""
+    learn_pod_macs: bool = False
+    """Whether provider bridges learn the MAC addresses of this node's pods, instead of having static entries."""
 
 
 def options(reader: Reader) -> NodeOptions:

@@ -19,12 +19,13 @@ from ovnbridge.model.address import valid_mac
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.kernel import STATIC_MAC
-from ovnbridge.model.names import ROUTER_NODES
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import ROUTER_NODES, annotation
 from ovnbridge.model.ovn import VENDOR, Columns, Key
-from ovnbridge.model.resource import PROVIDER_NETWORK, SUBNET, VLAN
-from ovnbridge.node.compile.options import DATAPATH
+from ovnbridge.model.resource import POD, PROVIDER_NETWORK, SUBNET, VLAN
+from ovnbridge.node.compile.options import DATAPATH, options
 from ovnbridge.node.compile.rows import bridge, port, static_mac
-from ovnbridge.node.names import localnet_patch_port
+from ovnbridge.node.names import localnet_patch_port, pod_of, provider_of
 
 Rows: TypeAlias = Mapping[str, Mapping[str, Mapping[str, Any]]]
 NETWORK: Final = "provider-network"
@@ -163,13 +164,33 @@ def _patch_port(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any
 def _router_mac(reader: Reader, name: str) -> Iterator[Item]:
     """The router of `u2oInterconnection` speaks from every node with one MAC address. A bridge that has learned it from
     the wire would drop what the wire sends to the router here (spec B13)."""
-    subnet, patch = reader.get(Subnet, name), localnet_patch_port(name)
-    if subnet is None or not subnet.spec.u2o_interconnection or not reader.get(_PATCH_PORTS, patch):
+    subnet = reader.get(Subnet, name)
+    if subnet is None or not subnet.spec.u2o_interconnection:
         return
     if subnet.metadata.annotation(ROUTER_NODES):  # one node has the address, and the others must reach it by the wire
         return
-    vlan, mac = reader.get(Vlan, subnet.spec.vlan), subnet.status.u2o_interconnection_mac
-    if vlan is not None and valid_mac(mac):
+    yield from _behind_patch_port(reader, subnet, subnet.status.u2o_interconnection_mac)
+
+
+def _pod_mac(reader: Reader, name: str) -> Iterator[Item]:
+    """A switch in hairpin mode reflects a pod's broadcasts, and the bridge would learn the pod's address on the wire.
+
+    The ports of virtual machines, whose addresses move between nodes, do not name a pod and get no entry.
+    """
+    port = reader.get("PodPort", name)
+    pod = reader.get(Pod, pod_of(port.ids)) if port is not None else None
+    if port is None or pod is None or options(reader).learn_pod_macs:
+        return
+    provider = provider_of(port.ids)
+    subnet = reader.get(Subnet, pod.metadata.annotation(annotation("logical_switch", provider)))
+    if subnet is not None and subnet.spec.vlan:
+        yield from _behind_patch_port(reader, subnet, pod.metadata.annotation(annotation("mac_address", provider)))
+
+
+def _behind_patch_port(reader: Reader, subnet: Subnet, mac: str) -> Iterator[Item]:
+    """The static entry that sends a MAC address of an underlay subnet to OVN."""
+    vlan, patch = reader.get(Vlan, subnet.spec.vlan), localnet_patch_port(subnet.metadata.name)
+    if vlan is not None and valid_mac(mac) and reader.get(_PATCH_PORTS, patch):
         network, tag = _network_and_tag(vlan)
         if found := reader.get(ProviderBridge, network):
             yield static_mac(found.name, tag, mac, patch)
@@ -177,8 +198,12 @@ def _router_mac(reader: Reader, name: str) -> Iterator[Item]:
 
 FEATURE = Feature(
     name="provider-network",
-    kinds=(Kind(PROVIDER_NETWORK, ProviderNetwork), Kind(VLAN, Vlan), Kind(SUBNET, Subnet)),
-    units=(Unit("provider-bridge", "ProviderBridge", _bridge), Unit("router-mac", "Subnet", _router_mac)),
+    kinds=(Kind(PROVIDER_NETWORK, ProviderNetwork), Kind(VLAN, Vlan), Kind(SUBNET, Subnet), Kind(POD, Pod)),
+    units=(
+        Unit("provider-bridge", "ProviderBridge", _bridge),
+        Unit("router-mac", "Subnet", _router_mac),
+        Unit("pod-mac", "PodPort", _pod_mac),
+    ),
     facts=(Fact("Open_vSwitch", MAPPINGS, _mapped), Fact("Interface", _PATCH_PORTS, _patch_port)),
     owns={"Bridge": lambda row: NETWORK in row.columns["external_ids"], STATIC_MAC: lambda row: True},
 )
