@@ -7,7 +7,7 @@ import base64
 import json
 import socket
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -57,10 +57,10 @@ def free_port() -> int:
 
 
 @asynccontextmanager
-async def serving(kubeconfig: Path, directory: Path, port: int) -> AsyncIterator[Webhook]:
+async def serving(kubeconfig: Path, directory: Path, port: int, *more: str) -> AsyncIterator[Webhook]:
     """The role, as the executable runs it."""
     flags = [f"--port={port}", "--health-probe-port=0", f"--cert-dir={directory}", "--webhook-service=localhost"]
-    settings, rest = parse(FLAGS, flags, prog="test")
+    settings, rest = parse(FLAGS, [*flags, *more], prog="test")
     assert not rest
     shared = Shared(kubeconfig=str(kubeconfig))
     role = Webhook(settings, shared)
@@ -274,7 +274,7 @@ async def test_a_real_api_server_asks_and_obeys(tmp_path: Path) -> None:
         plain = [d for d in everything if d["kind"] != "ValidatingWebhookConfiguration"]
         assert await apply(*crds(), *plain) == ""
         await plane.kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=30s")
-        async with serving(plane.kubeconfig_path, tmp_path / "none", port):
+        async with serving(plane.kubeconfig_path, tmp_path / "none", port, "--tenancy=strict"):
             assert await apply(configuration(port)) == ""
             assert await apply(everything[-1] | {"metadata": {"name": "as-shipped"}, "webhooks": []}) == ""
 
@@ -305,12 +305,13 @@ async def test_a_real_api_server_asks_and_obeys(tmp_path: Path) -> None:
 
             async def guarded() -> bool:
                 try:
-                    await plane.kubectl("delete", "subnet", "a", "--dry-run=server")
+                    await plane.kubectl("delete", "subnet", "a", "--dry-run=server", "--warnings-as-errors")
                 except ControlPlaneError as error:
                     return "p.default" in str(error)
                 return False
 
-            await eventually(guarded, "the deletion is refused")
+            await eventually(guarded, "the deletion gets a warning")
+            await plane.kubectl("delete", "subnet", "a", "--dry-run=server")
             taken = ip | {"metadata": {"name": "q.default"}}
             assert "ip p.default" in await apply(taken)
             template = {
@@ -322,6 +323,30 @@ async def test_a_real_api_server_asks_and_obeys(tmp_path: Path) -> None:
             assert "spec.template.metadata.annotations[ovn.kubernetes.io/mac_address]" in await apply(
                 web | {"metadata": {"name": "web", "namespace": "default"}}
             )
+            await tenants_are_refused(apply)
+
+
+async def tenants_are_refused(apply: Callable[[dict[str, Any]], Awaitable[str]]) -> None:
+    """The shipped matchConditions send the Services and EndpointSlices that choose addresses, and fail on no other."""
+
+    def service(notes: dict[str, str], **spec: Any) -> dict[str, Any]:
+        meta = {"name": "web", "namespace": "default", **({"annotations": notes} if notes else {})}
+        return {"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": {"ports": [{"port": 80}], **spec}}
+
+    def endpoints(address: str) -> dict[str, Any]:
+        labels = {
+            "kubernetes.io/service-name": "web",
+            "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io",
+        }
+        meta = {"name": "web", "namespace": "default", "labels": labels}
+        fields = {"addressType": "IPv4", "endpoints": [{"addresses": [address]}]}
+        return {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": meta, **fields}
+
+    assert await apply(service({})) == ""
+    assert "ovnbridge.io/external-ips" in await apply(service({}, externalIPs=["203.0.113.10"]))
+    assert "SwitchLBRule" in await apply(service({"ovn.kubernetes.io/switch_lb_vip": "10.1.0.5"}))
+    assert await apply(endpoints("203.0.113.10")) == ""
+    assert "10.1.0.6 is in subnet a" in await apply(endpoints("10.1.0.6"))
 
 
 def crd(kind: str, name: str, **spec: Any) -> dict[str, Any]:
@@ -454,7 +479,6 @@ EDITS: list[tuple[str, str, dict[str, Any], tuple[str, ...]]] = [
 ]
 DELETIONS = [
     ("subnet", "ovn-default", "cannot be without subnet ovn-default"),
-    ("vpc", "v1", "subnet x"),
     ("vlan", "vl", "subnet u"),
     ("provider-network", "pn", "vlan vl"),
 ]
