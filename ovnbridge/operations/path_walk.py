@@ -122,6 +122,10 @@ class Walker:
             yield before.stopped("unanswered", f"the pods of Service {before.service} are in vpc {vpcs}, out of reach")
         elif reason := unserved(topology, path.flow):
             yield before.stopped("unanswered", reason)
+        elif name := service_name(topology, path.flow):
+            yield replace(before, text=text).limited(
+                f"the physical network must bring {target} of Service {name} to a node"
+            )
         else:
             yield replace(before, text=text)
 

@@ -93,7 +93,9 @@ class Tracer:
         packet = self._packet(entry, flow)
         hops = self._hops(packet)
         leg = self._leg(flow, hops)
-        if flow.reply or _stopped_before_balancing(hops):
+        if flow.reply:
+            return [self._untracked(packet, hops, leg)]
+        if _stopped_before_balancing(hops):
             return [leg]
         steps = (step for hop in hops for step in hop.steps)
         picked = next((parse_backends(found[1]) for step in steps if (found := _BACKENDS.search(step.actions))), None)
@@ -113,6 +115,19 @@ class Tracer:
         first = leg if picked else None
         legs = self._to_backends(entry, packet, flow, backends[:_MOST_BACKENDS], first, only=len(backends) == 1)
         return [_noted(one, entry.switch, note) for one in legs]
+
+    def _untracked(self, packet: Packet, hops: Sequence[Hop], leg: Leg) -> Leg:
+        """The leg of an answer, if it also passes the ACLs of its last switch without a connection's state.
+
+        OVN clears the state where a packet comes from a router, and ovn-trace keeps it.
+        """
+        gateway = self.topology.gateway(leg.port.switch) if leg.port is not None and len(hops) > 1 else None
+        if leg.port is None or gateway is None or gateway.uplink is None:
+            return leg
+        if not any(key[:2] == (leg.port.switch, "from-lport") for key in self._state.replica.keys("ACL")):
+            return leg
+        routed = replace(packet, switch=leg.port.switch, port=gateway.uplink.name)
+        return self._leg(leg.flow, self._hops(replace(routed, source_mac=gateway.mac, target_mac=leg.port.mac)))
 
     def _to_backends(
         self, entry: Port, packet: Packet, flow: Flow, backends: Iterable[Backend], first: Leg | None, *, only: bool

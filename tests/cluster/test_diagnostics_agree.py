@@ -1,7 +1,8 @@
 """In generated clusters, `policy check` and `trace` give the verdict that real packets get.
 
-Pods stay. Each seed draws other Services, NetworkPolicies, subnet ACLs and policy routes. Every server answers with its
-pod's name, so the test also compares who gets a connection. `DIAGNOSTICS_SEEDS=7,8` runs other seeds.
+Pods stay. Each seed draws other Services, NetworkPolicies, security group rules, subnet ACLs and policy routes. Every
+server answers with its pod's name, so the test also compares who gets a connection.
+`DIAGNOSTICS_SEEDS=7,8` runs other seeds.
 """
 
 from __future__ import annotations
@@ -25,13 +26,14 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
 
 Json = dict[str, Any]
-SEEDS = [int(seed) for seed in os.environ.get("DIAGNOSTICS_SEEDS", "1,2,3,4").split(",")]
+SEEDS = [int(seed) for seed in os.environ.get("DIAGNOSTICS_SEEDS", "1,2,3").split(",")]
 QUESTIONS = 160
 NODES = {"node1": "172.30.0.101", "node2": "172.30.0.102"}
 PODS = {
     "default/a": ("node1", "10.16.0.11", ""),
     "default/b": ("node2", "10.16.0.12", ""),
     "default/c": ("node2", "10.16.0.13", ""),
+    "default/guarded": ("node1", "10.16.0.14", ""),
     "inner/a": ("node1", "10.70.0.11", ""),
     "inner/b": ("node2", "10.70.0.12", ""),
     "flat/a": ("node1", "172.31.0.111", ""),
@@ -91,7 +93,7 @@ def listed(objects: list[Json]) -> str:
     return json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
 
 
-def networks(draw: random.Random, *, plain: bool = False) -> Iterator[Json]:
+def networks(draw: random.Random, *, u2o: bool, plain: bool = False) -> Iterator[Json]:
     """VPCs and subnets; unless `plain`, with rules that drop in one direction or both."""
 
     def some(*choices: Any) -> Any:
@@ -113,13 +115,20 @@ def networks(draw: random.Random, *, plain: bool = False) -> Iterator[Json]:
     closed = {"private": some(False, False, True), "allowSubnets": some([], ["10.16.0.0/16"])}
     yield made("Subnet", "inner", {**inner, **closed, "acls": acls("10.16.0.12", "10.70.0.11")})
     flat = {"cidrBlock": "172.31.0.0/24", "gateway": "172.31.0.1", "vlan": "untagged", "namespaces": ["flat"]}
-    yield made("Subnet", "flat", {**flat, "excludeIps": ["172.31.0.1..172.31.0.99"]})
+    yield made("Subnet", "flat", {**flat, "excludeIps": ["172.31.0.1..172.31.0.99"], "u2oInterconnection": u2o})
+
+    def rule() -> Json:
+        remote = {"remoteType": "address", "remoteAddress": draw.choice((*BLOCKS, "0.0.0.0/0"))}
+        return {"ipVersion": "ipv4", "protocol": "all", "priority": 1, "policy": "allow", **remote}
+
+    yield made("SecurityGroup", "guard", {"ingressRules": [rule()], "egressRules": [rule()]})
 
 
 def pods() -> Iterator[Json]:
     for key, (node, addresses, subnet) in PODS.items():
         notes = {"ovn.kubernetes.io/ip_address": addresses}
         notes |= {"ovn.kubernetes.io/logical_switch": subnet} if subnet else {}
+        notes |= {"ovn.kubernetes.io/security_groups": "guard"} if key == "default/guarded" else {}
         container = {"name": "c", "image": "example/web:1", "ports": [{"containerPort": 8080}]}
         labels = {"name": key.partition("/")[2], "all": "pods"}
         yield made("Pod", key, {"nodeName": node, "containers": [container]}, labels=labels, annotations=notes)
@@ -136,6 +145,7 @@ def services(draw: random.Random, seed: int) -> Iterator[Json]:
         if namespace in ("default", "inner"):
             port["nodePort"] = 30000 + seed % 200 * 10 + number
             spec["type"] = "NodePort"
+            spec["externalIPs"] = draw.choice(([], [f"198.18.{seed % 200}.{number + 1}"]))
             spec["externalTrafficPolicy"] = draw.choice(("Cluster", "Local"))
             spec["internalTrafficPolicy"] = draw.choice(("Cluster", "Cluster", "Local"))
         yield made("Service", f"{namespace}/s{number}", spec, labels={"generated": "yes"})
@@ -161,6 +171,7 @@ def questions(draw: random.Random, served: list[Json], outside: str) -> list[Que
     tenants = sorted(host for host in addresses if host.startswith(("192.0.2.", "fd00:")))
     others = sorted(addresses - {*tenants})
     virtual = [(service["spec"]["clusterIP"], "tcp", 80) for service in served]
+    outer = [(host, "tcp", 80) for service in served for host in service["spec"].get("externalIPs", ())]
     ports = [port for service in served if (port := service["spec"]["ports"][0].get("nodePort"))]
     at_nodes = [(host, "tcp", port) for host in NODES.values() for port in ports]
 
@@ -172,12 +183,18 @@ def questions(draw: random.Random, served: list[Json], outside: str) -> list[Que
     for source in (*PODS, HOST_POD, "node//node2"):
         tenant = source.startswith(("blue/", "green/"))
         targets = [*direct(tenants), (others[0], "icmp", 0)] if tenant else [*direct(others), *nodes]
-        found += [Question(source, *target) for target in (*targets, *virtual, *(() if tenant else at_nodes))]
+        targets += [] if tenant else at_nodes if source.startswith("flat/") else at_nodes + outer
+        found += [Question(source, *target) for target in (*targets, *virtual)]
     return draw.sample(found, QUESTIONS)
 
 
+@pytest.fixture(scope="module", params=[False, True], ids=["physical gateway", "u2oInterconnection"])
+def u2o(request: pytest.FixtureRequest) -> bool:
+    return bool(request.param)
+
+
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def lab() -> AsyncIterator[Lab]:
+async def lab(u2o: bool) -> AsyncIterator[Lab]:
     async with Lab(nodes=2) as lab:
         for node in NODES:
             await lab.vsctl(node, "del-br", "br-ex")
@@ -185,7 +202,7 @@ async def lab() -> AsyncIterator[Lab]:
         spaces = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in names]
         wire = [made("ProviderNetwork", "net1", {"defaultInterface": "eth1"})]
         wire.append(made("Vlan", "untagged", {"id": 0, "provider": "net1"}))
-        await lab.apply(listed([*spaces, *wire, *networks(random.Random(0), plain=True)]))
+        await lab.apply(listed([*spaces, *wire, *networks(random.Random(0), u2o=u2o, plain=True)]))
         await settled(lab)
         await lab.apply(listed([*pods()]))
         await lab.wait_pods(timeout=180)
@@ -259,11 +276,11 @@ async def test_command_lines_before_any_policy(lab: Lab, line: str, begins: str)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-async def test_verdicts_are_those_of_packets(lab: Lab, seed: int) -> None:
-    draw, outside = random.Random(seed), lab.options.outside_addresses[0]
+async def test_verdicts_are_those_of_packets(lab: Lab, u2o: bool, seed: int) -> None:
+    draw, outside = random.Random(2 * seed + u2o), lab.options.outside_addresses[0]
     await lab.kubectl("delete", "service,networkpolicy", "--all-namespaces", "-l", "generated=yes")
     served = [*services(draw, seed)]
-    objects = [*networks(draw), *served, *policies(draw)]
+    objects = [*networks(draw, u2o=u2o), *served, *policies(draw)]
     await lab.apply(listed(objects))
     asked = questions(draw, served, outside)
     wrong, seen = asked, {}

@@ -55,6 +55,7 @@ def world() -> Iterator[tuple[ControllerState, Run]]:
         "podSelector": {"matchLabels": {"app": "web"}},
         "ingress": [{"from": [{"ipBlock": {"cidr": "192.168.0.12/32"}}]}],
     }
+    no_answers = {"direction": "from-lport", "priority": 1500, "action": "drop", "match": "ip4.dst == 10.70.0.5"}
     with northd() as ovn:
         cluster = cluster_of(
             ovn,
@@ -70,6 +71,8 @@ def world() -> Iterator[tuple[ControllerState, Run]]:
             *tenant("green"),
             *underlay(),
             subnet("flat", cidrBlock="172.31.0.0/24", gateway="172.31.0.1", vlan="v"),
+            subnet("strict", cidrBlock="10.70.0.0/24", acls=[no_answers]),
+            at("deaf", "strict", "10.70.0.5"),
             at("wired", "flat", "172.31.0.5"),
         )
         ovn.sync()
@@ -100,6 +103,7 @@ def traced(world: tuple[ControllerState, Run], line: str) -> tuple[int, str]:
         ("blue/one green/two", 80, "go to pod blue/two", "denied"),
         ("green/one green/far", 80, "stopped by vpc green", "Vpc green, policy route 32000"),
         ("blue/far blue/one", 80, "its answer is dropped in blue", "the answer is dropped: Vpc blue"),
+        ("app/deaf app/open", 80, "its answer is dropped in strict", "the answer is dropped: entering subnet strict"),
         ("app/wired 172.31.0.1", 80, "DELIVERED to the physical network", "allowed"),
         ("app/wired 198.51.100.1", 80, "DELIVERED to the physical network", "allowed"),
         ("app/client 10.16.0.99", 80, "nobody has the address 10.16.0.99", "nobody has the address 10.16.0.99"),
