@@ -172,18 +172,17 @@ def node_port(topology: Topology, flow: Flow) -> tuple[Service, ServicePort] | N
 
 
 def unserved(topology: Topology, flow: Flow) -> str:
-    """Why nobody answers a packet for a cluster IP that no load balancer has translated; "" for other addresses."""
+    """Why nobody answers a packet for a Service that no load balancer has translated; "" when somebody may."""
     for service in topology.services_at(flow.target):
-        if flow.target not in cluster_addresses(service):
-            continue
         name = f"Service {service.metadata.key}"
         ports = {f"{port.protocol.lower()} {port.port}": port for port in service.spec.ports or ()}
         asked = ports.get(f"{flow.protocol} {flow.port}")
-        if asked is None:
-            return f"{name} serves {', '.join(ports)} only"
-        if not topology.backends(service, asked, flow.version):
+        if asked is not None and not topology.backends(service, asked, flow.version):
             return f"{name} has no ready endpoint"
-        return f"the sender's subnet has no load balancer for {name}, and no route to a node"
+        if flow.target in cluster_addresses(service):
+            if asked is None:
+                return f"{name} serves {', '.join(ports)} only"
+            return f"the sender's subnet has no load balancer for {name}, and no route to a node"
     return f"no Service has the address {flow.target}" if topology.in_service_range(flow.target) else ""
 
 

@@ -183,7 +183,7 @@ def questions(draw: random.Random, served: list[Json], outside: str) -> list[Que
     for source in (*PODS, HOST_POD, "node//node2"):
         tenant = source.startswith(("blue/", "green/"))
         targets = [*direct(tenants), (others[0], "icmp", 0)] if tenant else [*direct(others), *nodes]
-        targets += [] if tenant else at_nodes if source.startswith("flat/") else at_nodes + outer
+        targets += [] if tenant else at_nodes + outer
         found += [Question(source, *target) for target in (*targets, *virtual)]
     return draw.sample(found, QUESTIONS)
 
