@@ -8,7 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from msgspec.structs import replace
+
 from ovnbridge.compile.options import STRICT, options
+from ovnbridge.compile.service_tenancy import rule_addresses
 from ovnbridge.compile.subnet_spec import described
 from ovnbridge.compile.tenancy import most_log_lines
 from ovnbridge.engine.feature import Feature, Kind
@@ -38,10 +41,11 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
         return
     summary: dict[str, Grants] = {}
     size = 0
-    for name in reader.by(_GRANTED, ""):
+    of_rules = reader.query(rule_addresses)
+    for name in sorted({*reader.by(_GRANTED, ""), *of_rules}):
         if (namespace := reader.get(Namespace, name)) is None:
             continue
-        grants = grants_of(namespace)
+        grants = replace(grants_of(namespace), rule_ips=of_rules.get(name, ()))
         more = len(to_text({name: grants}))
         if size + more <= _LONGEST:
             summary[name], size = grants, size + more

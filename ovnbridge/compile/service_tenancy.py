@@ -105,6 +105,18 @@ def _of_rule(reader: Reader, key: str) -> Mapping[str, str]:
     return {_SWITCH_VIP: "", _ROUTER_VIP: vips, _ROUTER: rule.spec.vpc, _SWITCH: ""}
 
 
+def rule_addresses(reader: Reader) -> Mapping[str, tuple[str, ...]]:
+    """Return the addresses of all load-balancer rules, by the namespace of their Services (memoised question)."""
+    found: dict[str, set[str]] = {}
+    for prefix, rules in (("slr", reader.all(SwitchLBRule)), ("rlr", reader.all(RouterLBRule))):
+        for rule in rules:
+            namespace = rule.spec.namespace or "default"
+            notes = _of_rule(reader, f"{namespace}/{prefix}-{rule.metadata.name}")
+            texts = (part.strip() for name in _RULES for part in notes.get(name, "").split(","))
+            found.setdefault(namespace, set()).update(map(address.shortest, filter(address.host_family, texts)))
+    return {namespace: tuple(sorted(hosts)) for namespace, hosts in found.items() if hosts}
+
+
 def _annotation_problems(reader: Reader, service: Service) -> Iterator[tuple[str, str]]:
     """Yield each annotation that places the Service where its namespace may not, with the reason."""
     notes, namespace = service.metadata.all_annotations(), service.metadata.namespace

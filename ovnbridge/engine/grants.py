@@ -8,11 +8,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.address import shortest
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import EVERYTHING, NOTHING, PUBLISHED, Grants, from_text, with_granted_addresses
 from ovnbridge.model.kube import Service
+from ovnbridge.model.service import GIVEN_VIPS, given_addresses, of_rule
 
 
 def published_grants(reader: Reader, namespace: str) -> Grants:
@@ -22,11 +26,15 @@ def published_grants(reader: Reader, namespace: str) -> Grants:
 
 
 def granted_service(reader: Reader, key: str) -> Service | None:
-    """Return a Service without those `externalIPs` that its namespace may not take."""
+    """Return a Service without the `externalIPs` and the addresses of rules that its namespace may not take."""
     service = reader.get(Service, key)
-    if service is None or not service.spec.external_ips:
+    if service is None or not (service.spec.external_ips or of_rule(service)):
         return service
-    return with_granted_addresses(service, reader.query(published_grants, service.metadata.namespace))
+    grants = reader.query(published_grants, service.metadata.namespace)
+    if not (grants.unrestricted or set(map(shortest, given_addresses(service))) <= set(grants.rule_ips)):
+        notes = {name: text for name, text in service.metadata.all_annotations().items() if name not in GIVEN_VIPS}
+        service = replace(service, metadata=replace(service.metadata, annotations=notes))
+    return with_granted_addresses(service, grants)
 
 
 def _summary(reader: Reader) -> Mapping[str, Grants] | None:

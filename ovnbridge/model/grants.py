@@ -34,6 +34,8 @@ class Grants(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rena
     bgp: bool = False
     external_ips: tuple[str, ...] = ()
     mirror_targets: tuple[str, ...] = ()
+    rule_ips: tuple[str, ...] = ()
+    """Addresses of the SwitchLBRules and RouterLBRules that name the namespace. Only the summary has them."""
 
     def may_announce(self) -> bool:
         """Return whether speakers follow the annotation `bgp` of the namespace's objects."""

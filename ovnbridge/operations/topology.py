@@ -12,6 +12,7 @@ import msgspec
 
 from ovnbridge.compile.chassis import chassis_of
 from ovnbridge.compile.options import options, service_cidrs
+from ovnbridge.compile.service_tenancy import permitted_service
 from ovnbridge.compile.subnet import SubnetView, subnet_view
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.reader import Reader
@@ -196,7 +197,8 @@ class Topology:
 
     def services(self) -> Iterator[Service]:
         """The Services that OVN and the nodes serve."""
-        return (service for service in self.reader.all(Service) if not service.metadata.label(OTHER_PROXY))
+        found = (permitted_service(self.reader, key) for key in self.reader.keys("Service"))
+        return (service for service in found if service is not None and not service.metadata.label(OTHER_PROXY))
 
     def services_at(self, host: str) -> list[Service]:
         """The Services that have an address. Several may share an external one."""
@@ -204,7 +206,7 @@ class Topology:
 
     def service_named(self, key: str, protocol: str, port: int | str) -> Service | None:
         """The Service that a name means. A pod of that name comes first, unless only the Service has the port."""
-        service, pod = self.reader.get(Service, key), self.reader.get(Pod, key)
+        service, pod = permitted_service(self.reader, key), self.reader.get(Pod, key)
         if service is None or pod is None:
             return service
         own = (one for container in pod.spec.containers or () for one in container.ports or ())

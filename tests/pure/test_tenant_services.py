@@ -130,6 +130,17 @@ def test_ovn_and_nodes_serve_granted_external_ips(tenancy: str, space: Json, ser
     assert bool(warned(found)) != served
 
 
+def test_a_node_deletes_conntrack_entries_only_for_the_address_of_a_rule() -> None:
+    udp = [{"name": "http", "port": 80, "protocol": "UDP"}]
+    spec = {"namespace": "mine", "vip": "192.0.2.9", "ports": udp, "endpoints": [OWN]}
+    rule = {"kind": "SwitchLBRule", "metadata": {"name": "r"}, "spec": spec}
+    rules = on_a_node(
+        running(rule, service(notes={"switch_lb_vip": OUTSIDE}, ports=udp), endpoints(OWN) | {"ports": udp})
+    )
+    assert "192.0.2.9" in rules
+    assert OUTSIDE not in rules
+
+
 def test_nodes_learn_that_tenancy_is_open_again() -> None:
     found = running(service(externalIPs=[OUTSIDE]), endpoints(OWN, target="mine/web"))
     found.options = Options(tenancy=OPEN)
