@@ -13,7 +13,7 @@ from ovnbridge.ipam import SubnetUsage
 from ovnbridge.observe.http import Observation
 from ovnbridge.operations.doctor_checks import examine
 from ovnbridge.operations.findings import Binding, Check, DatabaseState, Entries, Observer, Planned
-from tests.support.cluster import Json, ip, merged, node, subnet, vpc
+from tests.support.cluster import Json, ip, merged, node, pod, subnet, vpc
 from tests.support.plant import Plant, port, running
 
 
@@ -404,6 +404,16 @@ def test_what_is_wrong_in_two_ways_is_told_in_two(
     at = Plant()
     damage(at)
     assert {(f.check, f.objects) for f in examine(at.facts())} == expected
+
+
+def test_a_default_network_from_multus_is_checked_by_its_own_lease() -> None:
+    at = Plant()
+    attached = pod("app/c", on="n-1", phase="Running")
+    notes = {"net.app.ovn.kubernetes.io/allocated": "true", "v1.multus-cni.io/default-network": "app/net"}
+    at.add(merged(attached, {"metadata": {"annotations": notes}}))
+    assert [(f.check, f.objects) for f in examine(at.facts())] == [
+        ("pod-without-lease", ("Pod app/c", "IP c.app.net.app.ovn"))
+    ]
 
 
 def test_a_network_that_is_not_ours_is_nobody_s_loss() -> None:

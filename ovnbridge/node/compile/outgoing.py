@@ -78,6 +78,7 @@ def _own_connections(node: Node | None) -> Iterator[str]:
             here = f'oifname "{NODE_INTERFACE}" {word} daddr @{PODS_HERE}{ending}'
             snat = f"meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} snat {word} to {own}"
             yield f"{here} ct status dnat fib saddr type local {snat}"
+            yield f"{here} ct original {word} daddr != @subnets{ending} fib saddr type local {snat}"  # IPVS
             yield f"{here} {word} saddr {join} {snat}"
             yield f"{here} {word} saddr . {word} daddr @{HAIRPINS}{ending} {snat}"
 
