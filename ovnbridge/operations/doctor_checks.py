@@ -314,4 +314,4 @@ def examine(facts: Facts) -> list[Finding]:
 def examine_objects(facts: Facts) -> list[Finding]:
     """The findings that need no database: what is wrong with the objects themselves."""
     checks = (double_addresses, subnets_nearly_full, doctor_limits.unsupported_settings, failing_conditions, refusals)
-    return [finding for check in (*checks, stuck_deletions) for finding in check(facts)]
+    return [finding for check in (*checks, stuck_deletions, conflicts) for finding in check(facts)]

@@ -275,6 +275,18 @@ async def test_command_lines_before_any_policy(lab: Lab, line: str, begins: str)
     assert (done.returncode, done.stdout[: len(begins)]) == (0 if "DELIVERED" in begins else 2, begins), done.stderr
 
 
+@pytest.mark.parametrize("line", ["default/a 10.16.0.12 udp 53", "blue/a fd00:2::12", "node//node1 100.64.0.1 arp"])
+async def test_open_vswitch_forwards_the_flow_that_trace_gives(lab: Lab, line: str) -> None:
+    done = await commands.command(lab, "trace", *line.split(), "--openflow", "--output=json")
+    given = json.loads(done.stdout)["openflow"]
+    interface = ("find", "interface", f'external_ids:iface-id="{given["port"]}"')
+    number = (await lab.vsctl(given["node"], "--bare", "--columns=ofport", *interface)).strip()
+    said = await lab.appctl(
+        given["node"], "ovs-vswitchd", "ofproto/trace", "br-int", f"in_port={number},{given['flow']}"
+    )
+    assert said.rpartition("Datapath actions: ")[2].strip() not in ("drop", said.strip()), said
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_verdicts_are_those_of_packets(lab: Lab, u2o: bool, seed: int) -> None:
     draw, outside = random.Random(2 * seed + u2o), lab.options.outside_addresses[0]
