@@ -63,7 +63,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     load.add_argument("archives", nargs="+", metavar="IMAGE.tar", help="what `docker save` or `podman save` wrote")
     load.set_defaults(run=_sync(_load))
 
-    node = commands.add_parser("node", help="run a command on a node (node1, …) or on `central`")
+    node = commands.add_parser("node", help="run a command on a node (node1, …), `central` or the router `fabric`")
     node.takes_command("NODE")
     _add_name(node)
     node.add_argument("node", metavar="NODE")
@@ -125,6 +125,7 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
         help="of Open vSwitch; without the module openvswitch, a kernel lab runs in an emulated machine",
     )
     parser.add_argument("--tunnel", choices=("geneve", "vxlan"), default="geneve", help="the encapsulation")
+    parser.add_argument("--bgp", action="store_true", help="run BGP on the nodes' router, and a speaker on each node")
     parser.add_argument("--ovs-root", default="", metavar="DIR", help="take OVS and OVN from this root directory")
     parser.add_argument("--network-cidr", default="10.16.0.0/16", metavar="CIDR[,CIDR]", help="addresses of pods")
     parser.add_argument(
@@ -178,6 +179,7 @@ def _make(values: argparse.Namespace) -> Lab:
         ovs_root=values.ovs_root or None,
         datapath=values.datapath,
         tunnel=values.tunnel,
+        bgp=values.bgp,
         controller_args=values.controller_arg,
         cni_args=values.cni_arg,
         controller=not values.no_controller,
@@ -310,10 +312,17 @@ async def _outside(values: argparse.Namespace) -> int:
 
 
 async def _kubectl(values: argparse.Namespace) -> int:
+    from ovnbridge_lab.kubectl_words import exec_target, ko_command
     from ovnbridge_lab.lab import kubectl_binary
 
     async with _attached(values) as lab:
-        kubeconfig = str(lab.kubeconfig)
+        kubeconfig, options = str(lab.kubeconfig), lab.options
+    if not options.real_nodes and (target := exec_target(values.command_line)):
+        values.namespace, values.pod, values.command_line = target
+        return await _exec(values)
+    if options.ovn != "none" and (command := ko_command(values.command_line)):
+        values.node, values.command_line = "central", [sys.executable, "-m", "ovnbridge", *command]
+        return await _node(values)
     if not values.command_line:
         print(f"export KUBECONFIG={kubeconfig}")
         return 0

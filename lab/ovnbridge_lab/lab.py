@@ -100,6 +100,7 @@ class Lab:
         network: Network | None = None,
         datapath: str = "userspace",
         tunnel: str = "geneve",
+        bgp: bool = False,
         progress: Callable[[dict[str, Any]], None] | None = None,
     ) -> None:
         self.options = LabOptions(
@@ -117,6 +118,7 @@ class Lab:
             network=network or Network(),
             datapath=datapath,
             tunnel=tunnel,
+            bgp=bgp,
         )
         self._progress = progress
         self._logs = Complaints()

@@ -45,6 +45,8 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     datapath: str = "userspace"
     """Of Open vSwitch: `userspace`, or `kernel`, which needs the module openvswitch."""
     tunnel: str = "geneve"
+    bgp: bool = False
+    """Whether the nodes' router runs BGP, and each node a speaker."""
 
     @property
     def real_nodes(self) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 import aiohttp
 
+from ovnbridge_lab.bgp import CLUSTER_AS, ROUTER_AS
 from ovnbridge_lab.machine import Holder
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.ovn import NORTHBOUND_PORT, SOUTHBOUND_PORT
@@ -75,6 +76,19 @@ def node_agent(options: LabOptions, paths: LabPaths, name: str, number: int, hol
     environment = _environment(f"kube-ovn-cni-{name}", name, options.node_addresses(number))
     environment["ENABLE_BIND_LOCAL_IP"] = "true"
     return _role("cni", f"cni-{name}", arguments, environment, paths, holder)
+
+
+def speaker(options: LabOptions, paths: LabPaths, name: str, number: int, holder: Holder) -> Component:
+    """`ovnbridge --role=speaker` as the DaemonSet kube-ovn-speaker runs it, with the nodes' router as its neighbour."""
+    arguments = (
+        f"--kubeconfig={paths.nodes_kubeconfig}",
+        f"--cluster-as={CLUSTER_AS}",
+        f"--neighbor-as={ROUTER_AS}",
+        f"--neighbor-address={options.router_addresses[0]}",
+    )
+    environment = _environment(f"kube-ovn-speaker-{name}", name, options.node_addresses(number))
+    environment["TMPDIR"] = str(paths.node(name))  # process IDs, which name FRR's directory, repeat between labs
+    return _role("speaker", f"speaker-{name}", arguments, environment, paths, holder)
 
 
 async def serves_pods(options: LabOptions, paths: LabPaths, node: str) -> bool:

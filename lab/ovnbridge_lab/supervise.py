@@ -24,7 +24,7 @@ import orjson
 import structlog
 
 from ovnbridge.model.resource import POD
-from ovnbridge_lab import machine, outside, power, role_processes
+from ovnbridge_lab import bgp, machine, outside, power, role_processes
 from ovnbridge_lab.client import Client
 from ovnbridge_lab.cluster import Cluster, RealCluster
 from ovnbridge_lab.control import ControlServer
@@ -186,6 +186,10 @@ class Supervisor:
         if options.cni and options.ovn != "none":
             for number, name in enumerate(options.node_names, 1):
                 roles.append(role_processes.node_agent(options, paths, name, number, self._holders[name]))
+        if options.bgp:
+            roles += bgp.router(options, paths, self._holders[machine.FABRIC])
+            for number, name in enumerate(options.node_names, 1):
+                roles.append(role_processes.speaker(options, paths, name, number, self._holders[name]))
         if not roles:
             return
         async with self._phase("roles"):
