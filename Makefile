@@ -28,7 +28,7 @@ help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
 	@echo "make test       all tests that fit in minutes      make test-full  also the long ones"
 	@echo "make test-kernel  one lab on the kernel datapath; CONTRIBUTING.md lists the other parts of test-full"
-	@echo "make lint       ruff, mypy --strict, layer contract"
+	@echo "make lint       ruff, shellcheck, mypy --strict, layer contract, generated files"
 	@echo "make kube       build a real Kubernetes control plane from the Go module registry (cached)"
 	@echo "make image      the container image, without a container engine      make manifests  render the chart"
 	@echo "make nodes      also containerd, the real kubelet and container images, for \`lab up --nodes-run containers\`"
@@ -117,8 +117,10 @@ test-live:
 	@$(MAKE) --no-print-directory --keep-going $(filter-out test-matrices test-properties,$(PARTS))
 
 lint: $(VENV)/.installed
-	@$(BIN)/ruff check ovnbridge lab tests tools bench
-	@$(BIN)/ruff format --check ovnbridge lab tests tools bench
+	@$(BIN)/ruff check .
+	@$(BIN)/ruff format --check .
+	@command -v shellcheck > /dev/null || tools/system-packages shellcheck
+	@grep -rlIE '^#!.*/(env )?(ba)?sh$$' --exclude={'*.py','*.md'} --exclude-dir={.git,$(VENV),build} . | xargs shellcheck
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_crds.py --check

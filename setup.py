@@ -46,7 +46,8 @@ class Wheel(bdist_wheel):
 
     def get_tag(self) -> tuple[str, str, str]:
         if not LINUX:
-            return super().get_tag()
+            python, abi, platform = super().get_tag()
+            return python, abi, platform
         machine = sysconfig.get_platform().removeprefix("linux-").replace("-", "_")
         return "py3", "none", f"manylinux_2_17_{machine}.musllinux_1_1_{machine}"
 

@@ -104,8 +104,8 @@ async def _measure(who: str, directory: Path, count: int) -> dict[str, float]:
 
 def _command(who: str, directory: Path, kubeconfig: Path, switch: str) -> list[str]:
     if who == AGENT:
-        flags = (f"--kubeconfig={kubeconfig}", f"--ovs-socket={switch}", f"--bind-socket={directory}/cni.sock")
-        flags += ("--kube-proxy-replacement=true", "--node-name=n1", "--pod-ip=172.20.0.10", "--pprof-port=0")
+        flags = [f"--kubeconfig={kubeconfig}", f"--ovs-socket={switch}", f"--bind-socket={directory}/cni.sock"]
+        flags += ["--kube-proxy-replacement=true", "--node-name=n1", "--pod-ip=172.20.0.10", "--pprof-port=0"]
         return [sys.executable, "-m", "ovnbridge", "--role=cni", *flags]
     binaries = find_binaries(names=("kube-proxy",))
     assert binaries is not None

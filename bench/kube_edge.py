@@ -106,7 +106,7 @@ def place(number: int) -> tuple[str, str]:
     return f"team-{number % 50}", f"web-7c5ddbdf54-{number:05d}"
 
 
-def annotations(number: int) -> dict[str, str]:
+def pod_annotations(number: int) -> dict[str, str]:
     """What is written on a pod: some of it is new."""
     found: dict[str, str] = pod(number)["metadata"]["annotations"]
     return {**found, "ovn.kubernetes.io/vpc": "ovn-cluster", "ovn.kubernetes.io/mac_address": "0a:58:0a:10:00:03"}
@@ -207,7 +207,7 @@ class World:
         self.bodies: dict[str, Mapping[str, Any]] = {}
         for number in range(wanted):
             key = "/".join(place(number))
-            self.items_by_key["Pod", key] = (Annotations("Pod", key, annotations(number)),)
+            self.items_by_key["Pod", key] = (Annotations("Pod", key, pod_annotations(number)),)
             body = address(number)
             self.bodies[body["metadata"]["name"]] = body
 
@@ -339,7 +339,7 @@ async def measure_bare(count: int) -> dict[str, float]:
                 async with session.post(connection.url + IPS.path(), data=body, headers=headers) as response:
                     assert response.status == 201, await response.text()
                     await response.read()
-                body = json.dumps({"metadata": {"annotations": annotations(number)}}).encode()
+                body = json.dumps({"metadata": {"annotations": pod_annotations(number)}}).encode()
                 headers = {"Content-Type": "application/merge-patch+json"}
                 path = POD.path(*place(number))
                 async with session.patch(connection.url + path, data=body, headers=headers) as response:

@@ -80,7 +80,7 @@ def main() -> None:
 def version() -> str:
     """Of ovnbridge, which is the image's too."""
     text = (SOURCE / "ovnbridge" / "__init__.py").read_text()
-    return re.findall(r'^__version__ = "(.+)"$', text, re.MULTILINE)[0]
+    return str(re.findall(r'^__version__ = "(.+)"$', text, re.MULTILINE)[0])
 
 
 def needed(processor: Processor, work: Path, interpreter: Path) -> Layer:
@@ -109,7 +109,15 @@ def own(processor: Processor, work: Path, interpreter: Path) -> Layer:
     root, wheels = work / "own", work / "own-wheels"
     shutil.rmtree(root, ignore_errors=True)
     shutil.rmtree(wheels, ignore_errors=True)
-    build = [*PIP, "wheel", "--no-deps", "--no-build-isolation", "-w", wheels, copy_of_source(work / "source")]
+    build: list[str | Path] = [
+        *PIP,
+        "wheel",
+        "--no-deps",
+        "--no-build-isolation",
+        "-w",
+        wheels,
+        copy_of_source(work / "source"),
+    ]
     platform = {"CC": processor.compiler, "_PYTHON_HOST_PLATFORM": f"linux-{processor.machine}"}
     subprocess.run(build, check=True, env={**os.environ, **platform}, stderr=subprocess.DEVNULL)
     subprocess.run([*install(processor, root / SITE), *wheels.glob("*.whl")], check=True)
@@ -121,7 +129,8 @@ def own(processor: Processor, work: Path, interpreter: Path) -> Layer:
 
 def install(processor: Processor, site: Path) -> list[str | Path]:
     """The command that installs wheels for the image's Python."""
-    command = [*PIP, "install", "--no-deps", "--no-compile", "--upgrade", "--target", site, "--only-binary=:all:"]
+    command: list[str | Path] = [*PIP, "install", "--no-deps", "--no-compile", "--upgrade", "--target", site]
+    command += ["--only-binary=:all:"]
     command += ["--python-version", PYTHON, "--implementation", "cp"]
     for glibc in ("2_17", "2_28", "2_34"):
         command += ["--platform", f"manylinux_{glibc}_{processor.machine}"]
@@ -224,8 +233,8 @@ def slim(root: Path) -> None:
     """Remove what only people at a terminal of a whole system read."""
     for folder in ("doc", "man", "locale", "info", "i18n", "lintian", "bug", "perl", "perl5", "bash-completion"):
         shutil.rmtree(root / "usr/share" / folder, ignore_errors=True)
-    for folder in (*(root / "usr/lib").glob("*-linux-gnu/gconv"), *(root / "usr/lib").glob("*-linux-gnu/perl*")):
-        shutil.rmtree(folder)
+    for path in (*(root / "usr/lib").glob("*-linux-gnu/gconv"), *(root / "usr/lib").glob("*-linux-gnu/perl*")):
+        shutil.rmtree(path)
 
 
 def standard_plugins(processor: Processor, target: Path) -> None:
@@ -295,8 +304,18 @@ def compile_python(interpreter: Path, root: Path, *folders: str) -> None:
     say("compiling Python modules")
     (loader,) = (interpreter / "usr/lib64").glob("ld-linux-*") or (interpreter / "usr/lib").glob("ld-linux-*")
     (libraries,) = (interpreter / "usr/lib").glob("*-linux-gnu")
-    python = [loader, "--library-path", libraries, interpreter / "usr/bin" / f"python{PYTHON}", "-I"]
-    options = ["-q", "-s", root, "-p", "/", "--invalidation-mode", "unchecked-hash", "-x", NOT_COMPILED]
+    python: list[str | Path] = [loader, "--library-path", libraries, interpreter / "usr/bin" / f"python{PYTHON}", "-I"]
+    options: list[str | Path] = [
+        "-q",
+        "-s",
+        root,
+        "-p",
+        "/",
+        "--invalidation-mode",
+        "unchecked-hash",
+        "-x",
+        NOT_COMPILED,
+    ]
     places = [root / folder for folder in folders]
     done = subprocess.run([*python, "-m", "compileall", *options, *places], stdout=subprocess.DEVNULL)
     if done.returncode > 1:  # 1: some files of packages' tests are no Python

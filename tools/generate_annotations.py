@@ -59,8 +59,8 @@ def lines() -> Iterator[str]:
         yield from table(heading, *(cells(entry, what) for entry, what in entries if entry.kind == kind))
     yield "## Status fields that are records\n"
     yield "The controller reads back these fields. It never acts on another status field that it writes.\n"
-    rows = ((entry.kind, cells(entry, "")[0], entry.meaning) for entry in STATUS_RECORDS)
-    yield from table(("kind", "field", "why"), *rows)
+    records = ((entry.kind, cells(entry, "")[0], entry.meaning) for entry in STATUS_RECORDS)
+    yield from table(("kind", "field", "why"), *records)
 
 
 def main() -> int:

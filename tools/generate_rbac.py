@@ -61,7 +61,7 @@ OWN: Final = "kubeovn.io"
 EMPTY: Final = '""'
 CONNECTS_PODS: Final = (Kind(POD, Pod), Kind(NODE, Node), Kind(SUBNET, Subnet))
 """What the agent follows besides its features (`roles/cni.py`)."""
-REVIEWS: Final = [
+REVIEWS: Final[list[tuple[list[str], list[str], tuple[str, ...]]]] = [
     (["authentication.k8s.io"], ["tokenreviews"], ("create",)),
     (["authorization.k8s.io"], ["subjectaccessreviews"], ("create",)),
 ]
@@ -87,7 +87,8 @@ def controller() -> str:
 
 def agent() -> str:
     """Rules of the service account `kube-ovn-cni`: its features' kinds, and what `node/reporter.py` writes."""
-    verbs = {(kind.resource.group, kind.resource.plural): READ for kind in (*NODE_FEATURES.kinds, *CONNECTS_PODS)}
+    kinds = (kind.resource for kind in (*NODE_FEATURES.kinds, *CONNECTS_PODS))
+    verbs: dict[tuple[str, str], tuple[str, ...]] = {(kind.group, kind.plural): READ for kind in kinds}
     verbs["", "nodes"] = (*READ, "patch")
     verbs["", "nodes/status"] = ("patch",)
     verbs[OWN, "ips"] = ("get", "patch")

@@ -118,12 +118,12 @@ def literal_entries(root: Path) -> Iterator[str]:
                 yield f"metric {node.value}"
             if not isinstance(node, ast.Call) or len(node.args) < 2 or not isinstance(node.args[0], ast.Constant):
                 continue
-            called, first = ast.unparse(node.func).rpartition(".")[2], node.args[0].value
+            called, first = ast.unparse(node.func).rpartition(".")[2], str(node.args[0].value)
             if called in ("add_get", "add_post"):
                 yield f"route {called.removeprefix('add_').upper()} {first}"
             elif called == "action":
                 yield f"route POST /{first}"
-            elif called in METRIC_CALLS and re.fullmatch(r"[a-z]+(_[a-z0-9]+)+", str(first)):
+            elif called in METRIC_CALLS and re.fullmatch(r"[a-z]+(_[a-z0-9]+)+", first):
                 yield f"metric {first}"
 
 
@@ -190,7 +190,7 @@ def checkout(commit: str) -> Iterator[tuple[Path, dict[str, str]]]:
 def record(commit: str) -> None:
     """Run this file with the commit's source on the import path, and save what it lists."""
     with checkout(commit) as (root, environment):
-        command = [sys.executable, __file__, "list", root]
+        command = [sys.executable, __file__, "list", str(root)]
         listed = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
     (DATA / f"api-{commit}.txt").write_text(listed)
 

@@ -66,7 +66,7 @@ async def run(root: Path, target: Path) -> None:
     second_format = (root / "lab").is_dir()
     resources = importlib.import_module("ovnbridge.model.resource")
     package = importlib.import_module("ovnbridge_lab" if second_format else "ovnbridge.lab")
-    assert Path(resources.__file__).is_relative_to(root)
+    assert Path(resources.__file__ or "").is_relative_to(root)
     async with package.Lab(f"format{os.getpid()}", nodes=2) as lab:
         await lab.apply(root / "examples" / "first-light.yaml")
         await lab.apply(EXTRA)
@@ -91,7 +91,7 @@ async def run(root: Path, target: Path) -> None:
                 f"--{kind}=unix:{next(lab.directory.glob(f'central/**/*{kind}*.sock'))}" for kind in ("nb", "sb")
             ]
             sysdump = [sys.executable, "-m", "ovnbridge", "sysdump", f"--kubeconfig={lab.kubeconfig}", *databases]
-            await asyncio.to_thread(subprocess.run, [*sysdump, "-o", target / "sysdump.tar.gz"], check=True)
+            await asyncio.to_thread(subprocess.run, [*sysdump, "-o", f"{target}/sysdump.tar.gz"], check=True)
             await certificates(lab, target)
 
 
@@ -101,7 +101,7 @@ def record(commit: str) -> None:
         subprocess.run(["make", "--silent", "-C", root / "cni-shim", f"OUT={root}/build/cni-shim"], check=True)
         target = root / "sample"
         target.mkdir()
-        command = [sys.executable, Path(__file__).resolve(), root, target]
+        command: list[str | Path] = [sys.executable, Path(__file__).resolve(), root, target]
         subprocess.run(command, cwd=root, env=environment, check=True)
         for lock in target.glob(".*~lock~"):
             lock.unlink()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import sys
 
 import pytest
@@ -12,6 +13,7 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
+HEALTHY = r"(?m)^0 errors, 0 warnings"
 EXPECTED = ("cni plug-ins are not installed",)  # a lab has no portmap, and says so
 
 
@@ -32,8 +34,8 @@ async def test_nobody_is_warned_of_what_happens_every_day(cluster: Cluster) -> N
     lab = cluster.lab
     await lab.apply(ROOT / "examples/first-light.yaml")
     await lab.wait_pods("first-light")
-    assert "0 errors, 0 warnings" in await doctor(cluster, "central", "--fix")
-    assert "0 errors, 0 warnings" in await doctor(cluster, "node1", "--node", "node1")
+    assert re.search(HEALTHY, await doctor(cluster, "central", "--fix"))
+    assert re.search(HEALTHY, await doctor(cluster, "node1", "--node", "node1"))
     await lab.kubectl("-n", "first-light", "scale", "deployment", "--all", "--replicas=6")
     await lab.kubectl("delete", "namespace", "first-light", "--wait=false")
 
@@ -47,5 +49,6 @@ async def test_nobody_is_warned_of_what_happens_every_day(cluster: Cluster) -> N
     logs = [
         path.read_text() for name in ("controller", "cni-*") for path in (lab.directory / "logs").glob(f"{name}.log")
     ]
+    assert len(logs) == 1 + len(lab.node_names)
     lines = [line for log in logs for line in log.splitlines() if "[warning" in line or "[error" in line]
     assert [line for line in lines if not any(words in line for words in EXPECTED)] == []

@@ -22,7 +22,7 @@ ADD)
         ip addr add "10.244.$node.1/24" dev cni0
         ip link set cni0 up
         for other in 1 2 3 4 5; do
-            [ $other = $node ] || ip route add "10.244.$other.0/24" via "172.30.0.10$other" 2>/dev/null || true
+            [ "$other" = "$node" ] || ip route add "10.244.$other.0/24" via "172.30.0.10$other" 2>/dev/null || true
         done
     fi
     last=$(cat "$STATE/last" 2>/dev/null || echo 1); last=$((last + 1)); echo $last > "$STATE/last"

@@ -33,6 +33,7 @@ def steps(work: Callable[[], object]) -> int:
         work()
     finally:
         sys.settrace(None)
+    assert count > 0, "the trace saw no line of the package"
     return count
 
 
