@@ -15,12 +15,13 @@ MATRICES := tests/pure tests/oracle
 OWN_PARTS := $(addprefix tests/,cluster conformance emulated faults install kernel)
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
+CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them.
 PARTS := test-image test-kernel test-emulated test-cluster test-cluster-real test-faults test-components test-install \
-	test-upgrade test-conformance conformance test-matrices test-properties test-properties-live
+	test-upgrade test-conformance $(CONFORMANCE) test-matrices test-properties test-properties-live
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance-installed image manifests install-demo bench lock crds annotations clean
+.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image manifests install-demo bench lock crds annotations clean
 # Where the programs of real nodes are not built, their tests are not chosen.
 REAL_NODES = $(shell test -e "$$(kubernetes/build.sh --print)/e2e.test" || echo "and not real_nodes")
 
@@ -100,9 +101,19 @@ test-install: test-tools nodes image
 test-upgrade: test-tools nodes image
 	@$(IMAGE_PYTEST) -s $(LONG) tests/install/test_upgrade.py
 
-test-conformance: test-tools
+conformance-tools: test-tools
 	@kubernetes/build.sh conformance
+
+test-conformance: conformance-tools
 	@$(IMAGE_PYTEST) $(LONG) tests/conformance
+	@$(IMAGE) python -m ovnbridge_lab.cluster_policies
+
+# The last word of these targets is the mode of kube-proxy.
+$(filter test-connections-%,$(CONFORMANCE)): test-connections-%: conformance-tools
+	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $* --report build/$@ --group conformance --group connections
+
+$(filter test-services-%,$(CONFORMANCE)): test-services-%: conformance-tools
+	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $* --report build/$@ --group services --group "network policies"
 
 test-matrices: test-tools
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) --timeout 1800 $(MATRICES)

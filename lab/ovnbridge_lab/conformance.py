@@ -169,13 +169,14 @@ def _column(result: Result, passing: set[str]) -> str:
 
 
 async def _main(values: argparse.Namespace) -> int:
-    groups: Sequence[Group] = GROUPS
+    groups: Sequence[Group] = [group for group in GROUPS if not values.group or group.name in values.group]
     if values.focus:
         groups = (Group("chosen", values.focus, values.skip, values.limit),)
+    name = f"conformance-{values.kube_proxy}"
     lab = (
         await Lab.attach(values.lab)
         if values.lab
-        else Lab("conformance", nodes=3, kubernetes="real", nodes_run="containers", kube_proxy=values.kube_proxy)
+        else Lab(name, nodes=3, kubernetes="real", nodes_run="containers", kube_proxy=values.kube_proxy)
     )
     passing = Passing(values.passing, kube_proxy=lab.options.kube_proxy != "none")
     found: dict[str, list[Result]] = {}
@@ -227,6 +228,8 @@ def ended(name: str, work: Coroutine[Any, Any, int]) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="ovnbridge_lab.conformance", description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("focus", nargs="?", help="a regular expression over names of tests (default: all groups)")
+    names = [group.name for group in GROUPS]
+    parser.add_argument("--group", action="append", choices=names, help="run only this group; may be repeated")
     parser.add_argument("--skip", default="^$", help="a regular expression: tests to leave out")
     parser.add_argument("--limit", type=float, default=600, help="seconds for the chosen tests")
     parser.add_argument("--lab", default="", help="a lab that is up already, made with --nodes-run containers")
