@@ -364,5 +364,6 @@ FEATURE = Feature(
         *catalogues(TARGETS, NETWORK_POLICY.kind, _targets),
         *catalogues(PEERS, NETWORK_POLICY.kind, _peers),
     ),
+    facts=(network_policy_nodes.EXISTING,),
     owns={"Port_Group": _set, "Address_Set": _set, "ACL": _acl, "Meter": ours},
 )

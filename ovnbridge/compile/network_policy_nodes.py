@@ -6,8 +6,8 @@ pods from their node. These ACLs turn connection tracking on, so they exist only
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
 
 from ovnbridge.compile.network_policy_match import EGRESS, INGRESS, Way
 from ovnbridge.compile.network_policy_order import GROUP_ALWAYS, LAST, MIDDLE, NODE_ACCESS, has_tiers, tier
@@ -16,21 +16,45 @@ from ovnbridge.compile.node import node_view
 from ovnbridge.compile.options import service_cidrs
 from ovnbridge.compile.rows import acl
 from ovnbridge.compile.security_group import DENY_ALL, DENY_LAST
+from ovnbridge.compile.subnet import subnet_view
+from ovnbridge.compile.subnet_acl import PRIVATE_DROP, acls_fault
 from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import node_group
-from ovnbridge.model.ovn import Ref
+from ovnbridge.model.ovn import Key, Ref
 
 SUBNETS_WITH_ACLS: Final = Index(
     "subnets-with-acls", "Subnet", lambda subnet: ("",) if subnet.spec.private or subnet.spec.acls else ()
 )
+_EXISTING: Final = "SubnetAcl"
+"""World table of the ACLs that subnets have asked for. They stay while an invalid edit holds a subnet's rows."""
+
+
+def _existing(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:
+    of_switch = "subnet" in row["external_ids"] or (row["priority"], row["match"]) == (PRIVATE_DROP, "ip")
+    return uuid, of_switch or None
+
+
+EXISTING: Final = Fact("ACL", _EXISTING, _existing)
+
+
+def _has_acls(reader: Reader, name: str) -> bool:
+    """Whether a subnet is valid, and is private or has valid ACLs (memoised question)."""
+    subnet = reader.get(Subnet, name)
+    if subnet is None or reader.query(subnet_view, name) is None:
+        return False
+    return subnet.spec.private or acls_fault(reader, subnet.spec) is None
 
 
 def any_acl(reader: Reader) -> bool:
     """Whether a policy, a security group or a subnet asks for ACLs (memoised question)."""
-    return bool(reader.query(any_policy) or reader.keys("SecurityGroup") or reader.by(SUBNETS_WITH_ACLS.name, ""))
+    if reader.query(any_policy) or reader.keys("SecurityGroup") or reader.keys(_EXISTING):
+        return True
+    return any(reader.query(_has_acls, name) for name in reader.by(SUBNETS_WITH_ACLS.name, ""))
 
 
 def node_access(reader: Reader, name: str) -> Iterator[Item]:

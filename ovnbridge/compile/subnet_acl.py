@@ -20,6 +20,8 @@ from ovnbridge.model.crd.subnet import Acl, SubnetSpec
 from ovnbridge.model.ovn import Ref, Value
 
 ACLS_FAILED: Final = "SetLogicalSwitchAclsFailed"
+PRIVATE_DROP: Final = 1000
+"""Priority of the ACL that closes a private subnet."""
 _ACTIONS: Final = ("allow", "allow-related", "allow-stateless", "drop", "reject", "pass")
 _TIER: Final = 2
 
@@ -77,7 +79,7 @@ def _private(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[_En
     opts = options(reader)
     join = reader.query(subnet_view, opts.node_switch)
     joins = (join.cidr_block if join is not None else opts.node_switch_cidr).split(",")
-    yield "to-lport", 1000, "ip", "drop", {}, {"log": True, "severity": "warning", "name": view.name}
+    yield "to-lport", PRIVATE_DROP, "ip", "drop", {}, {"log": True, "severity": "warning", "name": view.name}
     for cidr, _ in view.pairs():
         version = family(cidr)
         source, target = f"ip{version}.src", f"ip{version}.dst"

@@ -50,6 +50,13 @@ def test_a_subnet_that_drops_packets_exempts_the_node(spec):
     assert not node_acls(cluster, "to-lport")
 
 
+def test_the_exemption_stays_while_an_invalid_edit_keeps_the_subnet_private():
+    cluster = Cluster().apply(node("n-1", "192.168.0.1"), subnet("s", cidrBlock="10.17.0.0/24", private=True))
+    cluster.run()
+    cluster.apply(subnet("s", cidrBlock="10.17.0.0/24", gateway="192.0.2.1")).run()
+    assert node_acls(cluster, "to-lport")
+
+
 def test_ingress_exempts_every_address_of_the_node_but_not_forwarded_connections():
     made = with_external(node("n-1", "192.168.0.1", "192.168.1.1"), "198.51.100.1")
     cluster = Cluster().apply(made, namespace("app"), pod("app/a", "n-1"), DENY)

@@ -17,7 +17,7 @@ import pytest
 
 from ovnbridge.cli import main
 from ovnbridge.operations import corrections
-from tests.oracle import ecmp
+from tests.oracle import ecmp, node_acls
 from tests.pure.test_takeover import BASICS, Site
 
 pytestmark = pytest.mark.skipif(not BASICS.is_dir(), reason="no shared/reference/parity beside the checkout")
@@ -467,6 +467,7 @@ def plan(site: Built, where: Path, capsys: pytest.CaptureFixture[str]) -> list[J
     out, err = capsys.readouterr()
     assert out, err
     found: list[Json] = json.loads(out)["operations"]
+    found = node_acls.other_operations(found)
     return ecmp.other_operations([o for o in found if o.get("corrected_once") != corrections.UNSUPPORTED])
 
 
