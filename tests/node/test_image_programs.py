@@ -157,3 +157,9 @@ def test_the_speaker_tests_pass_with_the_frr_of_the_image(frr: Path) -> None:
     environment = os.environ | {"OVNBRIDGE_TEST_FRR_DIR": str(frr)}
     done = subprocess.run(command, cwd=root, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
+
+
+def test_the_image_has_curl() -> None:
+    """Scripts written for Kube-OVN run it in the pods of the installation."""
+    done = subprocess.run([*of_image("/usr/bin/curl"), "--version"], capture_output=True, text=True, check=False)
+    assert done.stdout.startswith("curl "), done.stderr
