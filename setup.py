@@ -1,6 +1,6 @@
 """What pyproject.toml cannot say: the package also holds the CNI plug-in, compiled here, and the CRDs of manifests/.
 
-`node/install.py` and the lab look for them in the package when there is no source tree around it.
+`node/cni/install.py` and the lab look for them in the package when there is no source tree around it.
 The lab is included if the folder lab/ exists. The container image is built from a copy without that folder.
 """
 

@@ -21,8 +21,8 @@ from typing import Any
 import orjson
 
 from bench.ovsdb import Raw, checked
-from ovnbridge.node import netlink, netns
-from ovnbridge.node.netlink import Netlink
+from ovnbridge.node.linux import netlink, netns
+from ovnbridge.node.linux.netlink import Netlink
 
 BRIDGE = "br-int"
 ECHO = b"\x08\x00\xf7\xfe\x00\x01\x00\x00"

@@ -32,7 +32,7 @@ NOT_COMPILED: Final = r"/(idlelib|lib2to3|test|tests)/"
 """Modules that nothing here imports."""
 PIP: Final = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
 PLUGINS: Final = ("main/loopback", "meta/portmap", "main/macvlan", "main/ipvlan")
-"""CNI plug-ins that the agent copies to the host; see `ovnbridge/node/install.py`."""
+"""CNI plug-ins that the agent copies to the host; see `ovnbridge/node/cni/install.py`."""
 PLUGINS_MODULE: Final = SOURCE / "kubernetes" / "cni-plugins"
 PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
 

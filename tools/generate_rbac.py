@@ -21,7 +21,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import IP, NODE, OTHER_VERSIONS, POD, SUBNET, Resource
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY as NODE_FEATURES
-from ovnbridge.node.tunnel_keys import SIGNER as TUNNELS_SIGNER
+from ovnbridge.node.ipsec.keys import SIGNER as TUNNELS_SIGNER
 from ovnbridge.ovn.certificate import SIGNER
 
 FILES: Final = Path(__file__).parent.parent / "charts" / "ovnbridge" / "files"
@@ -92,7 +92,7 @@ def agent() -> str:
     verbs["", "nodes"] = (*READ, "patch")
     verbs["", "nodes/status"] = ("patch",)
     verbs[OWN, "ips"] = ("get", "patch")
-    requests = (["certificates.k8s.io"], ["certificatesigningrequests"], ("create", "get"))  # node/tunnel_keys.py
+    requests = (["certificates.k8s.io"], ["certificatesigningrequests"], ("create", "get"))  # node/ipsec/keys.py
     return rules(verbs, [([""], ["events"], ("create", "list")), requests, *REVIEWS])
 
 

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.announcement import BGP, CLUSTER, LOCAL, POLICIES
-from ovnbridge.compile.workload import alive, virtual_machine
+from ovnbridge.compile.workloads.sticky import alive, virtual_machine
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS

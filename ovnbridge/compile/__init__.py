@@ -6,47 +6,29 @@ adds those of other packages. Names and formats: spec control-plane parts B, D a
 
 from __future__ import annotations
 
-from ovnbridge.compile import (
-    address_pairs,
-    admin_policy,
-    announcement,
-    chassis,
-    cluster,
-    gateway,
-    gateway_edits,
-    grants,
-    interconnection,
-    ippool,
-    match_names,
-    namespace,
-    network_policy,
-    node,
-    pod,
-    problem,
-    provider_network,
-    reservation,
-    router_lb_rule,
-    security_group,
-    service,
-    service_address,
-    service_hairpin,
-    service_pod,
-    service_tenancy,
-    service_topology,
-    shared_rate,
-    subnet_status,
-    switch,
-    switch_lb_rule,
-    tunnel_keys,
-    u2o,
-    unsupported,
-    vip,
-    vlan,
-    vpc,
-    vpc_dns,
-    vpc_external,
-    workload,
-)
+from ovnbridge.compile import announcement, grants, problem, unsupported
+from ovnbridge.compile.addresses import ippool
+from ovnbridge.compile.nodes import chassis, node
+from ovnbridge.compile.pods import address_pairs, pod, reservation
+from ovnbridge.compile.policies import admin_policy, match_names, network_policy, security_group
+from ovnbridge.compile.qos import shared_rate
+from ovnbridge.compile.services import external_address as service_address
+from ovnbridge.compile.services import hairpin as service_hairpin
+from ovnbridge.compile.services import lb_pod as service_pod
+from ovnbridge.compile.services import permissions as service_tenancy
+from ovnbridge.compile.services import router_lb_rule, service, switch_lb_rule, vpc_dns
+from ovnbridge.compile.services import topology as service_topology
+from ovnbridge.compile.subnets import provider_network, vlan
+from ovnbridge.compile.switches import status as subnet_status
+from ovnbridge.compile.switches import switch, u2o
+from ovnbridge.compile.vpcs import defaults as cluster
+from ovnbridge.compile.vpcs import egress as gateway
+from ovnbridge.compile.vpcs import egress_events as gateway_edits
+from ovnbridge.compile.vpcs import external as vpc_external
+from ovnbridge.compile.vpcs import interconnection, tunnel_keys
+from ovnbridge.compile.vpcs import router as vpc
+from ovnbridge.compile.workloads import namespace, vip
+from ovnbridge.compile.workloads import sticky as workload
 from ovnbridge.engine.feature import Feature
 
 BUILT_IN: tuple[Feature, ...] = (

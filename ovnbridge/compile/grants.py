@@ -11,9 +11,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.options import STRICT, options
-from ovnbridge.compile.service_tenancy import rule_addresses
-from ovnbridge.compile.subnet_spec import described
-from ovnbridge.compile.tenancy import most_log_lines
+from ovnbridge.compile.services.permissions import rule_addresses
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.workloads.tenancy import most_log_lines
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX
 from ovnbridge.engine.items import Annotations, Event, Item, annotation_fault, warning

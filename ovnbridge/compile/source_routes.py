@@ -14,7 +14,7 @@ from typing import NamedTuple, TypeAlias
 from ovnbridge.compile import ecmp
 from ovnbridge.compile.options import options
 from ovnbridge.compile.rows import router_policy
-from ovnbridge.compile.subnet import subnet_view, subnets_of_vpc
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Row
 from ovnbridge.model.address import family, host_family

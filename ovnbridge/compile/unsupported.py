@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.options import TOPOLOGY_OFF, options
-from ovnbridge.compile.subnet import subnet_view
+from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item, Status, presentable

@@ -1,4 +1,4 @@
-"""The controller's part of OVN SB: the nodes' chassis (spec D.4, H.6; `compile/chassis.py`).
+"""The controller's part of OVN SB: the nodes' chassis (spec D.4, H.6; `compile/nodes/chassis.py`).
 
 The other side of the same engine: rows of SB's tables are desired beside NB's, and compared with SB's here. Everything
 else works without it; what is wanted of SB waits until it is there.
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from ovnbridge.compile.chassis import CHASSIS, left_over, registered
+from ovnbridge.compile.nodes.chassis import CHASSIS, left_over, registered
 from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import ActualRow, Change, Delete, Differ
 from ovnbridge.engine.world import World

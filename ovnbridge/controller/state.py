@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile import gateway_edits
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.pod import compiled_port
+from ovnbridge.compile.pods.pod import compiled_port
+from ovnbridge.compile.vpcs import egress_events as gateway_edits
 from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.southbound import Southbound
 from ovnbridge.engine.desired import RowKey

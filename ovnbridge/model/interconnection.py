@@ -1,6 +1,6 @@
 """The annotation of the default Vpc through which the ic-controller instructs the controller.
 
-Written by `roles/ic_controller`, read by `compile/interconnection`.
+Written by `roles/ic_controller`, read by `compile/vpcs/interconnection`.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 limits, UDP backends and health-check ports.
 
 The same declarations as for OVN's tables (`model/ovn.py`), so that units, differ and `explain` treat both alike. The
-rows are made by the functions in `node/compile/rows.py`, read and written by `node/nftables.py` and `node/routing.py`.
+rows are made by the functions in `node/compile/rows.py`, read and written by `node/dataplane/nftables.py` and
+`node/dataplane/routing.py`.
 """
 
 from __future__ import annotations

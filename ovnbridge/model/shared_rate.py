@@ -1,8 +1,8 @@
 """One rate limit for all pods of a Namespace or Subnet: its division, and the Node annotations that carry it.
 
-The controller (`compile/shared_rate`) divides it among the nodes, each node's agent (`node/shaping/division`) its share
-among the interfaces of its pods. They speak through annotations of the Node, which both follow anyway. A pool is one
-direction of one object's limit, such as `Namespace/team-a/egress`. All rates are bytes a second.
+The controller (`compile/qos/shared_rate`) divides it among the nodes, each node's agent (`node/shaping/fair_share`) its
+share among the interfaces of its pods. They speak through annotations of the Node, which both follow anyway. A pool is
+one direction of one object's limit, such as `Namespace/team-a/egress`. All rates are bytes a second.
 """
 
 from __future__ import annotations

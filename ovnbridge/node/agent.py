@@ -13,24 +13,25 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.node import install, predecessor
+from ovnbridge.node import kube_ovn_cleanup as predecessor
 from ovnbridge.node.cluster import ClusterView
+from ovnbridge.node.cni import install
+from ovnbridge.node.cni.gc import Collector
 from ovnbridge.node.cni.server import CniServer
 from ovnbridge.node.cni.service import CniService, Limits
-from ovnbridge.node.collect import Collector
+from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.compile.options import NodeOptions
-from ovnbridge.node.encryption import Encryption, StrongSwan
+from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.host import GatewayWatch, Host, HostOptions
-from ovnbridge.node.kernel import Kernel
-from ovnbridge.node.ledger import Ledger
-from ovnbridge.node.machine import Machine
-from ovnbridge.node.name_servers import NameServers
+from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
+from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
+from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.ovs import LocalSwitch
-from ovnbridge.node.probe_relay import ProbeRelay
+from ovnbridge.node.probes.dns import NameServers
+from ovnbridge.node.probes.relay import ProbeRelay
+from ovnbridge.node.provider.bridges import Underlay
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.shaping.pods import PodTraffic
-from ovnbridge.node.tunnel_keys import KEYS, TunnelKeys
-from ovnbridge.node.underlay import Underlay
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.metrics import Metrics
 

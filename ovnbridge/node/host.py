@@ -16,11 +16,13 @@ import msgspec
 
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import NON_TUNNEL_IPS, VERSION_MISMATCH
-from ovnbridge.node import host_kernel, plan, probe
+from ovnbridge.node import plan
 from ovnbridge.node.cluster import PODS, ClusterView
-from ovnbridge.node.host_kernel import HostState
-from ovnbridge.node.kernel import Kernel
-from ovnbridge.node.machine import Machine
+from ovnbridge.node.dataplane.machine import Machine
+from ovnbridge.node.linux import reachability as probe
+from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.ovs import Changes, LocalSwitch, changed_names
 from ovnbridge.node.plan import Encapsulation, NodePort, PlanError

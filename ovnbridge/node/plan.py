@@ -59,6 +59,13 @@ class HostLink(msgspec.Struct, frozen=True, kw_only=True):
     queue_length: int = 0
 
 
+class Route(msgspec.Struct, frozen=True):
+    """A route of a pod; an empty `dst` is the default route of the gateway's family."""
+
+    dst: str = ""
+    gw: str = ""
+
+
 class HostRoute(msgspec.Struct, frozen=True, kw_only=True):
     """A route of the main table. An empty gateway is a link-scope route."""
 

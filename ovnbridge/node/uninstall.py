@@ -13,12 +13,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from ovnbridge.node.cni.install import PLUGIN_NAME, STANDARD, STANDARD_DIRECTORY
 from ovnbridge.node.compile.provider_network import CARRIED, INTERFACE, NETWORK, ProviderBridge
 from ovnbridge.node.compile.rows import PROTOCOL
-from ovnbridge.node.install import PLUGIN_NAME, STANDARD, STANDARD_DIRECTORY
-from ovnbridge.node.tunnel_keys import KEYS
-from ovnbridge.node.underlay import give_back
-from ovnbridge.node.uplink import restore
+from ovnbridge.node.ipsec.keys import KEYS
+from ovnbridge.node.provider.bridges import give_back
+from ovnbridge.node.provider.uplink import restore
 from ovnbridge.ovn.databases import directory
 from ovnbridge.ovn.node import database_directory, run_directory
 

@@ -1,4 +1,4 @@
-"""Requests to the Kubernetes API as metrics, observed as they end; for the rest see `observe/figures.py`."""
+"""Requests to the Kubernetes API as metrics, observed as they end; for the rest see `observe/collectors.py`."""
 
 from __future__ import annotations
 

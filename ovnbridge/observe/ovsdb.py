@@ -1,5 +1,5 @@
 """Connections and transactions of an OVSDB database as metrics, observed as they happen; for the rest see
-`observe/figures.py`."""
+`observe/collectors.py`."""
 
 from __future__ import annotations
 

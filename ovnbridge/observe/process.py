@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.observe.figures import Figure
+from ovnbridge.observe.collectors import Figure
 
 _PAGE: Final = os.sysconf("SC_PAGE_SIZE")
 _STARTED: Final = time.time()

@@ -16,20 +16,11 @@ from typing import Any, NoReturn
 from ovnbridge import output
 from ovnbridge.controller import SB_COLUMNS, ControllerState
 from ovnbridge.observe.log import configure
-from ovnbridge.operations import (
-    archive,
-    doctor,
-    node_report,
-    obstacles,
-    ovn_trace,
-    policy_command,
-    status,
-    sysdump,
-    trace_command,
-    uninstall,
-)
+from ovnbridge.operations import doctor, obstacles, status, sysdump, uninstall
 from ovnbridge.operations.dry_run import dry_run
-from ovnbridge.operations.explain import (
+from ovnbridge.operations.formatting import key_text, not_examined
+from ovnbridge.operations.plans import node as node_report
+from ovnbridge.operations.plans.explain import (
     explain_object,
     explain_row,
     find_kind,
@@ -39,10 +30,13 @@ from ovnbridge.operations.explain import (
     rows_named,
     unknown,
 )
-from ovnbridge.operations.inputs import FLAGS_TOO, InputError, Notes, from_files
-from ovnbridge.operations.live import from_cluster, open_connection
-from ovnbridge.operations.report import PlanReport
-from ovnbridge.operations.words import key_text, not_examined
+from ovnbridge.operations.plans.report import PlanReport
+from ovnbridge.operations.policy import command as policy_command
+from ovnbridge.operations.sources import archive
+from ovnbridge.operations.sources.files import FLAGS_TOO, InputError, Notes, from_files
+from ovnbridge.operations.sources.live import from_cluster, open_connection
+from ovnbridge.operations.tracing import command as trace_command
+from ovnbridge.operations.tracing import ovn_trace
 from ovnbridge.output import FAILED, NEGATIVE, Command, Result, remark
 from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems, flags_of
 from ovnbridge.roles.ovn import northbound_remotes, southbound_remotes, tls_files

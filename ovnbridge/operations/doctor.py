@@ -26,16 +26,19 @@ from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.names import abridged
 from ovnbridge.model.ovn import NORTHBOUND, Key
 from ovnbridge.model.resource import LEASE, POD
-from ovnbridge.operations import corrections, doctor_node, observers, obstacles
-from ovnbridge.operations.doctor_checks import examine, examine_objects
-from ovnbridge.operations.doctor_matches import switches_of_ports
+from ovnbridge.operations import obstacles
+from ovnbridge.operations.checks import node as doctor_node
+from ovnbridge.operations.checks import observers
+from ovnbridge.operations.checks.cluster import examine, examine_objects
+from ovnbridge.operations.checks.matches import switches_of_ports
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
-from ovnbridge.operations.foreign import foreign_entries
-from ovnbridge.operations.inputs import FLAGS_TOO, InputError, Malformed, Notes
-from ovnbridge.operations.live import SECONDS, Unreadable, loaded, open_connection
-from ovnbridge.operations.node_report import AGENT_PORT
-from ovnbridge.operations.words import as_text, change_text, key_text, not_examined, write_text
+from ovnbridge.operations.formatting import as_text, change_text, key_text, not_examined, write_text
+from ovnbridge.operations.plans import corrections
+from ovnbridge.operations.plans.foreign import foreign_entries
+from ovnbridge.operations.plans.node import AGENT_PORT
+from ovnbridge.operations.sources.files import FLAGS_TOO, InputError, Malformed, Notes
+from ovnbridge.operations.sources.live import SECONDS, Unreadable, loaded, open_connection
 from ovnbridge.output import NEGATIVE, Result, Runner
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles
@@ -117,7 +120,7 @@ async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
         if node is None:
             known = ", ".join(sorted(facts.all("Node"))) or "none"
             raise InputError(f"this machine is no node called {values.node!r}: give --node NAME (nodes: {known})")
-        from ovnbridge.operations.node_facts import collect  # pyroute2 takes a third of a second to import
+        from ovnbridge.operations.checks.node_facts import collect  # pyroute2 takes a third of a second to import
 
         here = doctor_node.examine(facts, await collect(facts, node, values.ovs, values.agent_port))
         # The agent has told some of it already, in fewer words.

@@ -18,9 +18,9 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import EVENT, POD
-from ovnbridge.operations.doctor_pods import connected, lease_name
+from ovnbridge.operations.checks.pods import connected, lease_name
 from ovnbridge.operations.findings import Binding, Facts, Finding
-from ovnbridge.operations.inputs import InputError
+from ovnbridge.operations.sources.files import InputError
 
 PARTS: Final = {
     "kube-ovn-controller": "controller",

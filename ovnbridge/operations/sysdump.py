@@ -26,9 +26,9 @@ from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import EVENT, POD
-from ovnbridge.operations.archive import FLAGS, MISSING, NB, OBJECTS, SB, scrubbed
-from ovnbridge.operations.inputs import FLAGS_TOO, InputError
-from ovnbridge.operations.live import open_connection
+from ovnbridge.operations.sources.archive import FLAGS, MISSING, NB, OBJECTS, SB, scrubbed
+from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
+from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.operations.status import PARTS
 from ovnbridge.output import Result, Runner, add_option, remark
 from ovnbridge.ovsdb.transport import TlsFiles

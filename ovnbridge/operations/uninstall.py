@@ -35,7 +35,7 @@ from ovnbridge.model.resource import (
     SERVICE_ACCOUNT,
     Resource,
 )
-from ovnbridge.node.tunnel_keys import KEYS
+from ovnbridge.node.ipsec.keys import KEYS
 from ovnbridge.output import FAILED, Result, add_option, show
 
 GROUP: Final = "kubeovn.io"

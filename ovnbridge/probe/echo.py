@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.node import packets
+from ovnbridge.node.linux import packets
 
 _PAUSE: Final = 0.1
 

@@ -18,15 +18,17 @@ from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import NODE, POD, SUBNET
-from ovnbridge.node import daemons, install, traffic
+from ovnbridge.node import daemons
 from ovnbridge.node.agent import Agent, AgentOptions
 from ovnbridge.node.cluster import ClusterView
+from ovnbridge.node.cni import install
+from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
+from ovnbridge.node.dataplane import metrics as traffic
+from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.host import HostOptions
-from ovnbridge.node.ledger import Ledger
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
-from ovnbridge.node.switch_keeper import COLUMNS
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.ovsdb import exchange_observer

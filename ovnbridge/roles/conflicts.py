@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.engine.conflicts import Conflict, search
-from ovnbridge.observe.figures import Figure
+from ovnbridge.observe.collectors import Figure
 from ovnbridge.observe.log import logger
 from ovnbridge.reactor import Reactor
 

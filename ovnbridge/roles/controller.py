@@ -15,25 +15,25 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
-from ovnbridge.compile import tunnel_keys
-from ovnbridge.compile.nets import pod_note
 from ovnbridge.compile.problem import TABLE, problem_key
+from ovnbridge.compile.vpcs import tunnel_keys
+from ovnbridge.compile.workloads.networks import pod_note
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, config_maps
-from ovnbridge.controller.figures import publish
+from ovnbridge.controller.metrics import publish
 from ovnbridge.engine.desired import RowKey, UnitKey
 from ovnbridge.engine.items import Event, ObjectItem
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import Connection
-from ovnbridge.kube.figures import figures as kubernetes_figures
 from ovnbridge.kube.lease import Elector, Leadership
+from ovnbridge.kube.metrics import figures as kubernetes_figures
 from ovnbridge.kube.writer import Writer
 from ovnbridge.model import unsupported
 from ovnbridge.model.crd.kinds import STATUS_WITH_OBJECT
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.ovn import NORTHBOUND, SOUTHBOUND, Key, TableFacts
-from ovnbridge.node.tunnel_keys import SIGNER as TUNNELS_SIGNER
-from ovnbridge.observe.figures import Figure, expose
+from ovnbridge.node.ipsec.keys import SIGNER as TUNNELS_SIGNER
+from ovnbridge.observe.collectors import Figure, expose
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.loop import settle_garbage_collector, watch_loop
 from ovnbridge.observe.ovsdb import connection_observer, exchange_observer, transaction_observer
@@ -43,7 +43,7 @@ from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.committer import Committer
 from ovnbridge.ovsdb.errors import Deposed
 from ovnbridge.ovsdb.fence import NORTHBOUND_TABLE, SOUTHBOUND_TABLE
-from ovnbridge.ovsdb.figures import figures as database_figures
+from ovnbridge.ovsdb.metrics import figures as database_figures
 from ovnbridge.ovsdb.replica import Replica
 from ovnbridge.roles.certificates import DatabaseCertificates
 from ovnbridge.roles.conflicts import ConflictWatch

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Final
 
-from ovnbridge.compile.cluster import UNDERLAY
 from ovnbridge.compile.options import (
     HASH,
     OPEN,
@@ -21,6 +20,7 @@ from ovnbridge.compile.options import (
     TOPOLOGY_OFF,
     Options,
 )
+from ovnbridge.compile.vpcs.defaults import UNDERLAY
 from ovnbridge.model import address
 from ovnbridge.roles.ovn import TLS_FLAGS
 from ovnbridge.roles.serving import SERVING_FLAGS

@@ -12,7 +12,7 @@ from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Sink, SteppedSink
 from ovnbridge.model.resource import Resource
-from ovnbridge.observe.figures import expose
+from ovnbridge.observe.collectors import expose
 from ovnbridge.observe.http import HealthServer
 from ovnbridge.observe.kubernetes import request_observer
 from ovnbridge.observe.log import logger

@@ -12,8 +12,8 @@ from typing import Final
 
 from ovnbridge.bgp.announce import FEATURE, Announcements, Speaker
 from ovnbridge.bgp.configuration import Bfd, Settings
-from ovnbridge.bgp.figures import publish
 from ovnbridge.bgp.frr import PROGRAMS, Engine, VtyError
+from ovnbridge.bgp.metrics import publish
 from ovnbridge.bgp.next_hop import NextHops
 from ovnbridge.model.address import host_family
 from ovnbridge.observe.log import logger

@@ -3,7 +3,7 @@
 The authority is in Kube-OVN's Secret `ovn-ipsec-ca` (`cacert`, `cakey`), which only the controller reads. Whom nodes
 trust is in the ConfigMap of the same name, the present authority first. When the Secret is replaced or deleted, the one
 before stays in the ConfigMap for a day: nodes ask for another certificate when all of them know the new one
-(`node/tunnel_keys.py`).
+(`node/ipsec/keys.py`).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any, Final
 from ovnbridge.kube.admission import CertificateError
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import CONFIG_MAP
-from ovnbridge.node.tunnel_keys import AUTHORITY
+from ovnbridge.node.ipsec.keys import AUTHORITY
 from ovnbridge.observe.log import logger
 from ovnbridge.ovn.signing import each
 from ovnbridge.roles.certificates import Secrets, sign

@@ -14,9 +14,9 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile.node import node_addresses
+from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.subnet import subnet_view
+from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.admission import ANNOTATIONS, CREATE, DELETE, Caution, Denial, Request
 from ovnbridge.engine.engine import Engine, Reader, Unit
 from ovnbridge.engine.items import Event, Item

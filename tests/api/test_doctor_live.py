@@ -15,7 +15,7 @@ import yaml
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.operations import doctor
-from ovnbridge.operations.doctor_checks import databases
+from ovnbridge.operations.checks.cluster import databases
 from ovnbridge.operations.findings import Facts
 from tests.support import ovsdb
 

@@ -13,10 +13,11 @@ import sys
 
 import msgspec
 
-from ovnbridge.operations import ovn_trace, trace_command
 from ovnbridge.operations.dry_run import dry_run
-from ovnbridge.operations.live import from_cluster
-from ovnbridge.operations.policy_check import Checker, check
+from ovnbridge.operations.policy.check import Checker, check
+from ovnbridge.operations.sources.live import from_cluster
+from ovnbridge.operations.tracing import command as trace_command
+from ovnbridge.operations.tracing import ovn_trace
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
 from ovnbridge.roles.ovn import tls_files
 from ovnbridge.settings import FLAGS_VARIABLE, parse

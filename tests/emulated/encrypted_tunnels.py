@@ -20,12 +20,13 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
 
-from ovnbridge.node import encryption, tunnel_keys
-from ovnbridge.node.encryption import Encryption, StrongSwan
-from ovnbridge.node.kernel import Kernel
+from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
+from ovnbridge.node.ipsec import keys as tunnel_keys
+from ovnbridge.node.ipsec import strongswan as encryption
+from ovnbridge.node.ipsec.keys import TunnelKeys
+from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
+from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.ovs import LocalSwitch
-from ovnbridge.node.switch_keeper import COLUMNS
-from ovnbridge.node.tunnel_keys import TunnelKeys
 from ovnbridge.ovn import signing
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.roles.certificates import make_authority, sign

@@ -8,9 +8,10 @@ from __future__ import annotations
 import os
 import subprocess
 
-from ovnbridge.node import link_move, uplink
-from ovnbridge.node.netlink import Netlink
-from ovnbridge.node.pod_link import read_link
+from ovnbridge.node.linux import link_move
+from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.veth import read_link
+from ovnbridge.node.provider import uplink
 
 SETUP = """
 modprobe -a openvswitch 8021q bonding veth

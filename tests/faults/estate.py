@@ -19,7 +19,7 @@ from ovnbridge_lab.api.store import Change, Collection
 
 from ovnbridge.controller import NB_COLUMNS, ControllerState
 from ovnbridge.operations.dry_run import dry_run
-from ovnbridge.operations.inputs import feed_objects
+from ovnbridge.operations.sources.files import feed_objects
 from ovnbridge.ovsdb.file import FileDatabase
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
 from ovnbridge.settings import parse

@@ -14,7 +14,7 @@ from ovnbridge.kube.connection import ApiError
 from ovnbridge.kube.guard import ACCESS_REVIEW, TOKEN_REVIEW
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.http import HealthServer, Observation
-from ovnbridge.operations import observers
+from ovnbridge.operations.checks import observers
 from ovnbridge.operations.findings import Observer
 from ovnbridge.roles import cni, controller, serving
 from ovnbridge.settings import parse

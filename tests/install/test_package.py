@@ -44,7 +44,7 @@ def image_builder() -> ModuleType:
 def test_plugin_and_definitions_are_in_the_package(installed: Path) -> None:
     program = (
         "import ovnbridge, subprocess\n"
-        "from ovnbridge.node.install import default_shim\n"
+        "from ovnbridge.node.cni.install import default_shim\n"
         "from ovnbridge_lab.objects import crd_directory\n"
         "version = subprocess.run([default_shim()], env={'CNI_COMMAND': 'VERSION'}, capture_output=True).stdout\n"
         "print(ovnbridge.__file__, b'cniVersion' in version, len(list(crd_directory().glob('*.yaml'))), sep='\\n')\n"

@@ -22,7 +22,7 @@ from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_b
 from ovnbridge.kube import access
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import EVENT, IP, NODE, Resource
-from ovnbridge.node.tunnel_keys import TunnelKeys
+from ovnbridge.node.ipsec.keys import TunnelKeys
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.tools import ToolError
 from ovnbridge.roles.node_certificates import REQUEST

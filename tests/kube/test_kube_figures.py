@@ -11,11 +11,11 @@ from prometheus_client.parser import text_string_to_metric_families
 from ovnbridge.engine.items import Annotations
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import Connection
-from ovnbridge.kube.figures import figures
+from ovnbridge.kube.metrics import figures
 from ovnbridge.kube.writer import Writer
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.resource import POD
-from ovnbridge.observe.figures import Figure, expose
+from ovnbridge.observe.collectors import Figure, expose
 from ovnbridge.observe.kubernetes import request_observer
 from ovnbridge.observe.metrics import Metrics
 

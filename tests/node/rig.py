@@ -28,11 +28,11 @@ from ovnbridge.node.agent import Agent, AgentOptions
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni.request import Request
 from ovnbridge.node.cni.service import Limits
+from ovnbridge.node.cni.verify import Ledger
+from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.host import HostOptions
-from ovnbridge.node.ledger import Ledger
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
-from ovnbridge.node.switch_keeper import COLUMNS
 from ovnbridge.observe.metrics import Metrics
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError

@@ -10,7 +10,7 @@ from rig import address_annotations, node_object, pod_object, subnet_object
 
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.node.attachment import Attachment, Pending, connected_routes, decide
+from ovnbridge.node.cni.attachment import Attachment, Pending, connected_routes, decide
 from ovnbridge.node.cni.request import CniError, Request, Route
 
 DEFAULT = {"ovn-default": subnet_object()}

@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 from rig import Rig, Switch, eventually, run, until
 
-from ovnbridge.node import encryption, netns
-from ovnbridge.node.encryption import StrongSwan, Tunnel, check_kernel, tunnels
+from ovnbridge.node.ipsec import strongswan as encryption
+from ovnbridge.node.ipsec.strongswan import StrongSwan, Tunnel, check_kernel, tunnels
+from ovnbridge.node.linux import netns
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.ovn.tools import ToolError
 from ovnbridge.roles.certificates import make_authority, make_certificate

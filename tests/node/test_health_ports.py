@@ -10,8 +10,8 @@ from aiohttp import ClientError, ClientSession, TCPConnector
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.items import Item
 from ovnbridge.node.compile.rows import health_port
-from ovnbridge.node.health_ports import HealthPorts
-from ovnbridge.node.keeper import Keeper
+from ovnbridge.node.dataplane.health_ports import HealthPorts
+from ovnbridge.node.dataplane.reconciler import Keeper
 
 
 async def answer(session: ClientSession, port: int, path: str = "/") -> tuple[int, str, object]:

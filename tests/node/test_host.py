@@ -23,8 +23,8 @@ from rig import (
 )
 
 from ovnbridge.model.resource import NODE, SUBNET
-from ovnbridge.node import install
-from ovnbridge.node.collect import Collector, orphans
+from ovnbridge.node.cni import install
+from ovnbridge.node.cni.gc import Collector, orphans
 from ovnbridge.node.names import nic_names
 from ovnbridge.node.ovs import appctl
 

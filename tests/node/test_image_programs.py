@@ -26,8 +26,8 @@ from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
-from ovnbridge.node.keeper import Keeper
-from ovnbridge.node.nftables import Nftables
+from ovnbridge.node.dataplane.nftables import Nftables
+from ovnbridge.node.dataplane.reconciler import Keeper
 
 ADDRESSES = ("192.0.2.1", "198.51.100.1")
 BUILT = Path(__file__).parents[2] / "build/image/amd64/debian"

@@ -29,7 +29,7 @@ neigh add 192.0.2.1 lladdr 02:00:00:00:00:01 dev nic nud permanent
 """
 SCRIPT = """
 import subprocess, socket
-from ovnbridge.node.link_move import move
+from ovnbridge.node.linux.link_move import move
 
 def shown():
     kinds = ("-4 addr", "-6 addr show scope global", "-4 route show table all", "-6 route show table all", "neigh")
@@ -69,7 +69,7 @@ def test_a_rejected_move_changes_nothing() -> None:
 
 def test_addresses_with_a_lifetime_are_found() -> None:
     leases = "addr add 192.0.2.7/24 dev nic valid_lft 600 preferred_lft 600"
-    script = "import socket, ovnbridge.node.link_move as m; print(*m.leased(socket.if_nametoindex('nic')))"
+    script = "import socket, ovnbridge.node.linux.link_move as m; print(*m.leased(socket.if_nametoindex('nic')))"
     batch = f'ip -batch - <<\'END\'\n{SETUP}\n{leases}\nEND\nexec "$0" -c "$1"'
     command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, script)
     assert subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout == "192.0.2.7\n"

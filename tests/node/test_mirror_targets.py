@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ovnbridge.node.compile.mirror import tunnel
-from ovnbridge.node.shaping import wishes
+from ovnbridge.node.shaping import requests as wishes
 
 
 @pytest.mark.parametrize(

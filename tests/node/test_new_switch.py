@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
-from ovnbridge.node.switch_keeper import COLUMNS
 from ovnbridge.ovsdb.client import Database
 
 SCHEMA = "/usr/share/openvswitch/vswitch.ovsschema"

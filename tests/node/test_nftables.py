@@ -14,8 +14,8 @@ from rig import eventually, inside, run
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.items import Item
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, member, nft_map, nft_set
-from ovnbridge.node.keeper import Keeper
-from ovnbridge.node.nftables import Nftables
+from ovnbridge.node.dataplane.nftables import Nftables
+from ovnbridge.node.dataplane.reconciler import Keeper
 
 HTTP, DNS = element("10.96.0.1", "tcp", 80), element("10.96.0.10", "udp", 53)
 CONTAINERS = ("chain", "map", "set")

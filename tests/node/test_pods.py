@@ -14,13 +14,14 @@ import pytest
 from rig import Rig, Sandbox, Switch, address_annotations, eventually, pod_object, run, subnet_object
 
 from ovnbridge.model.resource import SUBNET
-from ovnbridge.node import pod_link, probe
 from ovnbridge.node.cni import request as cni
 from ovnbridge.node.cni.request import CniError, Route
 from ovnbridge.node.cni.service import Limits
+from ovnbridge.node.dataplane.ports import PodPorts
+from ovnbridge.node.linux import reachability as probe
+from ovnbridge.node.linux import veth as pod_link
 from ovnbridge.node.names import nic_names
 from ovnbridge.node.ovs import SwitchError
-from ovnbridge.node.ports import PodPorts
 
 New = Callable[[], Sandbox]
 

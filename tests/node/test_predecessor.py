@@ -11,7 +11,7 @@ from contextlib import suppress
 import pytest
 from rig import inside, run
 
-from ovnbridge.node import predecessor
+from ovnbridge.node import kube_ovn_cleanup as predecessor
 
 NAT = """*nat
 :OVN-POSTROUTING - [0:0]

@@ -12,7 +12,7 @@ from contextlib import suppress
 import pytest
 from rig import Sandbox, inside, run
 
-from ovnbridge.node.shaping.queues import Rate, Shape, counters, shape
+from ovnbridge.node.linux.tc import Rate, Shape, counters, shape
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 MEGABIT = 125_000

@@ -17,8 +17,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from rig import Rig, Sandbox, Switch, address_annotations, pod_object
 
+from ovnbridge.node.cni.install import default_shim
 from ovnbridge.node.cni.server import BODY_LIMIT, CniServer
-from ovnbridge.node.install import default_shim
 
 CONF = {"cniVersion": "1.1.0", "name": "kube-ovn", "type": "kube-ovn"}
 

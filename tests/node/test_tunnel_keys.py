@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from ovnbridge.node import tunnel_keys
-from ovnbridge.node.tunnel_keys import TunnelKeys
+from ovnbridge.node.ipsec import keys as tunnel_keys
+from ovnbridge.node.ipsec.keys import TunnelKeys
 from ovnbridge.ovn import signing
 from ovnbridge.ovn.tools import ToolError
 from ovnbridge.roles.certificates import make_authority, sign

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from ovnbridge.observe.figures import expose
+from ovnbridge.observe.collectors import expose
 from ovnbridge.observe.metrics import Metrics
 from ovnbridge.observe.ovsdb import cause, connection_observer, transaction_observer
-from ovnbridge.ovsdb.figures import figures
+from ovnbridge.ovsdb.metrics import figures
 from tests.ovsdb.world import World, port, switch
 from tests.support.ovsdb import Server, eventually
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.compile.options import Options
-from ovnbridge.operations.policy_rows import End, Reach
+from ovnbridge.operations.paths.reachability import End, Reach
 from tests.support.cluster import Cluster, Json, namespace, node, pod
 from tests.support.memory import MemoryDatabase, schema
 

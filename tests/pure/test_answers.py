@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ovnbridge.operations.answers import answer
+from ovnbridge.operations.plans.summary import answer
 from tests.support.cluster import Cluster, namespace, node, pod, subnet
 
 

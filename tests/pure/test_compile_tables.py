@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.subnet_spec import default_spec
+from ovnbridge.compile.subnets.spec import default_spec
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import SubnetSpec
 from tests.support.cluster import (

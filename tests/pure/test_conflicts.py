@@ -7,7 +7,7 @@ import pytest
 from ovnbridge.engine.conflicts import Conflict, conflicts
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.items import STANDS, Absent, Annotations, Finalizer, Item, Labels, Member, Object, Row, Spec
-from ovnbridge.operations.doctor_checks import examine
+from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Facts
 from ovnbridge.roles.conflicts import ConflictWatch
 from tests.support.cluster import Cluster, namespace, settled

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.cli import main
-from ovnbridge.operations import corrections
+from ovnbridge.operations.plans import corrections
 
 SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", Path(__file__).resolve().parents[3] / "shared"))
 UNDERLAY = SHARED / "reference" / "parity" / "07-underlay"

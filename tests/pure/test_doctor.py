@@ -11,7 +11,7 @@ import pytest
 
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.observe.http import Observation
-from ovnbridge.operations.doctor_checks import examine
+from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Binding, Check, DatabaseState, Entries, Observer, Planned
 from tests.support.cluster import Json, ip, merged, node, pod, subnet, vpc
 from tests.support.plant import Plant, port, running

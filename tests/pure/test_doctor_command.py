@@ -168,7 +168,7 @@ class TestFix:
 
         from ovnbridge.observe.http import HealthServer
         from ovnbridge.operations.doctor import fix
-        from ovnbridge.operations.inputs import InputError
+        from ovnbridge.operations.sources.files import InputError
 
         asked: list[str] = []
 

@@ -7,12 +7,12 @@ from typing import Any
 import msgspec
 import pytest
 
-from ovnbridge.node.host_kernel import HostState
+from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.plan import HostAddress, HostLink
-from ovnbridge.operations import doctor_node
-from ovnbridge.operations.doctor_node import NodeFacts, Port
+from ovnbridge.operations.checks import node as doctor_node
+from ovnbridge.operations.checks.node import NodeFacts, Port
+from ovnbridge.operations.checks.node_facts import ports_of
 from ovnbridge.operations.findings import Facts
-from ovnbridge.operations.node_facts import ports_of
 from tests.support.cluster import Json
 from tests.support.plant import Plant
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from ovnbridge.compile.failover import SESSIONS, Session
 from ovnbridge.compile.options import ROUTER_MAC
-from ovnbridge.compile.subnet_status import DHCP_ROWS, dhcp_key
-from ovnbridge.compile.vpc_routes import BFD_SESSIONS
+from ovnbridge.compile.switches.status import DHCP_ROWS, dhcp_key
+from ovnbridge.compile.vpcs.failover import SESSIONS, Session
+from ovnbridge.compile.vpcs.routes import BFD_SESSIONS
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.ovsdb.followed import RowFacts

@@ -20,7 +20,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.inputs import ANNOTATIONS, FIELDS, LABELS, STATUS_RECORDS, Entry, Use
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
-from ovnbridge.node.shaping import wishes
+from ovnbridge.node.shaping import requests as wishes
 from tests.support.cluster import Cluster
 from tests.support.everything import everything
 from tests.support.fields import paths

@@ -8,7 +8,7 @@ import pytest
 
 from ovnbridge.compile.options import Options
 from ovnbridge.model.resource import VIRTUAL_MACHINE, VIRTUAL_MACHINE_INSTANCE
-from ovnbridge.operations.trace import Tracer
+from ovnbridge.operations.tracing.trace import Tracer
 from tests.support.addresses import (
     BASE,
     S1,

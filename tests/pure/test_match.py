@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from ovnbridge.compile.subnet_acl import ACLS_FAILED
+from ovnbridge.compile.policies.subnet_acls import ACLS_FAILED
 from ovnbridge.engine.items import Event
 from ovnbridge.model import match
 from tests.support.cluster import Cluster, Json, subnet, vpc

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ovnbridge.engine.items import Event
-from ovnbridge.operations.doctor_matches import discarded, switches_of_ports
+from ovnbridge.operations.checks.matches import discarded, switches_of_ports
 from tests.support.cluster import Cluster, namespace, node, pod, subnet, vpc
 from tests.support.everything import NETWORKS, WORKLOADS, made, options
 from tests.support.memory import MemoryDatabase, schema

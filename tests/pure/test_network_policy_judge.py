@@ -1,6 +1,6 @@
 """NetworkPolicies: what our ACLs let through is what Kubernetes' definition says, for all pairs of generated clusters.
 
-`tests/support/policy_judge.py` reads the objects, `ovnbridge.operations.policy_rows` the rows that are wanted;
+`tests/support/policy_judge.py` reads the objects, `ovnbridge.operations.paths.reachability` the rows that are wanted;
 `test_network_policy_trace.py` asks OVN itself about a part.
 """
 
@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ovnbridge.compile.options import Options
-from ovnbridge.operations.policy_rows import End, Reach
+from ovnbridge.operations.paths.reachability import End, Reach
 from tests.support.cluster import Cluster, Json, ip, namespace, node, pod
 from tests.support.policy_judge import Judge
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.compile.options import Options
-from ovnbridge.operations.policy_rows import Reach
+from ovnbridge.operations.paths.reachability import Reach
 from tests.support.cluster import Cluster, Json, key_of, namespace, node, pod, subnet
 from tests.support.memory import MemoryDatabase, schema
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.compile.options import Options
-from ovnbridge.operations.policy_rows import Reach
+from ovnbridge.operations.paths.reachability import Reach
 from tests.pure.test_network_policy_judge import policy
 from tests.support.cluster import Cluster, Json, namespace, node, pod, subnet, vpc
 

@@ -9,9 +9,9 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.diff import Delete
 from ovnbridge.operations.dry_run import dry_run
-from ovnbridge.operations.inputs import from_files
-from ovnbridge.operations.policy_rows import Reach
-from ovnbridge.operations.report import PlanReport
+from ovnbridge.operations.paths.reachability import Reach
+from ovnbridge.operations.plans.report import PlanReport
+from ovnbridge.operations.sources.files import from_files
 from tests.support.parity import SHARED
 from tests.support.policy_judge import Judge
 

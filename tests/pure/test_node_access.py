@@ -13,7 +13,7 @@ from ovnbridge.model.kube import ServiceCIDR
 from ovnbridge.model.names import NON_TUNNEL_IPS
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
-from ovnbridge.operations.policy_rows import End, Reach
+from ovnbridge.operations.paths.reachability import End, Reach
 from tests.support.cluster import Cluster, namespace, node, pod, subnet
 
 DENY = {

@@ -12,11 +12,11 @@ from ovnbridge.cli import main
 from ovnbridge.compile.options import Options
 from ovnbridge.features import FEATURES
 from ovnbridge.model.ovn import NORTHBOUND
-from ovnbridge.operations import corrections
 from ovnbridge.operations.dry_run import dry_run
-from ovnbridge.operations.explain import explain_object, explain_row, object_key, rows_named
-from ovnbridge.operations.inputs import from_files
-from ovnbridge.operations.words import key_text
+from ovnbridge.operations.formatting import key_text
+from ovnbridge.operations.plans import corrections
+from ovnbridge.operations.plans.explain import explain_object, explain_row, object_key, rows_named
+from ovnbridge.operations.sources.files import from_files
 from tests.support.parity import PARITY
 
 pytestmark = pytest.mark.skipif(not PARITY.is_dir(), reason="no shared/reference/parity beside the checkout")

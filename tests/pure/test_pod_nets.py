@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from ovnbridge.compile.nets import Element, elements
 from ovnbridge.compile.options import Options
+from ovnbridge.compile.workloads.networks import Element, elements
 from ovnbridge.model.ovn import Ref
 from tests.support.addresses import (
     BASE,

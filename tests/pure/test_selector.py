@@ -9,8 +9,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from ovnbridge_lab.workloads import selectors as oracle
 
-from ovnbridge.compile import network_policy
-from ovnbridge.compile.network_policy_sets import TARGETS
+from ovnbridge.compile.policies import network_policy
+from ovnbridge.compile.policies.sets import TARGETS
 from ovnbridge.compile.selector import NOTHING, Selection, Term, matches, memberships, satisfied, terms, text
 from ovnbridge.engine.engine import Engine, Unit
 from ovnbridge.engine.world import World

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ovnbridge.engine.items import Event
 from ovnbridge.model.shared_rate import DEMANDS, SHARES, Share, divide, from_text, to_text
-from ovnbridge.node.shaping.division import Division, Member
+from ovnbridge.node.shaping.fair_share import Division, Member
 from tests.support.cluster import Cluster, Json, merged, namespace, node, pod, subnet
 
 MEGABIT = 125_000

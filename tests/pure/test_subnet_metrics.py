@@ -8,7 +8,7 @@ from typing import Any
 from prometheus_client.parser import text_string_to_metric_families
 
 from ovnbridge.compile.options import Options
-from ovnbridge.controller.figures import publish
+from ovnbridge.controller.metrics import publish
 from ovnbridge.observe.metrics import Metrics
 from tests.support.cluster import Cluster, ip, namespace, node, pod, subnet, underlay, vpc
 

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ovnbridge.compile.ippool import pool_scope
+from ovnbridge.compile.addresses.ippool import pool_scope
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.ownership import acl_scope
 from ovnbridge.model.crd.subnet import SubnetSpec

@@ -516,7 +516,8 @@ def test_what_kube_ovn_wrote_is_taken_over_as_it_is(
     site = Written()
     case(site)
     found = [o for o in plan(site, tmp_path, capsys)["operations"] if "corrected_once" not in o]
-    # Answers from a Vip do not leave the cluster with Kube-OVN; here they have policies (`compile/address_pairs.py`).
+    # Answers from a Vip do not leave the cluster with Kube-OVN; here they have policies
+    # (`compile/pods/address_pairs.py`).
     assert [o for o in found if not o["owner"].startswith("address-pairs ")] == []
 
 

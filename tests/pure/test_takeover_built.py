@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.cli import main
-from ovnbridge.operations import corrections
+from ovnbridge.operations.plans import corrections
 from tests.oracle import ecmp, node_acls
 from tests.pure.test_takeover import BASICS, Site
 

@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from ovnbridge.controller import ControllerState
-from ovnbridge.operations import ovn_trace, trace_command
-from ovnbridge.operations.inputs import InputError
-from ovnbridge.operations.policy_check import Checker, check
+from ovnbridge.operations.policy.check import Checker, check
+from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.tracing import command as trace_command
+from ovnbridge.operations.tracing import ovn_trace
 from ovnbridge.ovsdb.transport import TlsFiles
 from tests.support.cluster import Json, mac_of, merged, namespace, pod, subnet, underlay, vpc
 from tests.support.trace import at, cluster_of, needs_ovn, northd

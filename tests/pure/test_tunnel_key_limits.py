@@ -7,10 +7,10 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from ovnbridge.compile.tunnel_keys import FEATURE
+from ovnbridge.compile.vpcs.tunnel_keys import FEATURE
 from ovnbridge.engine.items import Event
 from ovnbridge.ipam import SubnetUsage
-from ovnbridge.operations.doctor_checks import examine
+from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Facts
 from tests.support.cluster import Cluster, settled, subnet
 from tests.support.ovsdb import dump

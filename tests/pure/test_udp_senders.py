@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ovnbridge.node.conntrack import stale
+from ovnbridge.node.dataplane.conntrack import stale
 
 BACKENDS = {("10.96.0.10", 53): {"10.16.0.5:5353"}, ("0.0.0.0", 30053): {"10.16.0.5:5353"}, ("fd96::a", 53): set()}
 

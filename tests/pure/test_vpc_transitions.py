@@ -162,7 +162,8 @@ def outcome(cluster: Cluster, router: str) -> Any:
 
 
 def hosts(cluster: Cluster, router: str) -> list[str]:
-    """Nodes of the BFD port, the active one first. Who hosts it stays (`compile/bfd.py`): their order has a history."""
+    """Nodes of the BFD port, the active one first. Who hosts it stays (`compile/vpcs/bfd.py`): their order has a
+    history."""
     table = "HA_Chassis"
     made = {key[1]: cluster.row(table, key)["priority"] for found, key in cluster.memory.row_keys() if found == table}
     order = [chassis.replace("chassis", "n") for chassis in sorted(made, key=lambda chassis: -made[chassis])]

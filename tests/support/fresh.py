@@ -16,7 +16,7 @@ import copy
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from ovnbridge.compile.previous_cidr import CONNECTED_CIDR
+from ovnbridge.compile.pods.previous_cidr import CONNECTED_CIDR
 from ovnbridge.engine.items import STANDS, Member
 from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Ref

@@ -12,8 +12,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
-from ovnbridge.node import netns, packets, pod_link, probe
-from ovnbridge.node.attachment import Attachment, connected_routes
+from ovnbridge.node.cni.attachment import Attachment, connected_routes
 from ovnbridge.node.cni.request import (
     ADDRESS_CONFLICT,
     FAILED,
@@ -26,11 +25,14 @@ from ovnbridge.node.cni.request import (
 )
 from ovnbridge.node.cni.result import Result
 from ovnbridge.node.cni.waiting import Waiting
-from ovnbridge.node.kernel import Kernel
+from ovnbridge.node.dataplane.ports import PodPorts
+from ovnbridge.node.linux import netns, packets
+from ovnbridge.node.linux import reachability as probe
+from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.linux.veth import Built, Interface
 from ovnbridge.node.names import localnet_patch_port, nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
-from ovnbridge.node.pod_link import Built, Interface
-from ovnbridge.node.ports import PodPorts
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)

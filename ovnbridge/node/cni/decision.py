@@ -12,9 +12,9 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from ovnbridge.node import attachment
-from ovnbridge.node.attachment import Attachment, Pending
 from ovnbridge.node.cluster import PODS, ClusterView
+from ovnbridge.node.cni import attachment
+from ovnbridge.node.cni.attachment import Attachment, Pending
 from ovnbridge.node.cni.request import (
     INVALID_POD,
     NO_ADDRESS,
@@ -23,8 +23,8 @@ from ovnbridge.node.cni.request import (
     CniError,
     Request,
 )
+from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.cni.waiting import Waiting
-from ovnbridge.node.ledger import Ledger
 from ovnbridge.node.reporter import Reporter
 
 _FIRST_PAUSE, _LAST_PAUSE = 0.1, 2.0

@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.node.names import DEFAULT_INTERFACE, OVN_PROVIDER, valid_link_name
+from ovnbridge.node.plan import Route as Route
 
 VERSIONS: Final = ("0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 COMMANDS: Final = ("ADD", "DEL", "CHECK", "STATUS", "GC")
@@ -51,13 +52,6 @@ class CniError(Exception):
         self.details = details
         self.stage = stage
         """Where it failed, for the pod's event (spec A4.9)."""
-
-
-class Route(msgspec.Struct, frozen=True):
-    """A route of the pod; an empty `dst` is the default route of the gateway's family."""
-
-    dst: str = ""
-    gw: str = ""
 
 
 class Dns(msgspec.Struct, frozen=True):

@@ -17,10 +17,9 @@ from typing import Final, TypeVar
 import msgspec
 
 from ovnbridge.model.kube import Pod
-from ovnbridge.node import netns, pod_link
-from ovnbridge.node.attachment import Attachment, Pending, connected_routes
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni import connect
+from ovnbridge.node.cni.attachment import Attachment, Pending, connected_routes
 from ovnbridge.node.cni.connect import interface_of
 from ovnbridge.node.cni.decision import Decider
 from ovnbridge.node.cni.request import (
@@ -33,12 +32,14 @@ from ovnbridge.node.cni.request import (
     Request,
 )
 from ovnbridge.node.cni.result import Result
+from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.cni.waiting import Waiting
-from ovnbridge.node.kernel import Kernel
-from ovnbridge.node.ledger import Ledger
+from ovnbridge.node.dataplane.ports import PodPorts
+from ovnbridge.node.linux import netns
+from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
-from ovnbridge.node.ports import PodPorts
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
 

@@ -1,7 +1,7 @@
 """World → desired rows of this node's Open vSwitch and kernel: one module per subject, pure like the controller's.
 
 A feature is one module that exports `FEATURE` (`engine/feature.py`) and one line in `BUILT_IN`. `rows` makes the rows;
-`node/machine.py` runs the units. Nothing here may load the controller's rules.
+`node/dataplane/machine.py` runs the units. Nothing here may load the controller's rules.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The node that is asked cannot keep a client's address for these: OVN's router sends a pod's answer straight to the node
 or pod that asks, past the one that translated. So OVN translates, for pods and for nodes' processes, where
-the node has endpoints (`compile/service_topology.py`). What still comes here from other nodes' pods is refused.
+the node has endpoints (`compile/services/topology.py`). What still comes here from other nodes' pods is refused.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
     mirror_all: bool = False
     """Whether it gets those of all pods, not only of those that ask for it."""
     probe_relay: int = 0
-    """Port of `node/probe_relay.py`, 0 when kubelets' probes into custom VPCs are not served."""
+    """Port of `node/probes/relay.py`, 0 when kubelets' probes into custom VPCs are not served."""
     learn_pod_macs: bool = False
     """Whether provider bridges learn the MAC addresses of this node's pods, instead of having static entries."""
 

@@ -1,7 +1,7 @@
 """ProviderNetwork, Vlan and this Node → the physical interfaces that join provider bridges (spec B10).
 
-`node/underlay.py` brings each network's bridge into use in steps, since the host's own traffic may pass there. How far
-it has got it says with a `ProviderBridge`, of which the rows are made here.
+`node/provider/bridges.py` brings each network's bridge into use in steps, since the host's own traffic may pass there.
+How far it has got it says with a `ProviderBridge`, of which the rows are made here.
 """
 
 from __future__ import annotations

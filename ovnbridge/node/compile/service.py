@@ -1,14 +1,14 @@
 """Services for this host and for clients outside, on nodes without kube-proxy (flag `--kube-proxy-replacement`).
 
-Pods find Services in OVN (`compile/service.py` of the controller). Here verdict maps lead from an address and port to
-the chain of a Service's port, so that a packet costs the same however many Services there are, and a changed endpoint
-writes one chain. Who gets this node's address as source, `outgoing` decides by the mark that is set here.
+Pods find Services in OVN (`compile/services/service.py` of the controller). Here verdict maps lead from an address and
+port to the chain of a Service's port, so that a packet costs the same however many Services there are, and a changed
+endpoint writes one chain. Who gets this node's address as source, `outgoing` decides by the mark that is set here.
 
     services4, services6    address . protocol . port → chain: cluster IPs, external IPs, addresses of load balancers
     node-ports4, …          protocol . port → chain, for this node's own addresses
     refused4, …             what has no endpoint
 
-Load balancers outside ask this node for its ready endpoints (`node/health_ports.py`).
+Load balancers outside ask this node for its ready endpoints (`node/dataplane/health_ports.py`).
 """
 
 from __future__ import annotations

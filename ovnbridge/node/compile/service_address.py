@@ -1,4 +1,5 @@
-"""Addresses of load balancers that this node answers for; the controller says which (`compile/service_address.py`)."""
+"""Addresses of load balancers that this node answers for; the controller says which
+(`compile/services/external_address.py`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""UDP Services → the backends that their senders may keep. `node/conntrack.py` deletes the entries that lead elsewhere.
+"""UDP Services → the backends that their senders may keep. `node/dataplane/conntrack.py` deletes the entries that lead
+elsewhere.
 
 As with kube-proxy, a sender keeps any endpoint that serves, also a terminating one, whatever the traffic policies say.
 It keeps its entry too while the Service has no endpoint at all. These rows exist beside kube-proxy as well: kube-proxy

@@ -1,6 +1,6 @@
 """The local Open vSwitch and its links: the integration bridge, tunnels, `ovn0` and pods' ports (spec A5, B3-B5).
 
-`node/host.py` says in the World where tunnels end, `node/ports.py` which ports CNI requests have made.
+`node/host.py` says in the World where tunnels end, `node/dataplane/ports.py` which ports CNI requests have made.
 """
 
 from __future__ import annotations

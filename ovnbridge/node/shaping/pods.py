@@ -2,7 +2,7 @@
 
 Woken by changes of `cluster`; `cni/service` asks for each new interface before its pod starts. A pod without such
 annotations costs a look at its annotations' names. What is in force the node's engine notes on the pod's interface in
-Open vSwitch (`node/ports.py`), so that a restart of the agent changes nothing. The engine finds limits that
+Open vSwitch (`node/dataplane/ports.py`), so that a restart of the agent changes nothing. The engine finds limits that
 somebody has removed or changed (`shaping/table.py`).
 """
 
@@ -13,17 +13,18 @@ from contextlib import suppress
 from typing import Final
 
 from ovnbridge.model.kube import Pod
-from ovnbridge.node import host_kernel
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.compile import limits
 from ovnbridge.node.compile.switch import PodPort
-from ovnbridge.node.kernel import Kernel
-from ovnbridge.node.machine import Machine
+from ovnbridge.node.dataplane.machine import Machine
+from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux import tc as queues
+from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.linux.netns import NamespaceGone
 from ovnbridge.node.names import provider_of
-from ovnbridge.node.netns import NamespaceGone
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
-from ovnbridge.node.shaping import queues, wishes
+from ovnbridge.node.shaping import requests as wishes
 from ovnbridge.node.shaping.shared import SharedRates
 from ovnbridge.observe.log import logger
 

@@ -16,12 +16,12 @@ from ovnbridge.model.names import annotation
 from ovnbridge.model.shared_rate import DEMANDS, DIRECTIONS, SHARES, Share, from_text, to_text
 from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.compile import limits
-from ovnbridge.node.kernel import Kernel
+from ovnbridge.node.dataplane.ports import PodPorts
+from ovnbridge.node.linux import tc as queues
+from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import provider_of
-from ovnbridge.node.ports import PodPorts
 from ovnbridge.node.reporter import Reporter
-from ovnbridge.node.shaping import queues
-from ovnbridge.node.shaping.division import Division, Member
+from ovnbridge.node.shaping.fair_share import Division, Member
 
 _SECONDS: Final = 1.0
 _RETRY_SECONDS: Final = 2.0

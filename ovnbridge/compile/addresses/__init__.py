@@ -1,0 +1,1 @@
+"""Requests to IPAM, IPPools, and the objects that hold addresses of a subnet."""

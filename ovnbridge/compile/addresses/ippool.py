@@ -1,0 +1,266 @@
+"""IPPool → a named part of a subnet's addresses, its address set and its status (spec A.5, C.6, E.1, H.2)."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile import deletion
+from ovnbridge.compile.lease import POOL_SCOPE, lease_of, lease_value, vip_lease, vip_owner
+from ovnbridge.compile.options import external_id
+from ovnbridge.compile.ownership import marked_with
+from ovnbridge.compile.rows import address_set
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Fault, Finalizer, Hold, Item, Pool, Status, warning
+from ovnbridge.engine.world import Index
+from ovnbridge.ipam import Lease, PoolFacts, PoolUsage, RangeSet
+from ovnbridge.model import address
+from ovnbridge.model.crd.address import IPPool, IPPoolStatus, Vip
+from ovnbridge.model.crd.base import MOST_COUNTED, Condition
+from ovnbridge.model.names import FINALIZER, set_name
+from ovnbridge.model.resource import IP_POOL
+
+_SET_NAME: Final = re.compile(r"[a-zA-Z_.][a-zA-Z_.0-9]*")
+
+
+_Span = tuple[int, int, int]
+"""Version, first, last."""
+
+
+def _own_ranges(entries: Iterable[tuple[str, _Span]], cidr_block: str) -> tuple[_Span, ...]:
+    """The pool's entries, merged and ascending. Raises ValueError."""
+    sets: dict[int, RangeSet] = {4: RangeSet(), 6: RangeSet()}
+    spans: dict[int, tuple[int, int]] = {
+        net.version: (int(net.network_address), int(net.broadcast_address)) for net in address.networks(cidr_block)
+    }
+    for item, (version, low, high) in entries:
+        first, last = spans.get(version, (0, -1))
+        if not (first <= low and high <= last):
+            raise ValueError(f"{item} is not in the subnet's cidrBlock {cidr_block}")
+        sets[version].add_range(low, high)
+    return tuple((version, low, high) for version, found in sets.items() for low, high in found.ranges())
+
+
+def _entry(item: str) -> _Span:
+    if "/" in item:
+        net = address.network(item)
+        return net.version, int(net.network_address), int(net.broadcast_address)
+    low, dots, high = item.partition("..")
+    version = address.host_family(low)
+    if version is None or (dots and address.host_family(high) != version):
+        raise ValueError(f"{item!r} is neither an address, a range first..last nor a CIDR")
+    first, last = address.number_of(low), address.number_of(high if dots else low)
+    if first > last:
+        raise ValueError(f"{item} ends before it begins")
+    return version, first, last
+
+
+def _parsed(reader: Reader, name: str) -> PoolFacts | Fault | None:
+    """The pool by itself, or what is wrong with it (memoised question)."""
+    pool = reader.get(IPPool, name)
+    if pool is None:
+        return None
+    view = reader.query(subnet_view, pool.spec.subnet)
+    try:  # what is wrong whatever the subnet is comes first
+        entries = [(item, _entry(item.strip())) for item in pool.spec.ips]
+        if view is None:
+            named = pool.spec.subnet
+            waits = bool(named) and reader.query(described, named) is None
+            return Fault("spec.subnet", f"subnet {named!r} does not exist or is not valid", waits)
+        if not view.cidr_block:
+            return Fault("spec.subnet", f"subnet {view.name} manages no addresses")
+        return PoolFacts(name, view.name, _own_ranges(entries, view.cidr_block))
+    except ValueError as error:
+        return Fault("spec.ips", str(error))
+
+
+def _checked(reader: Reader, name: str) -> PoolFacts | Fault | None:
+    """The pool as it takes effect, or what is wrong with it: of pools that intersect, the oldest is right (memoised
+    question)."""
+    mine = reader.query(_parsed, name)
+    if not isinstance(mine, PoolFacts):
+        return mine
+    for other in reader.query(_elder_pools, mine.subnet):
+        if other == name:
+            return mine
+        theirs = reader.query(_checked, other)
+        if isinstance(theirs, PoolFacts) and _intersect(mine, theirs):
+            return Fault("spec.ips", f"addresses are also in ippool {other}")
+    return mine
+
+
+def _elder_pools(reader: Reader, subnet: str) -> tuple[str, ...]:
+    """A subnet's pools, the oldest first (memoised question)."""
+    pools = ((name, reader.get(IPPool, name)) for name in reader.by("ippool-subnet", subnet))
+    found = [(pool.metadata.creation_timestamp, name) for name, pool in pools if pool is not None]
+    return tuple(name for _, name in sorted(found))
+
+
+def _intersect(one: PoolFacts, other: PoolFacts) -> bool:
+    theirs = {version: RangeSet((lo, hi) for v, lo, hi in other.ranges if v == version) for version in (4, 6)}
+    return any(theirs[version] & RangeSet([(low, high)]) for version, low, high in one.ranges)
+
+
+def pool_facts(reader: Reader, name: str) -> PoolFacts | None:
+    """A valid pool, None when absent or invalid (memoised question)."""
+    checked = reader.query(_checked, name)
+    return checked if isinstance(checked, PoolFacts) else None
+
+
+def namespace_pools(reader: Reader, namespace: str) -> tuple[str, ...]:
+    """Names of the pools that a namespace is bound to (memoised question)."""
+    pools = ((name, reader.get(IPPool, name)) for name in reader.by("ippool-namespaces", namespace))
+    return tuple(sorted(name for name, pool in pools if pool is not None and not pool.metadata.deleting))
+
+
+def pool_scope(name: str) -> str:
+    """Scope of an IPPool's address set."""
+    return f"ippool/{name}"
+
+
+def closing_pool(reader: Reader, name: str) -> bool:
+    """Whether a pool is being deleted, and gives no new address (memoised question)."""
+    pool = reader.get(IPPool, name)
+    return pool is not None and pool.metadata.deleting
+
+
+def _leaving(reader: Reader, name: str) -> bool:
+    """Whether a pool is being deleted and none of its addresses is in use (memoised question)."""
+    return reader.query(closing_pool, name) and not reader.query(_users, name)
+
+
+def _users(reader: Reader, name: str) -> tuple[str, ...]:
+    """The IP objects and Vips with an address of a valid pool (memoised question)."""
+    facts = reader.query(pool_facts, name)
+    return tuple(_holders(reader, facts.subnet, facts.ranges)) if facts is not None else ()
+
+
+def _holders(reader: Reader, subnet: str, spans: Sequence[_Span]) -> Iterator[str]:
+    def inside(lease: Lease) -> bool:
+        hosts = ((address.host_family(text), text) for text in (lease.v4, lease.v6) if address.host_family(text))
+        return any(v == own and lo <= address.number_of(text) <= hi for own, text in hosts for v, lo, hi in spans)
+
+    for name in reader.by("ip-subnet", subnet):
+        if (ip := lease_of(reader, name)) is not None and inside(lease_value(ip)):
+            yield name
+    for name in reader.by("vip-subnet", subnet):
+        if (vip := reader.get(Vip, name)) is not None and (lease := vip_lease(vip)) is not None and inside(lease):
+            yield vip_owner(name)
+
+
+def _ippool(reader: Reader, name: str) -> Iterator[Item]:
+    pool, checked = reader.get(IPPool, name), reader.query(_checked, name)
+    if pool is None or checked is None:
+        return
+    if reader.query(_leaving, name):
+        yield Finalizer("IPPool", name, FINALIZER, present=False)
+        return
+    yield Finalizer("IPPool", name, FINALIZER)
+    if isinstance(checked, Fault):
+        yield Hold(pool_scope(name))
+        yield warning("IPPool", name, "UpdateIPAMFailed", checked)
+        return
+    yield Pool(f"{POOL_SCOPE}{name}", checked)
+    if not pool.spec.enable_address_set:
+        return
+    if not _SET_NAME.fullmatch(set_name(name)):
+        message = f"{set_name(name)} cannot be the name of an address set"
+        yield warning("IPPool", name, "UpdateAddressSetFailed", Fault("metadata.name", message))
+        return
+    yield address_set(set_name(name), {"ippool": name}, _cidrs(checked))
+
+
+def _cidrs(facts: PoolFacts) -> Iterator[str]:
+    """The fewest CIDRs that make up the pool; single addresses without a mask."""
+    for version, low, high in facts.ranges:
+        make = ipaddress.IPv4Address if version == 4 else ipaddress.IPv6Address
+        for net in ipaddress.summarize_address_range(make(low), make(high)):
+            yield str(net.network_address) if net.num_addresses == 1 else str(net)
+
+
+def _status(reader: Reader, name: str) -> Iterator[Item]:
+    pool = reader.get(IPPool, name)
+    if pool is None or reader.query(_leaving, name):
+        return
+    if pool.metadata.deleting:
+        yield deletion.waits("IPPool", name, deletion.in_use(f"ippool {name}", "ip", reader.query(_users, name)))
+    checked = reader.query(_checked, name)
+    if isinstance(checked, Fault):
+        failed = tuple(
+            Condition(type=t, status=s, reason="UpdateIPAMFailed", message=checked.message)
+            for t, s in (("Ready", "False"), ("Error", "True"))
+        )
+        yield Status("IPPool", name, msgspec.structs.replace(pool.status, conditions=failed))
+        return
+    usage = reader.get(PoolUsage, name)
+    if usage is None:
+        return
+    yield Status(
+        "IPPool",
+        name,
+        IPPoolStatus(
+            v4_available_ips=usage.v4_available,
+            v4_available_ip_range=usage.v4_available_range,
+            v4_using_ips=usage.v4_using,
+            v4_using_ip_range=usage.v4_using_range,
+            v6_available_ips=min(usage.v6_available, MOST_COUNTED),
+            v6_available_ip_range=usage.v6_available_range,
+            v6_using_ips=usage.v6_using,
+            v6_using_ip_range=usage.v6_using_range,
+            conditions=(Condition(type="Ready", status="True", reason="UpdateIPAMSucceeded"),),
+        ),
+    )
+
+
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """The deletion of a pool waits for its addresses. A pool does not change its subnet (spec C.6, F.5)."""
+    subject = request.old if request.operation == DELETE else request.value
+    if not isinstance(subject, IPPool):
+        return
+    subnet = subject.spec.subnet
+    if request.operation == DELETE:
+        try:
+            spans = [_entry(text.strip()) for text in subject.spec.ips]
+        except ValueError:
+            return  # an invalid pool is deleted at once
+        if used := list(_holders(reader, subnet, spans)):
+            yield Caution("", deletion.in_use(f"ippool {request.key}", "ip", used))
+        return
+    if isinstance(request.old, IPPool) and request.old.spec.subnet != subnet:
+        yield Denial("spec.subnet", f"cannot change: it is {request.old.spec.subnet}")
+
+
+def _by_subnet(pool: IPPool) -> tuple[str, ...]:
+    return (pool.spec.subnet,)
+
+
+def _by_namespace(pool: IPPool) -> tuple[str, ...]:
+    return pool.spec.namespaces
+
+
+INDEXES = (
+    Index("ippool-subnet", "IPPool", _by_subnet),
+    Index("ippool-namespaces", "IPPool", _by_namespace),
+)
+
+
+FEATURE = Feature(
+    name="ippool",
+    kinds=(Kind(IP_POOL, IPPool),),
+    units=(
+        Unit("ippool", "IPPool", _ippool),
+        Unit("ippool-status", "IPPool", _status),
+    ),
+    indexes=INDEXES,
+    owns={"Address_Set": marked_with("ippool")},
+    scopes={"Address_Set": lambda row, _: (pool_scope(external_id(row, "ippool")),)},
+    checks=(Check("IPPool", _check),),
+)

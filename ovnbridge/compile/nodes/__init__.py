@@ -1,0 +1,1 @@
+"""Join ports and chassis of nodes."""

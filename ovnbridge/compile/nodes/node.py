@@ -1,0 +1,182 @@
+"""Node → join port, join address claim and annotations, node port group, routing policies (spec D.4, B.4, D.2.3)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile.addresses.claim import claimed
+from ovnbridge.compile.lease import GRANT, address_columns, own_lease
+from ovnbridge.compile.options import Options, options
+from ovnbridge.compile.ownership import marked_with
+from ovnbridge.compile.rows import port_group, router_policy, switch_port
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Annotations, Event, Item
+from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.ipam import AddressRequest, Mode
+from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import NON_TUNNEL_IPS, annotation, node_group, node_port_name
+from ovnbridge.model.resource import NODE, SUBNET
+
+_INTERNAL_IPS: Final = "node-internal-ips"
+
+
+class NodeView(msgspec.Struct, frozen=True):
+    """A node as other units see it; `internal` and `join` are `v4,v6`."""
+
+    name: str
+    internal: str
+    """The first InternalIP of each family."""
+    join: str
+    addresses: tuple[str, ...] = ()
+    """Every InternalIP and ExternalIP."""
+
+
+def node_names(reader: Reader) -> tuple[str, ...]:
+    """All node names, sorted (memoised question)."""
+    return tuple(reader.keys("Node"))
+
+
+def node_view(reader: Reader, name: str) -> NodeView | None:
+    """A node, None when absent (memoised question)."""
+    node = reader.get(Node, name)
+    if node is None:
+        return None
+    lease = own_lease(reader, node_port_name(name), "", name)
+    join = address.join(lease.spec.v4_ip_address, lease.spec.v6_ip_address) if lease is not None else ""
+    return NodeView(name, _internal(node), join, _addresses(node, "InternalIP", "ExternalIP"))
+
+
+def _addresses(node: Node, *types: str) -> tuple[str, ...]:
+    entries = (entry for entry in node.status.addresses or () if entry.type in types)
+    return tuple(dict.fromkeys(address.shortest(one.address) for one in entries if address.host_family(one.address)))
+
+
+def _secondary(node: Node) -> list[str]:
+    """The InternalIPs that are not the first of their family."""
+    first = [address.shortest(one) for one in _internal(node).split(",")]
+    return [one for one in _addresses(node, "InternalIP") if one not in first]
+
+
+def _routed(reader: Reader, node: Node) -> list[str]:
+    """The secondary InternalIPs that identify this node. Some, such as that of docker0, are the same on many nodes."""
+    return [one for one in _secondary(node) if len(reader.by(_INTERNAL_IPS, one)) == 1]
+
+
+def _internal(node: Node) -> str:
+    found = {4: "", 6: ""}
+    for entry in node.status.addresses or ():
+        version = address.host_family(entry.address)
+        if entry.type == "InternalIP" and version is not None and not found[version]:
+            found[version] = entry.address
+    return address.join(found[4], found[6])
+
+
+def node_addresses(reader: Reader) -> frozenset[str]:
+    """All nodes' addresses: never given to pods of the default VPC by chance (memoised question)."""
+    found: set[str] = set()
+    for name in reader.query(node_names):
+        view = reader.query(node_view, name)
+        if view is not None:
+            found.update(view.addresses)
+    return frozenset(found)
+
+
+def _node(reader: Reader, name: str) -> Iterator[Item]:
+    node = reader.get(Node, name)
+    if node is None:
+        return
+    opts = options(reader)
+    join = reader.query(subnet_view, opts.node_switch)
+    group, port = node_group(name), node_port_name(name)
+    yield port_group(group, {"node": name, "np": f"node/{name}"})
+    allocated = node.metadata.annotation(annotation("allocated")) == "true"
+    given = address.split(node.metadata.annotation(annotation("ip_address"))) if allocated else ()
+    held = [text for text in given if text and join is not None and address.contains(join.cidr_block, text)]
+    mac = node.metadata.annotation(annotation("mac_address")) if allocated else ""
+    # The annotations follow the IP object. It must not follow them as well, or each is written as the other was, for
+    # ever: what they say is a preference, for when the object is lost or names an address that is somebody else's.
+    request = AddressRequest(
+        subnets=(opts.node_switch,),
+        addresses=(",".join(held), "") if held else (),
+        mac=mac if address.valid_mac(mac) else "",
+        mode=Mode.AMEND,
+        pod=name,
+        node=name,
+    )
+    joined = claimed(reader, ("Node", name), port, request)
+    # While a cluster starts there is no subnet yet, which is nothing to act on.
+    yield from (item for item in joined.items if join is not None or not isinstance(item, Event))
+    if joined.lease is None:
+        return
+    join_ip = address.join(joined.lease.v4, joined.lease.v6)
+    yield switch_port(port, opts.node_switch, {"addresses": address_columns(joined.lease)})
+    if join is not None and reader.get(GRANT, port) is None:  # with one, the IP object is about to say another address
+        yield Annotations(
+            "Node",
+            name,
+            {
+                annotation("allocated"): "true",
+                annotation("ip_address"): join_ip,
+                annotation("mac_address"): joined.lease.mac,
+                annotation("cidr"): join.cidr_block,
+                annotation("gateway"): join.gateway,
+                annotation("logical_switch"): opts.node_switch,
+                annotation("port_name"): port,
+            },
+        )
+    yield from _policies(name, [*_internal(node).split(","), *_routed(reader, node)], join_ip, opts)
+
+
+def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> Iterator[Item]:
+    """Traffic to a node's own address, and its pods' to a DNS server that runs on every node, leaves through that node
+    (priority 30000). As in Kube-OVN there is neither for a family of which the node has no address."""
+    hops: dict[int, str] = dict(zip((4, 6), address.split(join)))
+    group = node_group(name)
+    wanted: dict[str, tuple[int, dict[str, str]]] = {}
+    known = set()
+    for part in internal:
+        if version := address.family(part):
+            known.add(version)
+            wanted[f"ip{version}.dst == {part}"] = (version, {})
+    for part in opts.node_local_dns_ip.split(","):
+        if (version := address.host_family(part.strip())) in known:
+            match = f"ip{version}.src == ${group}_ip{version} && ip{version}.dst == {part.strip()}"
+            wanted[match] = (version, {"isLocalDnsCache": "true"})
+    for match, (family, ids) in wanted.items():
+        if hops[family]:
+            ids = {"node": name, "address-family": str(family), **ids}
+            yield router_policy(opts.cluster_router, 30000, match, "reroute", {hops[family]}, ids)
+
+
+def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:
+    told = node.metadata.annotation(NON_TUNNEL_IPS).split(",")
+    first = [("", own) for own in _internal(node).split(",") if own and own in told]
+    return [*first, *(("secondary", own) for own in _secondary(node))]
+
+
+def _published(reader: Reader, _: str) -> Iterator[Item]:
+    """Agents do not watch other Nodes. What their tunnels do not tell of them, they read on the join Subnet."""
+    name = options(reader).node_switch
+    secondary = (one for one in reader.by(NON_TUNNEL_IPS, "secondary") if len(reader.by(_INTERNAL_IPS, one)) == 1)
+    join, text = reader.get(Subnet, name), ",".join((*reader.by(NON_TUNNEL_IPS, ""), *secondary))
+    if join is not None and (text or join.metadata.annotation(NON_TUNNEL_IPS)):
+        yield Annotations("Subnet", name, {NON_TUNNEL_IPS: text or None})
+
+
+FEATURE = Feature(
+    name="node",
+    kinds=(Kind(NODE, Node), Kind(SUBNET, Subnet)),
+    units=(Unit("node", "Node", _node), Unit("non-tunnel-ips", "Options", _published)),
+    indexes=(
+        Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),
+        Index(_INTERNAL_IPS, "Node", lambda node: _addresses(node, "InternalIP")),
+    ),
+    owns={"Port_Group": marked_with("node"), "Logical_Router_Policy": marked_with("node")},
+)

@@ -1,0 +1,1 @@
+"""Ports and annotations of pods."""

@@ -1,0 +1,104 @@
+"""Allowed address pairs of a port (annotations `port_vips` and `aaps`, spec D.3), and their egress policies.
+
+OVN derives the address sets of port groups from the ports' own addresses. The policies of distributed gateways match on
+these sets (`gateway`), so answers from a further address would not leave the cluster: each has a policy by itself here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.lease import lease_of
+from ovnbridge.compile.nodes.node import node_view
+from ovnbridge.compile.options import options
+from ovnbridge.compile.ownership import marked_with
+from ovnbridge.compile.rows import router_policy
+from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, has_gateways, subnet_view
+from ovnbridge.compile.workloads.networks import wishes
+from ovnbridge.compile.workloads.sticky import alive, holder
+from ovnbridge.compile.workloads.tenancy import further_problem, restricted
+from ovnbridge.compile.workloads.vip import allowed_pairs
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.world import Index
+from ovnbridge.model import address
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import OVN_PROVIDER, annotated_providers, annotation, port_name
+
+_PAIRS: Final = annotation("aaps")
+_PRIORITY: Final = 28900
+"""Below the policies of subnets: whose own address it is comes first."""
+
+
+def further_addresses(
+    reader: Reader, pod: Pod, wished: Mapping[str, str], view: SubnetView
+) -> tuple[tuple[str, ...], str]:
+    """What a port may use besides its own, and what is wrong with its wish. `wished` are its annotations' wishes."""
+    pairs, given = pod.metadata.annotation(_PAIRS), listed(wished.get("port_vips", ""))
+    if not (pairs or given):
+        return (), ""
+    namespace = pod.metadata.namespace
+    found = dict.fromkeys(allowed_pairs(reader, pairs, namespace, view.name) if pairs else ())
+    texts = tuple(dict.fromkeys(address.canonical(text) for text in given if address.host_family(text)))
+    problem = further_problem(reader, namespace, view, texts) if texts else ""
+    return (*found, *(text for text in texts if text not in found and not problem)), problem
+
+
+def _policies(reader: Reader, name: str) -> Iterator[Item]:
+    keys = reader.by("pod-further", name)
+    view = reader.query(subnet_view, name) if keys else None
+    if view is None or view.gateway_type != DISTRIBUTED or not has_gateways(view, options(reader)):
+        return
+    if reader.get(Vpc, view.vpc) is None:
+        return
+    hops: dict[str, dict[str, None]] = {}
+    for key in keys:
+        pod = reader.get(Pod, key)
+        node = reader.query(node_view, pod.spec.node_name) if pod is not None and alive(pod) else None
+        if pod is None or node is None:
+            continue
+        gateway = address.shortest(pod.metadata.annotation(annotation("north_gateway")))
+        chosen = address.host_family(gateway) and not reader.query(restricted, pod.metadata.namespace)
+        ways = (gateway,) if chosen else address.split(node.join)
+        for text in _used(reader, pod, view):
+            for hop in filter(None, ways):
+                if address.host_family(hop) == address.host_family(text):
+                    hops.setdefault(text, {})[hop] = None
+    for text, towards in sorted(hops.items()):
+        match = f"ip{address.host_family(text)}.src == {text}"
+        yield router_policy(view.vpc, _PRIORITY, match, "reroute", towards, {"subnet": name})
+
+
+def _used(reader: Reader, pod: Pod, view: SubnetView) -> Iterator[str]:
+    """Further addresses of a pod's ports in a subnet."""
+    own, _ = holder(reader, pod)
+    for provider in _providers(pod):
+        lease = lease_of(reader, port_name(own, pod.metadata.namespace, provider))
+        if lease is not None and lease.spec.subnet == view.name:
+            yield from further_addresses(reader, pod, wishes(pod.metadata.all_annotations(), provider), view)[0]
+
+
+def _providers(pod: Pod) -> tuple[str, ...]:
+    """Providers of the networks with further addresses, as far as annotations tell; Vips are for each."""
+    notes = pod.metadata.all_annotations()
+    return annotated_providers("logical_switch" if notes.get(_PAIRS) else "port_vips", notes) or (OVN_PROVIDER,)
+
+
+def _by_subnet(pod: Pod) -> tuple[str, ...]:
+    notes = pod.metadata.all_annotations()
+    if _PAIRS not in notes and not annotated_providers("port_vips", notes):
+        return ()
+    names = (notes.get(annotation("logical_switch", provider), "") for provider in _providers(pod))
+    return tuple(dict.fromkeys(filter(None, names)))
+
+
+FEATURE = Feature(
+    name="address-pairs",
+    units=(Unit("address-pairs", "Subnet", _policies),),
+    indexes=(Index("pod-further", "Pod", _by_subnet),),
+    owns={"Logical_Router_Policy": marked_with("subnet")},
+)

@@ -1,0 +1,170 @@
+"""IP objects that people make or edit: addresses reserved for pods to come, fields that do not change (spec C.10)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ovnbridge.compile.addresses import holders
+from ovnbridge.compile.addresses.claim import REFUSED, claimed
+from ovnbridge.compile.lease import EDITED, GRANT, RESERVATION, ip_object, of_pod
+from ovnbridge.compile.pods.request import mac_problem, skipped
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.workloads.sticky import STATEFUL_SET, VIRTUAL_MACHINE
+from ovnbridge.engine.admission import Check, Denial, Request
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Event, Fault, Item, Labels, Spec, warning
+from ovnbridge.ipam import AddressRequest, Lease, Mode
+from ovnbridge.model import address
+from ovnbridge.model.crd.address import IP, IPSpec
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import (
+    LABEL_IP_RESERVED,
+    LABEL_SUBNET,
+    LONGEST_LABEL,
+    annotation,
+    label_value,
+    port_name,
+)
+from ovnbridge.model.resource import IP as IP_RESOURCE
+
+
+def reservation_fault(reader: Reader, owner: str) -> Fault | None:
+    """Why an IP object made by hand cannot be answered, None when it can, or is none."""
+    ip = ip_object(reader, owner)
+    if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is None:
+        return None
+    spec = ip.spec
+    if not of_pod(ip):
+        name = port_name(spec.pod_name or "POD", spec.namespace)
+        return Fault("metadata.name", f"an IP object that reserves an address has the name of the port, as {name}")
+    if not spec.subnet:
+        return Fault("spec.subnet", "spec.subnet is required")
+    for field, text, version in (("v4IpAddress", spec.v4_ip_address, 4), ("v6IpAddress", spec.v6_ip_address, 6)):
+        if text and address.host_family(text) != version:
+            return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address")
+    if spec.pod_type not in ("", STATEFUL_SET, VIRTUAL_MACHINE):
+        message = f"podType {spec.pod_type!r} is none of {STATEFUL_SET}, {VIRTUAL_MACHINE} and empty"
+        return Fault("spec.podType", message)
+    problem = mac_problem(reader, (spec.subnet,), spec.mac_address)
+    return Fault("spec.macAddress", f"macAddress: {problem}") if problem else None
+
+
+def _reservation(reader: Reader, owner: str) -> Iterator[Item]:
+    ip = ip_object(reader, owner)
+    if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is None:
+        return
+    if fault := reservation_fault(reader, owner):
+        yield warning("IP", owner, REFUSED, fault)
+        return
+    spec = ip.spec
+    view = reader.query(subnet_view, spec.subnet)
+    static = address.join(spec.v4_ip_address, spec.v6_ip_address)
+    wish = AddressRequest(
+        subnets=(spec.subnet,),
+        addresses=(static,) if static else (),
+        mac=spec.mac_address if view is None or view.is_ovn else "",
+        want_mac=view is None or view.is_ovn,
+        skip=skipped(reader, (spec.subnet,)),
+        mode=Mode.GRANT,
+        pod=spec.pod_name,
+        namespace=spec.namespace,
+        pod_type=spec.pod_type,
+    )
+    held = claimed(reader, ("IP", owner), owner, wish)
+    yield from held.items
+    if held.lease is not None:
+        yield from _filled(ip, held.lease)
+
+
+def _filled(ip: IP, lease: Lease) -> Iterator[Item]:
+    """The object with its addresses, marked as reserved (unless it says that it is not) in the same write."""
+    owner = ip.metadata.name
+    mark = ip.metadata.label(LABEL_IP_RESERVED) or "true"
+    labels: dict[str, str | None] = {LABEL_SUBNET: label_value(lease.subnet), LABEL_IP_RESERVED: mark}
+    if len(lease.subnet) <= LONGEST_LABEL:
+        labels[lease.subnet] = ""
+    yield Labels("IP", owner, labels)
+    yield Spec("IP", owner, {name: value for name, value in _fields(lease).items() if value})
+
+
+def _amended(reader: Reader, owner: str) -> Iterator[Item]:
+    """A lease whose addresses are exchanged in place, as its subnet is another than it was."""
+    ip = ip_object(reader, owner)
+    granted: Lease | None = reader.get(GRANT, owner)
+    if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is not None:
+        return
+    if granted is not None:
+        yield Spec("IP", owner, _fields(granted))
+
+
+def _fields(lease: Lease) -> dict[str, str]:
+    """What the spec of an IP object says of a lease."""
+    return {
+        "ipAddress": address.join(lease.v4, lease.v6),
+        "v4IpAddress": lease.v4,
+        "v6IpAddress": lease.v6,
+        "macAddress": lease.mac,
+    }
+
+
+def _edited(reader: Reader, owner: str) -> Iterator[Item]:
+    """An IP object whose addresses somebody has changed is written as it was."""
+    ip = ip_object(reader, owner)
+    before: IPSpec | None = reader.get(EDITED, owner)
+    if ip is None or before is None or ip.metadata.deleting:
+        return
+    yield Spec(
+        "IP",
+        owner,
+        {
+            "subnet": before.subnet,
+            "podName": before.pod_name,
+            "podType": before.pod_type,
+            "ipAddress": before.ip_address,
+            "v4IpAddress": before.v4_ip_address,
+            "v6IpAddress": before.v6_ip_address,
+            "macAddress": before.mac_address,
+        },
+    )
+    message = f"the addresses of {owner} cannot be changed; they stay {before.ip_address} {before.mac_address}"
+    yield Event("IP", owner, "Warning", "ImmutableFieldChanged", message)
+
+
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """An IP object's addresses must be free, and do not change (spec A.4, C.10, F.5)."""
+    new, old = request.value, request.old
+    if not isinstance(new, IP):
+        return
+    spec = new.spec
+    if isinstance(old, IP):
+        for name in ("subnet", "namespace", "pod_name", "pod_type", "v4_ip_address", "v6_ip_address", "mac_address"):
+            before, after = getattr(old.spec, name), getattr(spec, name)
+            if before and before != after:
+                wire = dict(zip(spec.__struct_fields__, spec.__struct_encode_fields__))[name]
+                yield Denial(f"spec.{wire}", f"cannot change: it is {before}")
+    if not spec.subnet:
+        yield Denial("spec.subnet", "an IP belongs to a subnet")
+    if spec.pod_type not in ("", "VirtualMachine", "StatefulSet"):
+        yield Denial("spec.podType", f"{spec.pod_type!r} is none of StatefulSet, VirtualMachine and empty")
+    if spec.mac_address and not address.valid_mac(spec.mac_address):
+        yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
+    view = reader.query(subnet_view, spec.subnet)
+    own = {f"ip {request.key}"}
+    pod = reader.get(Pod, f"{spec.namespace}/{spec.pod_name}")
+    if pod is not None:
+        own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # whose address the pod takes over (spec C.8)
+    yield from holders.check_address(reader, spec.subnet, view, "spec.v4IpAddress", spec.v4_ip_address, own)
+    yield from holders.check_address(reader, spec.subnet, view, "spec.v6IpAddress", spec.v6_ip_address, own)
+
+
+FEATURE = Feature(
+    name="reservation",
+    kinds=(Kind(IP_RESOURCE, IP),),
+    units=(
+        Unit("ip-reservation", RESERVATION, _reservation),
+        Unit("ip-edited", EDITED, _edited),
+        Unit("ip-amended", GRANT, _amended),
+    ),
+    checks=(Check("IP", _check, holders.INDEXES),),
+)

@@ -1,0 +1,1 @@
+"""ACLs for NetworkPolicies, cluster-wide policies and SecurityGroups."""

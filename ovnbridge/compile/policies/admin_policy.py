@@ -1,0 +1,370 @@
+"""AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy → ACLs (spec D.7; network-policy-api).
+
+Those of the first tier decide before NetworkPolicies, unless they pass; those of the baseline where no NetworkPolicy
+selects the pod. A policy that cannot be enforced as it is written is not enforced at all, and its condition says why.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, TypeAlias
+
+import msgspec
+
+from ovnbridge.compile.nodes.node import node_names, node_view
+from ovnbridge.compile.options import options
+from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Port, Way, port_matches, remote_match
+from ovnbridge.compile.policies.sets import (
+    PEERS,
+    TARGETS,
+    Narrowed,
+    Place,
+    peer_sets,
+    places,
+    port_numbers,
+    selection,
+    set_of,
+)
+from ovnbridge.compile.policies.tiers import ADMIN, LAST, has_tiers, last_priorities, last_priority, tier
+from ovnbridge.compile.rows import acl, port_group
+from ovnbridge.compile.selector import NOTHING, Selection, Terms, catalogues, satisfied, terms
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Event, Fault, Item, Object, Status, warning
+from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.model import address
+from ovnbridge.model.cluster_policy import (
+    AdminNetworkPolicy,
+    BaselineAdminNetworkPolicy,
+    ClusterNetworkPolicy,
+    Peer,
+    PolicyStatus,
+    Rule,
+)
+from ovnbridge.model.crd.core import MetaCondition
+from ovnbridge.model.crd.dns import DNSNameResolver
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import acl_name
+from ovnbridge.model.ovn import Ref
+from ovnbridge.model.resource import (
+    ADMIN_NETWORK_POLICY,
+    BASELINE_ADMIN_NETWORK_POLICY,
+    CLUSTER_NETWORK_POLICY,
+    DNS_NAME_RESOLVER,
+    Resource,
+)
+
+Policy: TypeAlias = AdminNetworkPolicy | BaselineAdminNetworkPolicy | ClusterNetworkPolicy
+
+_FIRST: Final = 30000
+_BASELINE: Final = 1800
+_ACTIONS: Final = {"Allow": "allow-related", "Accept": "allow-related", "Deny": "drop", "Pass": "pass"}
+_PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
+_AFTER_GROUPS: Final = 18485
+"""Without tiers, a policy that comes first must have a higher priority than security groups."""
+
+
+# -- what a policy says
+
+
+def baseline(policy: Policy) -> bool:
+    """Whether it applies only where no NetworkPolicy does."""
+    return isinstance(policy, BaselineAdminNetworkPolicy) or policy.spec.tier == "Baseline"
+
+
+def priority(policy: Policy, number: int) -> int:
+    """The priority of the ACLs of a policy's rule (spec D.7)."""
+    if isinstance(policy, BaselineAdminNetworkPolicy):
+        return _BASELINE - number
+    return _FIRST - policy.spec.priority * (100 if isinstance(policy, AdminNetworkPolicy) else 25) - number
+
+
+def _rules(policy: Policy) -> Iterator[tuple[Way, int, Rule]]:
+    for way, rules in ((INGRESS, policy.spec.ingress), (EGRESS, policy.spec.egress)):
+        for number, rule in enumerate(rules or ()):
+            yield way, number, rule
+
+
+def _pods(peer: Peer, port: str = "") -> Selection | None:
+    """The pods that a subject or peer selects; None when it is about something else."""
+    narrowed = Narrowed(port=port)
+    if peer.namespaces is not None:
+        return selection((), namespaces=terms(peer.namespaces), narrowed=narrowed)
+    if peer.pods is not None:
+        objects, spaces = terms(peer.pods.pod_selector), terms(peer.pods.namespace_selector)
+        return selection(objects, namespaces=spaces, narrowed=narrowed)
+    return None
+
+
+def _names(rule: Rule) -> list[str]:
+    """`PROTOCOL/name` of the ports that a rule names: a name alone is one of any protocol."""
+    given = [port.named_port for port in rule.ports or () if port.named_port]
+    given += [match.destination_named_port for match in rule.protocols or () if match.destination_named_port]
+    return [f"{protocol}/{name}" for name in dict.fromkeys(given) for protocol in _PROTOCOLS]
+
+
+def _ports(rule: Rule) -> Iterator[Port]:
+    for port in rule.ports or ():
+        if port.port_number is not None:
+            yield Port(port.port_number.protocol, port.port_number.port, port.port_number.port)
+        elif port.port_range is not None:
+            yield Port(port.port_range.protocol, port.port_range.start, port.port_range.end)
+    for match in rule.protocols or ():
+        for protocol, transport in (("TCP", match.tcp), ("UDP", match.udp), ("SCTP", match.sctp)):
+            if transport is None:
+                continue
+            wanted = transport.destination_port
+            if wanted is None:
+                yield Port(protocol)
+            elif wanted.range is not None:
+                yield Port(protocol, wanted.range.start, wanted.range.end)
+            else:
+                yield Port(protocol, wanted.number, wanted.number)
+
+
+def _targets(policy: Policy) -> Iterator[Selection]:
+    names = [name for way, _, rule in _rules(policy) if way is INGRESS for name in _names(rule)]
+    for name in dict.fromkeys(("", *names)):
+        if (selected := _pods(policy.spec.subject, name)) is not None:
+            yield selected
+
+
+def _peers(policy: Policy) -> Iterator[Selection]:
+    for way, _, rule in _rules(policy):
+        for name in ("", *(_names(rule) if way is EGRESS else ())):
+            for peer in (*(rule.sources or ()), *(rule.targets or ())):
+                if (selected := _pods(peer, name)) is not None:
+                    yield selected
+
+
+def _fault(reader: Reader, policy: Policy) -> Fault | None:
+    """Why a policy cannot be enforced."""
+    spec = policy.spec
+    if _pods(spec.subject) is None:
+        return Fault("spec.subject", "subject selects neither namespaces nor pods")
+    most = {AdminNetworkPolicy: 99, ClusterNetworkPolicy: 1000}.get(type(policy), 0)
+    if not isinstance(policy, BaselineAdminNetworkPolicy) and not 0 <= spec.priority <= most:
+        return Fault("spec.priority", f"priority {spec.priority} must be 0 to {most}")
+    if isinstance(policy, BaselineAdminNetworkPolicy) and policy.metadata.name != "default":
+        return Fault("metadata.name", "the baseline policy is the one that is called default")
+    longest = 25 if isinstance(policy, ClusterNetworkPolicy) else 100
+    if max(len(spec.ingress or ()), len(spec.egress or ())) > longest:
+        return Fault("spec", f"more than {longest} rules for one direction")
+    if not has_tiers(reader) and not baseline(policy) and priority(policy, longest) < _AFTER_GROUPS:
+        return Fault("spec.priority", f"priority {spec.priority} needs an OVN with ACL tiers")
+    for way, number, rule in _rules(policy):
+        name = f"{'ingress' if way is INGRESS else 'egress'}[{number}]"
+        if wrong := _rule_problem(reader, rule, rule.sources if way is INGRESS else rule.targets):
+            return Fault(f"spec.{name}", f"{name}: {wrong}")
+    return None
+
+
+def _rule_problem(reader: Reader, rule: Rule, peers: Iterable[Peer] | None) -> str:
+    if rule.action not in _ACTIONS:
+        return f"action {rule.action!r} is not known"
+    if rule.action == "Pass" and not has_tiers(reader):
+        return "action Pass needs an OVN with ACL tiers"
+    if not peers:
+        return "peers are missing"
+    if any(peer.domain_names for peer in peers):
+        if _ACTIONS[rule.action] != "allow-related":
+            return "domain names can only be allowed"
+        if not options(reader).enable_dns_name_resolver:
+            return "domain names need --enable-dns-name-resolver"
+    return ""
+
+
+def _unknown(policy: Policy) -> str:
+    """Which rule names a peer of a kind that is not known here, as a newer definition may have, or ""."""
+    for way, number, rule in _rules(policy):
+        if Peer() in (*(rule.sources or ()), *(rule.targets or ())):
+            what = "nobody" if _ACTIONS[rule.action] == "allow-related" else "everybody, and denies"
+            return f"{'ingress' if way is INGRESS else 'egress'}[{number}]: a peer is not known here; it means {what}"
+    return ""
+
+
+# -- ACLs
+
+
+def _unit(kind: type[Policy]) -> Unit:
+    def run(reader: Reader, name: str) -> Iterator[Item]:
+        policy = reader.get(kind, name)
+        if policy is None or not options(reader).enable_anp:
+            return
+        fault = _fault(reader, policy)
+        if fault is not None:
+            yield warning(kind.__name__, name, "InvalidPolicy", fault)
+        else:
+            yield from _ties(reader, kind.__name__, policy)
+            for place in reader.query(places, ""):
+                for way, number, rule in _rules(policy):
+                    yield from _rule(reader, policy, place, way, number, rule)
+        wrong = fault.message if fault is not None else _unknown(policy)
+        condition = MetaCondition(
+            type="Ready",
+            status="False" if wrong else "True",
+            reason="InvalidPolicy" if wrong else "Enforced",
+            message=wrong or "all its rules are in OVN",
+            observed_generation=policy.metadata.generation,
+        )
+        yield Status(kind.__name__, name, PolicyStatus(conditions=(condition,)))
+
+    return Unit(f"policy-{kind.__name__}", kind.__name__, run)
+
+
+def _ties(reader: Reader, kind: str, policy: Policy) -> Iterator[Item]:
+    """Policies of one priority are all enforced; which comes first is nobody's decision."""
+    others = [name for name in reader.by(f"{kind}-rank", _rank(policy)[0]) if name != policy.metadata.name]
+    if others and not isinstance(policy, BaselineAdminNetworkPolicy):
+        text = f"{', '.join(others)} has the same priority {policy.spec.priority}: which one comes first is open"
+        yield Event(kind, policy.metadata.name, "Warning", "SamePriority", text)
+
+
+def _rank(policy: Policy) -> tuple[str]:
+    return (f"{policy.spec.tier}/{policy.spec.priority}",)
+
+
+def _rule(reader: Reader, policy: Policy, place: Place, way: Way, number: int, rule: Rule) -> Iterator[Item]:
+    """What one rule wants at one place."""
+    subject = _pods(policy.spec.subject)
+    assert subject is not None
+    if NOTHING in (subject.objects, subject.namespaces):
+        return
+    peers = (rule.sources if way is INGRESS else rule.targets) or ()
+    names, numbers = _names(rule), list(_ports(rule))
+    group = set_of(subject, place.vpc)
+    yield port_group(group, {"selects": subject.said})
+    if Peer() in peers and _ACTIONS[rule.action] != "allow-related":  # the definition wants it to fail closed
+        yield _row(reader, policy, way, number, msgspec.structs.replace(rule, action="Deny"), group, "ip")
+        return
+    items: list[Item] = []
+    if numbers or not names:
+        for remote in _remotes(reader, policy, place, way, peers, items):
+            for port in port_matches(numbers) if numbers else [""]:
+                items.append(_row(reader, policy, way, number, rule, group, _all(remote, port)))
+    for name in names:
+        field = f"{name.partition('/')[0].lower()}.dst"
+        narrowed = _pods(policy.spec.subject, name)
+        assert narrowed is not None
+        for port_number in port_numbers(reader, narrowed):
+            port, holders = f"{field} == {port_number}", group
+            if way is INGRESS:
+                holders = set_of(narrowed, place.vpc, port_number)
+                items.append(port_group(holders, {"selects": narrowed.said}))
+                remotes = _remotes(reader, policy, place, way, peers, items)
+            else:
+                remotes = _remotes(reader, policy, place, way, peers, items, name, port_number)
+            items += [_row(reader, policy, way, number, rule, holders, _all(remote, port)) for remote in remotes]
+    yield from items
+
+
+def _all(*parts: str) -> str:
+    return " && ".join(part for part in parts if part)
+
+
+def _row(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule, group: str, match: str) -> Item:
+    rank, place = priority(policy, number), LAST if baseline(policy) else ADMIN
+    return acl(
+        Ref("Port_Group", group),
+        way.direction,
+        last_priority(reader, rank) if place == LAST else rank,
+        f"{way.port} == @{group} && {match}",
+        _ACTIONS[rule.action],
+        tier=tier(reader, place),
+        ids={"parent": group},
+        options=way.options,
+        name=acl_name(f"{policy.metadata.name}/{'ingress' if way is INGRESS else 'egress'}/{rule.name or number}"),
+    )
+
+
+def _remotes(
+    reader: Reader,
+    policy: Policy,
+    place: Place,
+    way: Way,
+    peers: Iterable[Peer],
+    items: list[Item],
+    port: str = "",
+    number: int = 0,
+) -> list[str]:
+    """Matches of the other end, one for each family; the sets that they name go to `items`."""
+    selections = [found for peer in peers if (found := _pods(peer, port)) is not None and found.objects != NOTHING]
+    fixed = [cidr for peer in peers for cidr in _cidrs(reader, policy, peer, items)] if not port else []
+    remotes = []
+    for version in place.families:
+        sets = peer_sets(selections, place.vpc, version, items, number)
+        match, row = remote_match(way, version, sets, [cidr for cidr in fixed if address.family(cidr) == version])
+        items += [row] if row is not None else []
+        remotes += [match] if match else []
+    return remotes
+
+
+def _cidrs(reader: Reader, policy: Policy, peer: Peer, items: list[Item]) -> Iterator[str]:
+    """Addresses of peers that are no pods."""
+    yield from (cidr for cidr in peer.networks or () if address.family(cidr) is not None)
+    if peer.nodes is not None:
+        yield from reader.query(_node_addresses, terms(peer.nodes))
+    for domain in peer.domain_names or ():
+        name, wanted = _resolver(policy, domain)
+        items.append(wanted)
+        found = reader.get(DNSNameResolver, name)
+        for resolved in found.status.resolved_names if found is not None else ():
+            if not resolved.resolution_failures:
+                yield from (entry.ip for entry in resolved.resolved_addresses if address.host_family(entry.ip))
+
+
+def _node_addresses(reader: Reader, wanted: Terms) -> tuple[str, ...]:
+    """Addresses of the nodes with some labels (memoised question)."""
+    found: list[str] = []
+    for name in reader.query(node_names):
+        node, view = reader.get(Node, name), reader.query(node_view, name)
+        if node is not None and view is not None and satisfied(wanted, node.metadata.all_labels()):
+            found += view.addresses
+    return tuple(found)
+
+
+def _resolver(policy: Policy, domain: str) -> tuple[str, Item]:
+    """The object that has a domain's addresses (spec A.17, D.7); it goes with the policy."""
+    own = policy.metadata.name
+    name = f"anp-{own}-{hashlib.sha256(domain.encode()).hexdigest()[:8]}"
+    # The garbage collector needs a version that the cluster serves.
+    version = policy.api_version if isinstance(policy, ClusterNetworkPolicy) else _RESOURCES[type(policy)].api_version
+    owner = {"apiVersion": version, "kind": type(policy).__name__, "name": own, "uid": policy.metadata.uid}
+    body = {
+        "apiVersion": DNS_NAME_RESOLVER.api_version,
+        "kind": DNS_NAME_RESOLVER.kind,
+        "metadata": {"name": name, "labels": {"anp": own}, "ownerReferences": [owner]},
+        "spec": {"name": f"{domain.lower().removesuffix('.')}."},
+    }
+    return name, Object(DNS_NAME_RESOLVER.kind, name, body)
+
+
+def _last(policy: Policy) -> Iterator[int]:
+    if baseline(policy):
+        yield from (priority(policy, number) for _, number, _ in _rules(policy))
+
+
+_RESOURCES: Final[Mapping[type[Policy], Resource]] = {
+    AdminNetworkPolicy: ADMIN_NETWORK_POLICY,
+    BaselineAdminNetworkPolicy: BASELINE_ADMIN_NETWORK_POLICY,
+    ClusterNetworkPolicy: CLUSTER_NETWORK_POLICY,
+}
+
+
+def _indexes(kind: type[Policy]) -> Iterator[Index | Catalogue]:
+    name = kind.__name__
+    yield from (*catalogues(TARGETS, name, _targets), *catalogues(PEERS, name, _peers))
+    yield last_priorities(name, _last)
+    yield Index(f"{name}-rank", name, _rank)
+
+
+FEATURE = Feature(
+    name="admin-policy",
+    kinds=(
+        *(Kind(resource, kind, optional=True) for kind, resource in _RESOURCES.items()),
+        Kind(DNS_NAME_RESOLVER, DNSNameResolver, optional=True),
+    ),
+    units=tuple(map(_unit, _RESOURCES)),
+    indexes=tuple(index for kind in _RESOURCES for index in _indexes(kind)),
+)

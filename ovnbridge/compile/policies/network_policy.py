@@ -1,0 +1,370 @@
+"""NetworkPolicy → ACLs on the port groups of the pods that it selects (spec D.6).
+
+A rule is one ACL for each protocol and address family, whatever the number of its ports and peers. Policies that select
+the same pods share their port group, and equal ACLs in it; only those that log have a group, and a name in the log, of
+their own. `network_policy_sets.py` puts the pods into groups and address sets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile.options import external_id, options, ours
+from ovnbridge.compile.policies import node_access as network_policy_nodes
+from ovnbridge.compile.policies import sets as network_policy_sets
+from ovnbridge.compile.policies.matches import (
+    EGRESS,
+    INGRESS,
+    Port,
+    Way,
+    block_cidrs,
+    port_matches,
+    remote_match,
+)
+from ovnbridge.compile.policies.sets import (
+    PEERS,
+    TARGETS,
+    Narrowed,
+    Place,
+    any_policy,
+    peer_sets,
+    places,
+    pod_sets,
+    port_numbers,
+    selection,
+    set_of,
+)
+from ovnbridge.compile.policies.tiers import (
+    LAST,
+    MIDDLE,
+    POLICY_ALLOW,
+    POLICY_DROP,
+    POLICY_LOGGED_DROP,
+    TRIAL_ALLOW,
+    TRIAL_LOG,
+    tier,
+)
+from ovnbridge.compile.rows import acl, meter, port_group
+from ovnbridge.compile.selector import NOTHING, Selection, catalogues, terms
+from ovnbridge.compile.workloads.tenancy import most_log_lines
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Item, Row
+from ovnbridge.model.kube import (
+    NetworkPolicy,
+    NetworkPolicyEgressRule,
+    NetworkPolicyIngressRule,
+    NetworkPolicyPeer,
+    NetworkPolicyPort,
+)
+from ovnbridge.model.names import OVN_PROVIDER, acl_name, annotation
+from ovnbridge.model.ovn import Ref, Value
+from ovnbridge.model.resource import NETWORK_POLICY
+
+Rule = NetworkPolicyIngressRule | NetworkPolicyEgressRule
+
+LOG: Final = annotation("enable_log")
+LOG_ACTIONS: Final = annotation("log_acl_actions")
+LOG_RATE: Final = annotation("acl_log_meter_rate")
+ENFORCEMENT: Final = annotation("network_policy_enforcement")
+NETWORKS: Final = annotation("network_policy_for")
+TRIAL: Final = annotation("dry_run")
+"""`true`: the policy logs what it would drop, and drops nothing. Ours."""
+DEFAULT_RATE: Final = 100
+"""Log lines a second that an ACL may cause when the policy names no rate."""
+
+
+# -- whom a policy speaks of
+
+
+def directions(policy: NetworkPolicy) -> tuple[tuple[Way, tuple[Rule, ...]], ...]:
+    """The directions that a policy is about, with their rules."""
+    spec = policy.spec
+    types = spec.policy_types or (("Ingress", "Egress") if spec.egress else ("Ingress",))
+    found: list[tuple[Way, tuple[Rule, ...]]] = []
+    if "Ingress" in types:
+        found.append((INGRESS, spec.ingress or ()))
+    if "Egress" in types:
+        found.append((EGRESS, spec.egress or ()))
+    return tuple(found)
+
+
+def target(policy: NetworkPolicy, port: str = "") -> Selection:
+    """The pods that a policy is about; with `port`, those that have a port of this name."""
+    notes, own = policy.metadata.all_annotations(), ""
+    if notes.get(LOG) == "true" or notes.get(TRIAL) == "true":
+        own = policy.metadata.key
+    objects = terms(policy.spec.pod_selector) if policy.spec.pod_selector is not None else ()
+    return selection(objects, policy.metadata.namespace, narrowed=Narrowed(_networks(notes.get(NETWORKS)), port, own))
+
+
+def _networks(text: str | None) -> tuple[str, ...]:
+    """The providers that `network_policy_for` names; when it names none that exists, a network that nobody has."""
+    if text is None:
+        return ()
+    found = set()
+    for part in map(str.strip, text.split(",")):
+        namespace, slash, name = part.partition("/")
+        if part in (OVN_PROVIDER, "default"):
+            found.add(OVN_PROVIDER)
+        elif slash and namespace and name:
+            found.add(f"{name}.{namespace}.{OVN_PROVIDER}")
+    return tuple(sorted(found)) or ("-",)
+
+
+def _peer(policy: NetworkPolicy, peer: NetworkPolicyPeer, port: str = "") -> Selection | None:
+    """The pods that a peer names; None for an ipBlock."""
+    if peer.pod_selector is None and peer.namespace_selector is None:
+        return None
+    objects, narrowed = terms(peer.pod_selector) if peer.pod_selector is not None else (), Narrowed(port=port)
+    if peer.namespace_selector is None:
+        return selection(objects, policy.metadata.namespace, narrowed=narrowed)
+    return selection(objects, namespaces=terms(peer.namespace_selector), narrowed=narrowed)
+
+
+def _name(port: NetworkPolicyPort) -> str:
+    """`PROTOCOL/name` of a named port, else ""."""
+    return f"{port.protocol or 'TCP'}/{port.port}" if isinstance(port.port, str) else ""
+
+
+def _targets(policy: NetworkPolicy) -> Iterator[Selection]:
+    yield target(policy)
+    for rule in policy.spec.ingress or ():
+        for name in filter(None, map(_name, rule.ports or ())):
+            yield target(policy, name)
+
+
+def _peers(policy: NetworkPolicy) -> Iterator[Selection]:
+    for way, rules in directions(policy):
+        for rule in rules:
+            names = [_name(port) for port in rule.ports or ()] if way is EGRESS else []
+            for name in dict.fromkeys(names or [""]):
+                for peer in rule.peers or ():
+                    if (selected := _peer(policy, peer, name)) is not None:
+                        yield selected
+                if name:
+                    yield selection((), narrowed=Narrowed(port=name))
+
+
+# -- ACLs
+
+
+class _Policy(msgspec.Struct, frozen=True):
+    """A policy at one place, with what all its ACLs have in common.
+
+    `trial`: it drops nothing. `log`: columns of ACLs that log. `allows`: whether ACLs that allow do.
+    """
+
+    policy: NetworkPolicy
+    place: Place
+    lax: bool
+    trial: bool
+    log: dict[str, Value]
+    rate: int
+    allows: bool
+    tier: int
+
+    def row(self, way: Way, group: str, match: str, *, allow: bool) -> Item:
+        """One ACL."""
+        logs = bool(self.log) and (self.allows if allow else True)
+        if self.trial:
+            priority, action = TRIAL_ALLOW if allow else TRIAL_LOG, "allow-related"
+        else:
+            drop = POLICY_LOGGED_DROP if logs else POLICY_DROP
+            priority, action = (POLICY_ALLOW, "allow-related") if allow else (drop, "drop")
+        columns = self.log if logs else {"name": self.log.get("name"), "log": False, "severity": None, "meter": None}
+        return acl(
+            Ref("Port_Group", group),
+            way.direction,
+            priority,
+            f"{way.port} == @{group} && {match}",
+            action,
+            tier=self.tier,
+            ids={"parent": group},
+            options=way.options,
+            **columns,
+        )
+
+
+def _policy(reader: Reader, key: str) -> Iterator[Item]:
+    for me in _everywhere(reader, key):
+        if me.log:
+            yield from meter(str(me.log["meter"]), me.rate)
+        yield from _at(reader, me)
+
+
+def _everywhere(reader: Reader, key: str) -> Iterator[_Policy]:
+    """A policy in each VPC where its namespace has pods."""
+    policy, opts = reader.get(NetworkPolicy, key), options(reader)
+    if policy is None or not opts.enable_np:
+        return
+    notes = policy.metadata.all_annotations()
+    trial, rate = notes.get(TRIAL) == "true", _rate(notes.get(LOG_RATE, ""))
+    rate = min(rate, most_log_lines(reader, policy.metadata.namespace))
+    log: dict[str, Value] = {}
+    if trial or notes.get(LOG) == "true":
+        name = acl_name(f"dry-run {key}" if trial else key)
+        log = {"name": name, "log": True, "severity": "warning", "meter": f"policy-log-{rate}"}
+    for place in reader.query(places, policy.metadata.namespace):
+        yield _Policy(
+            policy=policy,
+            place=place,
+            lax=notes.get(ENFORCEMENT, opts.np_enforcement) == "lax",
+            trial=trial,
+            log=log,
+            rate=rate,
+            allows="allow" in notes.get(LOG_ACTIONS, "drop").split(",") and not trial,
+            tier=tier(reader, LAST if trial else MIDDLE),
+        )
+
+
+def deciding_rule(reader: Reader, key: str, row: Row) -> str:
+    """Which rule of a policy wants this ACL: `ingress[0]`, or that none lets the packet through."""
+    for me in _everywhere(reader, key):
+        for way, rules in directions(me.policy):
+            for number, rule in enumerate(rules):
+                if any(isinstance(item, Row) and item.key == row.key for item in rule_items(reader, me, way, rule)):
+                    return f"{'ingress' if way is INGRESS else 'egress'}[{number}]"
+    return f"no {'ingress' if row.columns['direction'] == INGRESS.direction else 'egress'} rule allows it"
+
+
+def _rate(text: str) -> int:
+    return int(text) if text.isdecimal() and 0 < int(text) < 2**32 else DEFAULT_RATE
+
+
+def _at(reader: Reader, me: _Policy) -> Iterator[Item]:
+    """What a policy wants at one place."""
+    selected = target(me.policy)
+    if selected.objects == NOTHING:
+        return
+    group = set_of(selected, me.place.vpc)
+    yield _group(selected, group)
+    for way, rules in directions(me.policy):
+        for rule in rules:
+            yield from rule_items(reader, me, way, rule)
+        if me.lax:
+            yield me.row(way, group, "(tcp || udp || sctp)", allow=False)
+            first, second = ("src", "dst") if way is INGRESS else ("dst", "src")
+            for version, server, client in ((4, 67, 68), (6, 547, 546)):
+                match = f"ip{version} && udp.{first} == {server} && udp.{second} == {client}"
+                yield me.row(way, group, match, allow=True)
+        else:
+            yield me.row(way, group, "ip", allow=False)
+
+
+def _group(selected: Selection, name: str) -> Item:
+    return port_group(name, {"selects": selected.said})
+
+
+def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[Item]:
+    """What one rule wants: its ACLs, and the sets that they name."""
+    selected = target(me.policy)
+    group = set_of(selected, me.place.vpc)
+    numbers = [port for port in rule.ports or () if not _name(port)]
+    if numbers or not rule.ports:
+        ports = port_matches(map(_port, numbers)) if rule.ports else [""]
+        matches, sets = _remotes(me, way, rule.peers)
+        yield from sets
+        yield from (me.row(way, group, _all(remote, port), allow=True) for remote in matches for port in ports)
+    for name in dict.fromkeys(filter(None, map(_name, rule.ports or ()))):
+        protocol = name.partition("/")[0].lower()
+        if way is EGRESS:
+            yield from _named_egress(reader, me, rule, name)
+            continue
+        narrowed = target(me.policy, name)
+        for number in port_numbers(reader, narrowed):
+            holders = set_of(narrowed, me.place.vpc, number)
+            yield _group(narrowed, holders)
+            matches, sets = _remotes(me, way, rule.peers)
+            yield from sets
+            for remote in matches:
+                yield me.row(way, holders, _all(remote, f"{protocol}.dst == {number}"), allow=True)
+
+
+def _port(port: NetworkPolicyPort) -> Port:
+    first = port.port if isinstance(port.port, int) else 0
+    return Port(port.protocol or "TCP", first, max(first, port.end_port or 0))
+
+
+def _all(*parts: str) -> str:
+    return " && ".join(part for part in parts if part) or "ip"
+
+
+def _remotes(me: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] | None) -> tuple[list[str], list[Item]]:
+    """Matches of the other end: one for each family, or "" for everybody; and the sets that they name."""
+    if not peers:
+        return [""], []
+    items: list[Item] = []
+    selections = [found for peer in peers if (found := _peer(me.policy, peer)) and found.objects != NOTHING]
+    blocks = [peer.ip_block for peer in peers if peer.ip_block is not None]
+    matches = []
+    for version in me.place.families:
+        sets = peer_sets(selections, me.place.vpc, version, items)
+        match, row = remote_match(way, version, sets, block_cidrs(blocks, version))
+        items += [row] if row is not None else []
+        matches += [match] if match else []
+    return matches, items
+
+
+def _named_egress(reader: Reader, me: _Policy, rule: Rule, name: str) -> Iterator[Item]:
+    """A named port is the destination's: those pods that have it, by its number."""
+    protocol = name.partition("/")[0].lower()
+    group = set_of(target(me.policy), me.place.vpc)
+    everybody = selection((), narrowed=Narrowed(port=name))
+    peers = [_peer(me.policy, peer, name) for peer in rule.peers or ()]
+    selections = [peer for peer in peers if peer is not None and peer.objects != NOTHING] if peers else [everybody]
+    blocks = [peer.ip_block for peer in rule.peers or () if peer.ip_block is not None]
+    items: list[Item] = []
+    for number in port_numbers(reader, everybody):
+        port = f"{protocol}.dst == {number}"
+        for version in me.place.families:
+            match, _ = remote_match(EGRESS, version, peer_sets(selections, me.place.vpc, version, items, number), ())
+            if match:
+                items.append(me.row(EGRESS, group, _all(match, port), allow=True))
+            if cidrs := block_cidrs(blocks, version):
+                within, row = remote_match(EGRESS, version, (), cidrs)
+                items += [row] if row is not None else []
+                pods, _ = remote_match(
+                    EGRESS, version, peer_sets([everybody], me.place.vpc, version, items, number), ()
+                )
+                items.append(me.row(EGRESS, group, _all(within, pods, port), allow=True))
+    yield from items
+
+
+# -- what is ours
+
+_MARKS: Final = ("selects", "cidrs", "np", "anp", "banp", "cnp")
+
+
+def _set(row: ActualRow) -> bool:
+    """Groups and sets of policies, Kube-OVN's too; those of nodes and subnets say `np` as well."""
+    others = external_id(row, "node") or external_id(row, "subnet")
+    return ours(row) and not others and any(external_id(row, mark) for mark in _MARKS)
+
+
+def _acl(row: ActualRow) -> bool:
+    """ACLs of port groups: all that have the mark are of policies, security groups and nodes."""
+    return ours(row) and row.parent is not None and row.parent[0] == "Port_Group"
+
+
+FEATURE = Feature(
+    name="network-policy",
+    kinds=(Kind(NETWORK_POLICY, NetworkPolicy),),
+    units=(
+        Unit("network-policy", NETWORK_POLICY.kind, _policy),
+        Unit("pod-policies", "Pod", pod_sets, needed=any_policy),
+        Unit("node-access", "Node", network_policy_nodes.node_access),
+    ),
+    indexes=(
+        *network_policy_sets.INDEXES,
+        network_policy_nodes.SUBNETS_WITH_ACLS,
+        *catalogues(TARGETS, NETWORK_POLICY.kind, _targets),
+        *catalogues(PEERS, NETWORK_POLICY.kind, _peers),
+    ),
+    facts=(network_policy_nodes.EXISTING,),
+    owns={"Port_Group": _set, "Address_Set": _set, "ACL": _acl, "Meter": ours},
+)

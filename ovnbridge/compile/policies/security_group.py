@@ -1,0 +1,232 @@
+"""SecurityGroup → a port group with its rules as ACLs (spec A.9, D.8, F.8), and the pods that name it.
+
+What no rule of a pod's groups lets through is dropped by a group that all these pods are in; DHCP passes always, and
+neighbour discovery and router advertisements are never asked about by OVN.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.ownership import acl_scope, marked_with
+from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way
+from ovnbridge.compile.policies.tiers import (
+    GROUP_ALWAYS,
+    GROUP_DROP,
+    GROUP_FIRST,
+    GROUP_INSIDE,
+    GROUP_ROUTERS,
+    LAST,
+    MIDDLE,
+    has_tiers,
+    last_priorities,
+    last_priority,
+    tier,
+)
+from ovnbridge.compile.rows import acl, address_set, port_group
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Status, warning
+from ovnbridge.model import address
+from ovnbridge.model.crd.security import SecurityGroup, SecurityGroupRule, SecurityGroupSpec, SecurityGroupStatus
+from ovnbridge.model.names import set_name
+from ovnbridge.model.ovn import Ref
+from ovnbridge.model.resource import SECURITY_GROUP
+
+INVALID: Final = "InvalidSecurityGroup"
+MISSING: Final = "SecurityGroupNotFound"
+DENY_ALL: Final = "ovn.sg.kubeovn_deny_all"
+"""Ports of groups of tier 0: what is left is dropped in the first tier."""
+DENY_LAST: Final = "ovn.sg.kubeovn_deny_last"
+"""Ports that are in groups of tier 1 alone."""
+
+
+def group_name(name: str) -> str:
+    """Port group of a security group."""
+    return set_name(f"ovn.sg.{name}")
+
+
+def associated(name: str, version: int) -> str:
+    """Address set of a security group's members."""
+    return f"{group_name(name)}.associated.v{version}"
+
+
+# -- members
+
+
+def members(reader: Reader, pod: str, port: Ref, names: str, addresses: Iterable[str]) -> Iterator[Item]:
+    """What a port wants that names security groups. `addresses`: elements `MAC address…`."""
+    own = [word for element in addresses for word in element.split()[1:]]
+    tiers = set()
+    groups = {name: reader.get(SecurityGroup, name) for name in listed(names)}
+    if missing := [name for name, group in groups.items() if group is None]:
+        yield Event("Pod", pod, "Warning", MISSING, f"there is no SecurityGroup {', '.join(missing)}")
+    for name, group in groups.items():
+        if group is None:
+            continue
+        tiers.add(group.spec.tier)
+        yield Member("Port_Group", group_name(name), "ports", port)
+        for text in own:
+            if version := address.host_family(text):
+                yield Member("Address_Set", associated(name, version), "addresses", text)
+    if tiers:
+        yield Member("Port_Group", DENY_ALL if 0 in tiers else DENY_LAST, "ports", port)
+
+
+# -- rules
+
+
+def _group(reader: Reader, name: str) -> Iterator[Item]:
+    group = reader.get(SecurityGroup, name)
+    if group is None:
+        return
+    spec = group.spec
+    yield port_group(group_name(name), {"type": "security_group", "sg": name})
+    for version in (4, 6):
+        yield address_set(associated(name, version), {"sg": name})
+    yield from _rest(reader)
+    fault = _fault(reader, spec)
+    if fault is not None:
+        yield warning("SecurityGroup", name, INVALID, fault)
+        yield Hold(acl_scope(group_name(name)))
+    else:
+        yield from _rules(reader, name, spec)
+    yield Status("SecurityGroup", name, _status(name, spec, fault is None))
+
+
+def _status(name: str, spec: SecurityGroupSpec, valid: bool) -> SecurityGroupStatus:
+    def digest(rules: tuple[SecurityGroupRule, ...]) -> str:
+        return hashlib.md5(msgspec.json.encode(rules), usedforsecurity=False).hexdigest()
+
+    return SecurityGroupStatus(
+        port_group=group_name(name),
+        allow_same_group_traffic=spec.allow_same_group_traffic,
+        ingress_md5=digest(spec.ingress_rules),
+        egress_md5=digest(spec.egress_rules),
+        ingress_last_sync_success=valid,
+        egress_last_sync_success=valid,
+    )
+
+
+def _rules(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[Item]:
+    group, place = group_name(name), LAST if spec.tier else MIDDLE
+    remotes = {rule.remote_security_group for rule in (*spec.ingress_rules, *spec.egress_rules)} - {""}
+    for remote in sorted(remotes):  # an ACL that names a set that is not there is left out by OVN
+        for version in (4, 6):
+            yield address_set(associated(remote, version), {"sg": remote})
+    for way, rules in ((INGRESS, spec.ingress_rules), (EGRESS, spec.egress_rules)):
+        found: dict[tuple[int, str], str] = {}
+        for rule in rules:
+            action = {"allow": "allow-related", "pass": "pass"}.get(rule.policy, "drop")
+            key = (GROUP_FIRST - rule.priority, _match(way, name, rule))
+            if found.get(key) != "drop":  # of two with one priority and match the one that drops counts
+                found[key] = action
+        if spec.allow_same_group_traffic:
+            for version in (4, 6):
+                end = f"ip{version}.{way.remote}"
+                found[GROUP_INSIDE, f"ip{version} && {end} == ${associated(name, version)}"] = "allow-related"
+        for (priority, match), action in found.items():
+            rank = last_priority(reader, priority) if spec.tier else priority
+            yield _acl(reader, group, way, rank, match, action, place)
+
+
+def _acl(reader: Reader, group: str, way: Way, priority: int, match: str, action: str, place: int) -> Item:
+    return acl(
+        Ref("Port_Group", group),
+        way.direction,
+        priority,
+        f"{way.port} == @{group} && {match}",
+        action,
+        tier=tier(reader, place),
+        ids={"parent": group},
+        options=way.options,
+    )
+
+
+def _match(way: Way, name: str, rule: SecurityGroupRule) -> str:
+    version = 4 if rule.ip_version == "ipv4" else 6
+    near = "dst" if way is INGRESS else "src"
+    remote = rule.remote_address
+    if rule.remote_type == "securityGroup":
+        remote = f"${associated(rule.remote_security_group, version)}"
+    parts = [f"ip{version}", f"ip{version}.{way.remote} == {remote}"]
+    if rule.local_address:
+        parts.append(f"ip{version}.{near} == {rule.local_address}")
+    if rule.protocol == "icmp":
+        parts.append(f"icmp{version}")
+    elif rule.protocol in ("tcp", "udp"):
+        parts.append(f"{rule.port_range_min} <= {rule.protocol}.dst <= {rule.port_range_max}")
+        if rule.local_address:
+            parts.append(f"{rule.source_port_range_min} <= {rule.protocol}.src <= {rule.source_port_range_max}")
+    return " && ".join(parts)
+
+
+def _rest(reader: Reader) -> Iterator[Item]:
+    """What is the same for all members of groups: DHCP passes, routers find each other, everything else is dropped."""
+    for group, places in ((DENY_ALL, (MIDDLE, LAST) if has_tiers(reader) else (MIDDLE,)), (DENY_LAST, (LAST,))):
+        yield port_group(group, {"type": "security_group", "sg": group.removeprefix("ovn.sg.")})
+        for place in places:
+            for way, first, second in ((INGRESS, "src", "dst"), (EGRESS, "dst", "src")):
+                rows = [(GROUP_ROUTERS, "ip.proto == 112", "allow-related"), (GROUP_DROP, "ip", "drop")]
+                for version, server, client in ((4, 67, 68), (6, 547, 546)):
+                    match = f"ip{version} && udp.{first} == {server} && udp.{second} == {client}"
+                    rows.append((GROUP_ALWAYS, match, "allow-related"))
+                for priority, match, action in rows:
+                    rank = last_priority(reader, priority) if group == DENY_LAST else priority
+                    yield _acl(reader, group, way, rank, match, action, place)
+
+
+def _fault(reader: Reader, spec: SecurityGroupSpec) -> Fault | None:
+    """What is wrong with a group."""
+    for kind, rules in (("ingressRules", spec.ingress_rules), ("egressRules", spec.egress_rules)):
+        for number, rule in enumerate(rules):
+            if problem := _rule_problem(rule, spec.tier, has_tiers(reader)):
+                return Fault(f"spec.{kind}[{number}]", f"{kind}[{number}]: {problem}")
+    return None
+
+
+def _rule_problem(rule: SecurityGroupRule, own_tier: int, tiers: bool) -> str:
+    version = {"ipv4": 4, "ipv6": 6}.get(rule.ip_version)
+    if version is None:
+        return f"ipVersion {rule.ip_version!r} must be ipv4 or ipv6"
+    if not 1 <= rule.priority <= 16384:
+        return f"priority {rule.priority} must be 1 to 16384"
+    if rule.remote_type == "address":
+        if address.family(rule.remote_address) != version:
+            return f"remoteAddress {rule.remote_address!r} is not an {rule.ip_version} address or CIDR"
+    elif rule.remote_type != "securityGroup" or not rule.remote_security_group:
+        return "remoteType must be address, or securityGroup with remoteSecurityGroup"
+    if rule.local_address and address.family(rule.local_address) != version:
+        return f"localAddress {rule.local_address!r} is not an {rule.ip_version} address or CIDR"
+    if rule.protocol not in ("", "all", "icmp", "tcp", "udp"):
+        return f"protocol {rule.protocol!r} must be all, icmp, tcp or udp"
+    if rule.protocol in ("tcp", "udp"):
+        ranges = [(rule.port_range_min, rule.port_range_max)]
+        ranges += [(rule.source_port_range_min, rule.source_port_range_max)] if rule.local_address else []
+        if not all(1 <= first <= last <= 65535 for first, last in ranges):
+            return "ports must be 1 to 65535, the first one not above the last"
+    if rule.policy not in ("", "allow", "drop", "deny", "pass"):
+        return f"policy {rule.policy!r} must be allow, drop or pass"
+    if rule.policy == "pass" and (own_tier or not tiers):
+        return "policy pass needs a tier behind this one" if own_tier else "policy pass needs an OVN with ACL tiers"
+    return ""
+
+
+def _last(group: SecurityGroup) -> Iterator[int]:
+    yield from (GROUP_ALWAYS, GROUP_ROUTERS, GROUP_INSIDE, GROUP_DROP)
+    if group.spec.tier:
+        yield from (GROUP_FIRST - rule.priority for rule in (*group.spec.ingress_rules, *group.spec.egress_rules))
+
+
+FEATURE = Feature(
+    name="security-group",
+    kinds=(Kind(SECURITY_GROUP, SecurityGroup),),
+    units=(Unit("security-group", SECURITY_GROUP.kind, _group),),
+    indexes=(last_priorities(SECURITY_GROUP.kind, _last),),
+    owns={"Port_Group": marked_with("sg"), "Address_Set": marked_with("sg")},
+)

@@ -1,0 +1,220 @@
+"""Pods → the port groups and address sets of policies (spec D.6): a pod puts itself where its labels belong.
+
+Policies of all kinds say through `targets` and `peers` catalogues whom they select (`compile/selector.py`); those that
+select the same share one set. A set is for one VPC: in another one the same address may be another pod's. Peers of
+peered VPCs are in each other's sets.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from ovnbridge.compile.lease import own_lease
+from ovnbridge.compile.options import options
+from ovnbridge.compile.rows import address_set
+from ovnbridge.compile.selector import Selection, Terms, memberships
+from ovnbridge.compile.workloads.namespace import namespace_subnets
+from ovnbridge.compile.workloads.networks import Net, pod_nets
+from ovnbridge.compile.workloads.sticky import alive, holder
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.items import Item, Member
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model import address
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Container, Pod, PodSpec
+from ovnbridge.model.names import port_name
+from ovnbridge.model.ovn import Ref
+
+TARGETS: Final = "policy-targets"
+"""Catalogue: pods that policies are about; they are in port groups."""
+PEERS: Final = "policy-peers"
+"""Catalogue: pods that policies let in or out; they are in address sets."""
+KINDS: Final = ("NetworkPolicy", "AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
+"""Kinds whose policies select pods by their labels."""
+
+
+class Narrowed(NamedTuple):
+    """What else decides who is in a set.
+
+    `networks`: providers of the networks that count, all when empty. `port`: `TCP/http`, for pods that have a port of
+    this name; there is a set for each of its numbers. `owner`: the policy that has the set for itself.
+    """
+
+    networks: tuple[str, ...] = ()
+    port: str = ""
+    owner: str = ""
+
+
+def selection(
+    objects: Terms, namespace: str = "", namespaces: Terms = (), narrowed: Narrowed | None = None
+) -> Selection:
+    """A selection in its one form."""
+    return Selection(objects, namespace, namespaces, narrowed if narrowed and any(narrowed) else ())
+
+
+def narrowing(selected: Selection) -> Narrowed:
+    """What narrows a selection."""
+    return Narrowed(*selected.narrowed)  # type: ignore[arg-type]
+
+
+@lru_cache(maxsize=65536)  # each pod asks for the names of its sets
+def set_of(selected: Selection, vpc: str, number: int = 0) -> str:
+    """Name of the port group of what is selected in a VPC, and beginning of those of the address sets.
+
+    `vpc` is "" for the default one. `number`: of the port that the selection is narrowed to.
+    """
+    name = f"{selected.name}.{number}" if number else selected.name
+    return f"{name}.{hashlib.blake2s(vpc.encode(), digest_size=6).hexdigest()}" if vpc else name
+
+
+def address_set_of(name: str, version: int) -> str:
+    """Name of the address set of one family."""
+    return f"{name}.v{version}"
+
+
+def peer_sets(selections: Iterable[Selection], vpc: str, version: int, items: list[Item], number: int = 0) -> list[str]:
+    """Names of the address sets of selections; the rows go to `items`."""
+    names = []
+    for selected in dict.fromkeys(selections):
+        names.append(address_set_of(set_of(selected, vpc, number), version))
+        items.append(address_set(names[-1], {"selects": selected.said}))
+    return names
+
+
+# -- where pods are
+
+
+class Place(NamedTuple):
+    """A VPC ("" for the default one), and the address families that pods have there."""
+
+    vpc: str
+    families: tuple[int, ...]
+
+
+def subnet_place(reader: Reader, name: str) -> Place:
+    """Where a subnet is, whether it is valid or not (memoised question)."""
+    subnet = reader.get(Subnet, name)
+    if subnet is None:
+        return Place("", ())
+    vpc = "" if subnet.spec.vpc == options(reader).cluster_router else subnet.spec.vpc
+    return Place(vpc, tuple(v for part in subnet.spec.cidr_block.split(",") if (v := address.family(part)) is not None))
+
+
+def places(reader: Reader, namespace: str) -> tuple[Place, ...]:
+    """Where the pods of a namespace, or (with "") all pods, have addresses (memoised question).
+
+    Also where the first one will be: its policies are there before it.
+    """
+    found: dict[str, set[int]] = {}
+    coming = reader.query(namespace_subnets, namespace)[:1] if namespace else ()
+    for subnet in (*reader.by("policy-subnets", namespace), *coming):
+        place = reader.query(subnet_place, subnet)
+        found.setdefault(place.vpc, set()).update(place.families)
+    return tuple(Place(vpc, tuple(sorted(families))) for vpc, families in sorted(found.items()))
+
+
+def _subnets(ip: IP) -> tuple[tuple[str, str], ...]:
+    if not ip.spec.namespace:
+        return ()
+    return (ip.spec.namespace, ip.spec.subnet), ("", ip.spec.subnet)
+
+
+def _audiences(reader: Reader, vpc: str) -> tuple[str, ...]:
+    """VPCs whose pods know those of this one by their addresses: itself and its neighbours (memoised question)."""
+    default = options(reader).cluster_router
+    found = reader.get(Vpc, vpc or default)
+    others = [peering.remote_vpc for peering in found.spec.vpc_peerings] if found is not None else []
+    return tuple(dict.fromkeys((vpc, *("" if name == default else name for name in others))))
+
+
+# -- named ports
+
+
+def named_ports(spec: PodSpec) -> dict[str, int]:
+    """`PROTOCOL/name` → number of a pod's ports; the first one of a name counts."""
+    found: dict[str, int] = {}
+    lasting = [c for c in spec.init_containers or () if c.restart_policy == "Always"]
+    for container in (*(spec.containers or ()), *lasting):
+        for port in container.ports or ():
+            if port.name:
+                found.setdefault(f"{port.protocol or 'TCP'}/{port.name}", port.container_port)
+    return found
+
+
+def _port_numbers(pod: Pod) -> tuple[tuple[str, int], ...]:
+    spec = pod.spec
+    return () if spec.host_network else _template_ports(pod.metadata.namespace, spec.containers, spec.init_containers)
+
+
+@lru_cache(maxsize=1024)  # pods of one template follow each other in a list
+def _template_ports(
+    namespace: str, containers: tuple[Container, ...] | None, init_containers: tuple[Container, ...] | None
+) -> tuple[tuple[str, int], ...]:
+    ports = named_ports(PodSpec(containers=containers, init_containers=init_containers))
+    return tuple((f"{space};{name}", number) for name, number in ports.items() for space in ("", namespace))
+
+
+def port_numbers(reader: Reader, selected: Selection) -> tuple[int, ...]:
+    """The numbers that the port of a narrowed selection has among its pods, and maybe others."""
+    return tuple(reader.by("policy-ports", f"{selected.namespace};{narrowing(selected).port}"))
+
+
+# -- pods
+
+
+def any_policy(reader: Reader) -> bool:
+    """Whether there is any policy that selects pods (memoised question)."""
+    return any(reader.keys(kind) for kind in KINDS)
+
+
+def pod_sets(reader: Reader, key: str) -> list[Item]:
+    """The unit of a pod: its memberships."""
+    if not reader.query(any_policy):
+        return []
+    pod = reader.get(Pod, key)
+    if pod is None or pod.spec.host_network or not alive(pod):
+        return []
+    space, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
+    targets = reader.query(memberships, TARGETS, space, labels)
+    peers = reader.query(memberships, PEERS, space, labels)
+    if not (targets or peers):
+        return []
+    items: list[Item] = []
+    own, ports = holder(reader, pod)[0], named_ports(pod.spec)
+    for net in pod_nets(reader, pod)[0]:
+        owner = port_name(own, space, net.provider)
+        lease = own_lease(reader, owner, space, own) if net.is_ovn else None
+        if lease is None:
+            continue
+        place = reader.query(subnet_place, lease.spec.subnet)
+        port = Ref("Logical_Switch_Port", owner)
+        for name in _names(targets, net, ports, (place.vpc,)):
+            items.append(Member("Port_Group", name, "ports", port))
+        for name in _names(peers, net, ports, reader.query(_audiences, place.vpc)):
+            for version, text in ((4, lease.spec.v4_ip_address), (6, lease.spec.v6_ip_address)):
+                if text:
+                    items.append(Member("Address_Set", address_set_of(name, version), "addresses", text))
+    return items
+
+
+def _names(selections: tuple[Selection, ...], net: Net, ports: dict[str, int], vpcs: tuple[str, ...]) -> Iterator[str]:
+    for selected in selections:
+        number = 0
+        if selected.narrowed:
+            narrowed = narrowing(selected)
+            if narrowed.networks and net.subnet_provider not in narrowed.networks:
+                continue
+            if narrowed.port:
+                number = ports.get(narrowed.port, 0)
+                if not number:
+                    continue
+        for vpc in vpcs:
+            yield set_of(selected, vpc, number)
+
+
+INDEXES: Final = (Catalogue("policy-subnets", "IP", _subnets), Catalogue("policy-ports", "Pod", _port_numbers))

@@ -1,0 +1,105 @@
+"""ACLs of a subnet's switch: private subnets, the user's own, east-west traffic (spec D.2.1, D.2.2).
+
+Kube-OVN deletes and rebuilds them at every reconcile; here they are compared, so traffic never sees a gap.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from ovnbridge.compile.options import has_column, options
+from ovnbridge.compile.ownership import acl_scope
+from ovnbridge.compile.rows import acl
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.items import Fault, Hold, Item, Row, warning
+from ovnbridge.model import match
+from ovnbridge.model.address import family
+from ovnbridge.model.crd.subnet import Acl, SubnetSpec
+from ovnbridge.model.ovn import Ref, Value
+
+ACLS_FAILED: Final = "SetLogicalSwitchAclsFailed"
+PRIVATE_DROP: Final = 1000
+"""Priority of the ACL that closes a private subnet."""
+_ACTIONS: Final = ("allow", "allow-related", "allow-stateless", "drop", "reject", "pass")
+_TIER: Final = 2
+
+
+def rows(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
+    """All ACLs of the switch; of two with the same direction, priority and match the first one counts."""
+    found: dict[tuple[str, int, str], Row] = {}
+    tier = _TIER if has_column(reader, "ACL", "tier") else 0
+    fault = acls_fault(reader, spec)
+    if fault is not None:
+        yield Hold(acl_scope(view.name))
+        yield warning("Subnet", view.name, ACLS_FAILED, fault)
+    entries = [
+        *(_private(reader, view, spec) if spec.private else ()),
+        *(() if fault is not None else _own(view, spec)),
+    ]
+    switch = Ref("Logical_Switch", view.name)
+    for direction, priority, expression, action, ids, logged in entries:
+        columns = {"name": None, "log": False, "severity": None, **logged}
+        ids = {"parent": view.name, **ids}
+        row = acl(switch, direction, priority, expression, action, tier=tier, ids=ids, **columns)
+        found.setdefault((direction, priority, expression), row)
+    yield from found.values()
+
+
+def acls_fault(reader: Reader, spec: SubnetSpec) -> Fault | None:
+    """What is wrong with `spec.acls`."""
+    tiers = has_column(reader, "ACL", "tier")
+    for number, given in enumerate(spec.acls):
+        if wrong := _acl_problem(given, f"acls[{number}]", tiers=tiers):
+            return Fault(f"spec.acls[{number}]", wrong)
+    return None
+
+
+def _acl_problem(given: Acl, name: str, *, tiers: bool) -> str:
+    if given.direction not in ("from-lport", "to-lport"):
+        return f"direction {given.direction!r} in {name} must be from-lport or to-lport"
+    if not 0 <= given.priority <= 32767:
+        return f"priority {given.priority} in {name} must be 0 to 32767"
+    if given.action not in _ACTIONS:
+        return f"action {given.action!r} in {name} must be one of {', '.join(_ACTIONS)}"
+    if given.action == "pass" and not tiers:  # to the next tier
+        return f"action 'pass' in {name} needs a newer OVN"
+    if not given.match.strip():
+        return f"match in {name} is empty"
+    wrong = match.problem(given.match)
+    return f"match in {name}: {wrong}" if wrong else ""
+
+
+_Entry = tuple[str, int, str, str, Mapping[str, str], Mapping[str, Value]]
+"""Direction, priority, match, action, further external_ids, and what is logged."""
+
+
+def _private(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[_Entry]:
+    opts = options(reader)
+    join = reader.query(subnet_view, opts.node_switch)
+    joins = (join.cidr_block if join is not None else opts.node_switch_cidr).split(",")
+    yield "to-lport", PRIVATE_DROP, "ip", "drop", {}, {"log": True, "severity": "warning", "name": view.name}
+    for cidr, _ in view.pairs():
+        version = family(cidr)
+        source, target = f"ip{version}.src", f"ip{version}.dst"
+        yield "to-lport", 1001, f"{source} == {cidr} && {target} == {cidr}", "allow-related", {}, {}
+        for nodes in joins:
+            if family(nodes) == version:
+                yield "to-lport", 3000, f"{source} == {nodes}", "allow-related", {}, {}
+        for allowed in spec.allow_subnets:
+            if family(allowed) == version:
+                both = f"({source} == {cidr} && {target} == {allowed}) || ({source} == {allowed} && {target} == {cidr})"
+                yield "to-lport", 1001, both, "allow-related", {}, {}
+
+
+def _own(view: SubnetView, spec: SubnetSpec) -> Iterator[_Entry]:
+    ids = {"subnet": view.name}
+    for given in spec.acls:
+        yield given.direction, given.priority, given.match, given.action, ids, {}
+    if spec.acls and spec.allow_ew_traffic:
+        for cidr, _ in view.pairs():
+            version = family(cidr)
+            among = f"ip{version}.src == {cidr} && ip{version}.dst == {cidr}"
+            for direction in ("to-lport", "from-lport"):
+                yield direction, 1900, among, "allow", ids, {}

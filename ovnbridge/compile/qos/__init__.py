@@ -1,0 +1,1 @@
+"""Bandwidth limits that span nodes."""

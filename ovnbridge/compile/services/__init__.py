@@ -1,0 +1,1 @@
+"""Load balancers for Services and load-balancer rules, and DNS in a VPC."""

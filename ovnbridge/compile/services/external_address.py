@@ -1,0 +1,122 @@
+"""Services of type LoadBalancer → an address of a pool, and the node that answers for it (spec B.6).
+
+The pool is the subnet or IPPool that the Service's annotations name, else the one of the controller's flag
+`--service-address-pool`. The address goes into the Service's status; nodes without kube-proxy announce and serve it
+(`node/compile/service_address.py`). A Service with a `loadBalancerClass` that is not ours is somebody else's.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from ovnbridge.compile.addresses.claim import REFUSED, claimed
+from ovnbridge.compile.addresses.ippool import pool_facts
+from ovnbridge.compile.lease import lease_of
+from ovnbridge.compile.nodes.node import node_names
+from ovnbridge.compile.options import options
+from ovnbridge.compile.services.lb_pod import served_by_pod
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import node_ready
+from ovnbridge.compile.workloads.tenancy import balancer_fault
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Annotations, Fault, Item, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.ipam import AddressRequest, Mode
+from ovnbridge.model.address import host_family
+from ovnbridge.model.crd.address import IPPool
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kube import EndpointSlice, LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus
+from ovnbridge.model.names import annotation
+from ovnbridge.model.resource import ENDPOINT_SLICE, IP_POOL, NODE, SERVICE, SUBNET
+from ovnbridge.model.service import ANNOUNCED_BY
+
+CLASS: Final = "kubeovn.io/pool"
+"""`loadBalancerClass` of Services that get an address here; without a class they do when there is a pool."""
+SUBNET_NOTE: Final = annotation("service_external_ip_from_subnet")
+POOL_NOTE: Final = annotation("ip_pool")
+
+
+def _service(reader: Reader, key: str) -> Iterator[Item]:
+    service = reader.get(Service, key)
+    if service is None or service.spec.type != "LoadBalancer" or service.spec.load_balancer_class not in (None, CLASS):
+        return
+    if served_by_pod(reader, service):
+        return
+    meta = service.metadata
+    owner = f"lb.{meta.name}.{meta.namespace}"
+    lease = lease_of(reader, owner)
+    if lease is None and service.status.load_balancer.ingress and not meta.annotation(ANNOUNCED_BY):
+        return  # somebody else gave it an address, such as MetalLB
+    wish = _wish(reader, service)
+    if isinstance(wish, Fault):
+        yield warning("Service", key, REFUSED, wish)
+        wish = AddressRequest(subnets=(lease.spec.subnet,), mode=Mode.KEEP) if lease is not None else None
+    if wish is None:
+        return
+    held = claimed(reader, ("Service", key), owner, replace(wish, pod=owner, namespace=meta.namespace))
+    yield from held.items
+    if held.lease is None:
+        return
+    families = {"IPv4": held.lease.v4, "IPv6": held.lease.v6}
+    ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in families.values() if ip)
+    yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
+    yield Annotations("Service", key, {ANNOUNCED_BY: _announcer(reader, service) or None})
+
+
+def _wish(reader: Reader, service: Service) -> AddressRequest | Fault | None:
+    """What a Service's address is to be like, or why it gets none; None when nobody asks for one."""
+    note, wanted = service.metadata.annotation, service.spec.load_balancer_ip or ""
+    if wanted and host_family(wanted) is None:
+        return Fault("spec.loadBalancerIP", f"loadBalancerIP {wanted!r} is not an address")
+    given = options(reader).service_address_pool
+    pool, subnet = note(POOL_NOTE) or "", note(SUBNET_NOTE) or ""
+    if not (pool or subnet):  # the flag may name either
+        pool, subnet = ("", given) if reader.query(described, given) is not None else (given, "")
+    if pool:
+        facts = reader.query(pool_facts, pool)
+        if facts is None:
+            return Fault("metadata.annotations", f"IPPool {pool!r} does not exist or is not valid", waits=True)
+        subnet = facts.subnet
+    if subnet:
+        fault = balancer_fault(reader, service, subnet, pool)
+        return fault or AddressRequest(subnets=(subnet,), pool=pool, addresses=(wanted,) if wanted else ())
+    if service.spec.load_balancer_class != CLASS:
+        return None
+    message = f"there is no pool: name a subnet in the annotation {SUBNET_NOTE}, or an IPPool in {POOL_NOTE}"
+    return Fault("spec.loadBalancerClass", message, waits=True)
+
+
+def _announcer(reader: Reader, service: Service) -> str:
+    """The ready node that answers for the address: the same one for as long as it is ready, and others for others.
+
+    With `externalTrafficPolicy: Local` it is one that has an endpoint, while there is any.
+    """
+    ready = [name for name in reader.query(node_names) if reader.query(node_ready, name)]
+    if service.spec.external_traffic_policy == "Local":
+        near = reader.query(_nodes_with_endpoints, service.metadata.key)
+        ready = [name for name in ready if name in near] or ready
+    return max(ready, key=lambda name: hashlib.blake2s(f"{service.metadata.key} {name}".encode()).digest(), default="")
+
+
+def _nodes_with_endpoints(reader: Reader, service: str) -> frozenset[str]:
+    """Nodes on which a Service has a ready endpoint (memoised question)."""
+    slices = (reader.get(EndpointSlice, key) for key in reader.by("service-slices", service))
+    endpoints = (endpoint for found in slices if found is not None for endpoint in found.endpoints or ())
+    return frozenset(one.node_name for one in endpoints if one.node_name and one.conditions.ready is not False)
+
+
+FEATURE = Feature(
+    name="service-address",
+    kinds=(
+        Kind(SERVICE, Service),
+        Kind(ENDPOINT_SLICE, EndpointSlice),
+        Kind(IP_POOL, IPPool),
+        Kind(SUBNET, Subnet),
+        Kind(NODE, Node),
+    ),
+    units=(Unit("service-address", "Service", _service),),
+)

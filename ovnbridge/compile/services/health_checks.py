@@ -1,0 +1,102 @@
+"""Health checks of load-balancer rules (spec D.9): OVN asks the backends, and leaves out those that do not answer.
+
+The questions come from an address of the backend's subnet that nobody else has: a Vip with the subnet's name, made here
+when there is none. Only backends that are pods are asked, since OVN asks through their ports; others always count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from ovnbridge.compile.lease import vip_lease
+from ovnbridge.compile.options import external_id, has_column, unknown
+from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
+from ovnbridge.compile.services.placement import endpoint_port
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.items import Absent, Item, Member, Object, Row
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.model.address import host_family
+from ovnbridge.model.crd.address import Vip
+from ovnbridge.model.kube import Service
+from ovnbridge.model.names import annotation
+from ovnbridge.model.ovn import Ref, Value
+from ovnbridge.model.service import of_rule
+
+CHECKS: Final = "Load_Balancer_Health_Check"
+MARK: Final = "switch_lb_subnet"
+"""external_ids of a health check: the subnet that it asks from."""
+NOTE: Final = annotation("service_health_check")
+OURS: Final = "ovn.kubernetes.io/switch_lb_health_check"
+"""Label of a Vip that was made here."""
+_DECIDING: Final = ("Service", "EndpointSlice")
+_OPTIONS: Final = {"timeout": "20", "interval": "5", "success_count": "3", "failure_count": "3"}
+
+
+def wanted(service: Service) -> bool:
+    """Whether a rule's backends are asked."""
+    return service.metadata.annotation(NOTE) != "false"
+
+
+def _vip(reader: Reader, name: str) -> Iterator[Item]:
+    """A Vip that was made here goes when no Service has a backend in its subnet to ask."""
+    vip = reader.get(Vip, name)
+    if vip is None or vip.metadata.label(OURS) != "true" or any(unknown(reader, kind) for kind in _DECIDING):
+        return
+    if not any(name in reader.query(_subnets, key) for key in reader.by(INDEX.name, "")):
+        yield Absent("Vip", name)
+
+
+def _subnets(reader: Reader, key: str) -> frozenset[str]:
+    """Subnets for which `checks` wants a Vip on behalf of a Service (memoised question)."""
+    service = permitted_service(reader, key)
+    if service is None or not (of_rule(service) and wanted(service)):
+        return frozenset()
+    return frozenset(subnet for _, _, subnet in _pods(reader, service))
+
+
+def _may_be_of_rule(service: Service) -> tuple[str, ...]:
+    """The name counts too: under strict tenancy a rule's Service has its addresses from the rule."""
+    return ("",) if of_rule(service) or service.metadata.name.startswith(("slr-", "rlr-")) else ()
+
+
+INDEX: Final = Index("rule-services", "Service", _may_be_of_rule)
+UNIT: Final = Unit("lb-health-vip", "Vip", _vip)
+
+
+def own(row: ActualRow) -> bool:
+    """Health checks of rules; those of other load balancers have no mark."""
+    return bool(external_id(row, MARK))
+
+
+def checks(reader: Reader, service: Service, balancer: str, vips: Iterable[str]) -> Iterator[Item]:
+    """The health checks of these VIPs (`address:port`), and from where each pod is asked."""
+    if not has_column(reader, "Load_Balancer", "health_check"):
+        return
+    asking: set[str] = set()
+    for address, port, subnet in _pods(reader, service):
+        vip = reader.get(Vip, subnet)
+        if vip is None:
+            meta = {"name": subnet, "labels": {OURS: "true"}}
+            body = {"apiVersion": "kubeovn.io/v1", "kind": "Vip", "metadata": meta, "spec": {"subnet": subnet}}
+            yield Object("Vip", subnet, body)
+            continue
+        lease = vip_lease(vip)
+        if lease is not None and lease.subnet == subnet and lease.v4:
+            asking.add(subnet)
+            yield Member("Load_Balancer", balancer, "ip_port_mappings", address, entry=f"{port}:{lease.v4}")
+    for vip_port in vips if asking else ():
+        columns: dict[str, Value] = {"vip": vip_port, "options": _OPTIONS, "external_ids": {MARK: min(asking)}}
+        yield Row(CHECKS, (balancer, vip_port), columns, parent=Ref("Load_Balancer", balancer))
+
+
+def _pods(reader: Reader, service: Service) -> Iterator[tuple[str, str, str]]:
+    """Address, port and subnet of each backend that is a pod, IPv4 only."""
+    meta = service.metadata
+    for key in reader.by("service-slices", meta.key):
+        found = permitted_slice(reader, key)
+        for endpoint in (found.endpoints or ()) if found is not None else ():
+            four = endpoint.addresses and host_family(endpoint.addresses[0]) == 4
+            if four and (port := endpoint_port(reader, meta.namespace, endpoint)):
+                yield endpoint.addresses[0], port.name, port.subnet

@@ -1,0 +1,155 @@
+"""Services of type LoadBalancer → a pod with a second interface, whose address there is the Service's (spec D.10).
+
+With `--enable-lb-svc`, for Services whose annotation names the attachment. The pod translates what arrives at that
+interface to the cluster IP. Its rules follow from the Service's spec alone and are its command: nobody runs anything in
+it, and whoever wants to know them reads the Deployment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
+from ovnbridge.compile.deployment import deployment
+from ovnbridge.compile.lease import own_lease
+from ovnbridge.compile.options import options, unknown
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.workloads.networks import NETWORKS
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Absent, Fault, Item, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.model.address import family, host_family, host_port
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kube import Deployment, LoadBalancerIngress, LoadBalancerStatus, Pod, Service, ServiceStatus
+from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
+from ovnbridge.model.resource import POD, SERVICE, SUBNET
+
+NOTE: Final = annotation("attachmentprovider")
+PREFIX: Final = "lb-svc-"
+_INDEX: Final = "service-pod"
+
+
+def served_by_pod(reader: Reader, service: Service) -> bool:
+    """Whether a Service's address is that of a pod."""
+    return (
+        options(reader).enable_lb_svc
+        and service.spec.type == "LoadBalancer"
+        and not service.spec.load_balancer_class
+        and bool(service.metadata.annotation(NOTE))
+    )
+
+
+def _service(reader: Reader, key: str) -> Iterator[Item]:
+    service = reader.get(Service, key)
+    if service is None or service.metadata.deleting or not served_by_pod(reader, service):
+        return
+    name, _, namespace = service.metadata.annotation(NOTE).partition(".")
+    names = (f"{name}.{namespace}", f"{name}.{namespace}.{OVN_PROVIDER}")
+    found = [(provider, subnet) for provider in names for subnet in reader.by("subnet-provider", provider)]
+    chosen = {service.metadata.annotation(annotation("logical_switch", provider)) for provider in names} - {""}
+    found.sort(key=lambda one: one[1] not in chosen)
+    if found and chosen and found[0][1] not in chosen:
+        message = f"annotation logical_switch names no subnet of provider {names[0]}: subnet {found[0][1]} is used"
+        yield warning("Service", key, "NoSuchSubnet", Fault("metadata.annotations", message, waits=True))
+    view = reader.query(subnet_view, found[0][1]) if found else None
+    if view is None:
+        message = f"no valid subnet has provider {names[0]}, which the annotation {NOTE} names as NAME.NAMESPACE"
+        yield warning("Service", key, "NoAttachment", Fault("metadata.annotations", message, waits=True))
+        return
+    provider = found[0][0]
+    meta = service.metadata
+    labels = {"app": f"{PREFIX}{meta.name}", "namespace": meta.namespace, "service": meta.name}
+    wanted = service.spec.load_balancer_ip
+    notes = {
+        NETWORKS: f"{namespace}/{name}",
+        annotation("logical_switch", provider): view.name,
+        **({annotation("ip_address", provider): wanted} if wanted else {}),
+    }
+    container = {
+        "name": "lb-svc",
+        "image": options(reader).image,
+        "command": ["bash", "-ec", "\n".join((*_rules(service, view), "exec sleep infinity"))],
+        "securityContext": {"privileged": True, "runAsUser": 0},
+    }
+    template: dict[str, Any] = {
+        "metadata": {"labels": labels, "annotations": notes},
+        "spec": {"containers": [container], "terminationGracePeriodSeconds": 0},
+    }
+    # Two pods cannot have one address: the old one goes first.
+    made = f"{meta.namespace}/{PREFIX}{meta.name}"
+    yield from deployment(reader, made, template, labels, 1, strategy={"type": "Recreate"})
+    if addresses := _addresses(reader, key, provider):
+        ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in addresses)
+        yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
+
+
+def _addresses(reader: Reader, service: str, provider: str) -> list[str]:
+    """The running pod's lease on the attached network. Any user of the namespace can write the pod's annotations."""
+    for key in reader.by(_INDEX, service):
+        pod = reader.get(Pod, key)
+        if pod is not None and pod.status.phase == "Running" and not pod.metadata.deleting:
+            name, namespace = pod.metadata.name, pod.metadata.namespace
+            if (lease := own_lease(reader, port_name(name, namespace, provider), namespace, name)) is not None:
+                return [ip for ip in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if ip]
+    return []
+
+
+def _rules(service: Service, view: SubnetView) -> Iterator[str]:
+    """Commands for the pod. They can run again, when its container starts anew.
+
+    Answers leave by the attached interface, also those to clients beyond its gateway: connections from there have a
+    mark, and marked packets a routing table of their own.
+    """
+    pairs = {family(cidr): (cidr, gateway) for cidr, gateway in view.pairs()}
+    for ip in service.spec.cluster_ips or (service.spec.cluster_ip,):
+        version = host_family(ip)
+        if version not in pairs:
+            continue
+        cidr, gateway = pairs[version]
+        tables, route = ("iptables -w", "ip") if version == 4 else ("ip6tables -w", "ip -6")
+        yield f"sysctl -w {'net.ipv4.ip_forward' if version == 4 else 'net.ipv6.conf.all.forwarding'}=1"
+        if version == 4:
+            yield "sysctl -w net.ipv4.conf.net1.rp_filter=2"
+        yield f"{route} route replace {cidr} dev net1 table 100"
+        if gateway:
+            yield f"{route} route replace default via {gateway} dev net1 table 100"
+        yield f"{route} rule del fwmark 1 table 100 2>/dev/null || true"
+        yield f"{route} rule add fwmark 1 table 100"
+        yield f"{tables} -t mangle -F PREROUTING"
+        yield f"{tables} -t mangle -A PREROUTING -i net1 -j CONNMARK --set-mark 1"
+        yield f"{tables} -t mangle -A PREROUTING ! -i net1 -j CONNMARK --restore-mark"
+        yield f"{tables} -t nat -F"
+        yield f"{tables} -t nat -A POSTROUTING ! -o net1 -j MASQUERADE"
+        ranges = service.spec.load_balancer_source_ranges
+        sources = [f" -s {text}" for text in ranges if family(text) == version] if ranges else [""]
+        for port in service.spec.ports or ():
+            match = f"-i net1 -p {port.protocol.lower()} --dport {port.port}"
+            target = host_port(ip, port.port)
+            for source in sources:
+                yield f"{tables} -t nat -A PREROUTING {match}{source} -j DNAT --to-destination {target}"
+
+
+def _left(reader: Reader, key: str) -> Iterator[Item]:
+    """A Deployment whose Service is gone, or is served otherwise by now, goes."""
+    namespace, _, name = key.partition("/")
+    if reader.get(Deployment, key) is None or not name.startswith(PREFIX) or unknown(reader, "Service"):
+        return
+    service = reader.get(Service, f"{namespace}/{name.removeprefix(PREFIX)}")
+    if service is None or not served_by_pod(reader, service):
+        yield Absent("Deployment", key)
+
+
+def _by_service(pod: Pod) -> tuple[str, ...]:
+    labels = pod.metadata.all_labels()
+    name = labels.get("service", "")
+    return (f"{pod.metadata.namespace}/{name}",) if name and labels.get("app") == f"{PREFIX}{name}" else ()
+
+
+FEATURE = Feature(
+    name="service-pod",
+    kinds=(Kind(SERVICE, Service), Kind(POD, Pod), Kind(SUBNET, Subnet), DEPLOYMENTS),
+    units=(Unit("service-pod", "Service", _service), Unit("service-pod-deployment", "Deployment", _left)),
+    indexes=(Index(_INDEX, "Pod", _by_service),),
+)

@@ -1,0 +1,275 @@
+"""What the Services and EndpointSlices of a namespace may choose under `--tenancy=strict`.
+
+Units that make rows read `permitted_service` and `permitted_slice`, which leave out what the namespace may not choose.
+The rest of the Service works. The unit here tells the owner what is left out, and the webhook refuses it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from ovnbridge.compile.lease import eip_lease, lease_of
+from ovnbridge.compile.nodes.node import node_addresses
+from ovnbridge.compile.options import STRICT, options
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.compile.workloads.tenancy import (
+    bgp_problem,
+    granted,
+    has_alone,
+    has_vip,
+    is_excluded,
+    namespace_vpcs,
+    restricted,
+    subnet_problem,
+)
+from ovnbridge.engine.admission import FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.model import address
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.loadbalancer import RouterLBRule, SwitchLBRule
+from ovnbridge.model.crd.ovn_nat import OvnEip
+from ovnbridge.model.grants import EXTERNAL_IPS, NETWORK_ADMIN, with_granted_addresses
+from ovnbridge.model.kube import Endpoint, EndpointSlice, Service
+from ovnbridge.model.names import annotated_providers, annotation
+from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
+from ovnbridge.model.service import VPC_NOTE, named_vpc, service_of
+
+NOT_PERMITTED: Final = "NotPermitted"
+"""Reason of the event."""
+_SWITCH_VIP: Final = annotation("switch_lb_vip")
+_ROUTER_VIP: Final = annotation("router_lb_vip")
+_ROUTER: Final = annotation("logical_router")
+_SWITCH: Final = annotation("logical_switch")
+_BGP: Final = annotation("bgp")
+_RULES: Final = {_SWITCH_VIP: "SwitchLBRule", _ROUTER_VIP: "RouterLBRule"}
+_MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
+_SLICE_CONTROLLER: Final = "endpointslice-controller.k8s.io"
+_API_SERVICE: Final = "default/kubernetes"
+_LEASES: Final = "ip-namespace"
+
+
+# -- Services
+
+
+def permitted_service(reader: Reader, key: str) -> Service | None:
+    """Return a Service without the addresses and annotations that its namespace may not choose."""
+    service = reader.get(Service, key)
+    if service is None or not _restricted(reader, key):
+        return service
+    service = with_granted_addresses(service, reader.query(granted, service.metadata.namespace))
+    # The namespace's users can edit the Service of a rule, so the values come from the rule.
+    changes = _of_rule(reader, key) or {name: "" for name, _ in _annotation_problems(reader, service)}
+    if not changes:
+        return service
+    notes = {name: text for name, text in {**service.metadata.all_annotations(), **changes}.items() if text}
+    return replace(service, metadata=replace(service.metadata, annotations=notes))
+
+
+def _restricted(reader: Reader, key: str) -> bool:
+    return _strict(reader) and reader.query(restricted, key.partition("/")[0])
+
+
+def _strict(reader: Reader) -> bool:
+    return options(reader).tenancy == STRICT
+
+
+def _rule(reader: Reader, key: str) -> SwitchLBRule | RouterLBRule | None:
+    """Return the load-balancer rule for which the controller makes this Service."""
+    namespace, _, name = key.partition("/")
+    prefix, _, own = name.partition("-")
+    rule: SwitchLBRule | RouterLBRule | None = None
+    if prefix == "slr":
+        rule = reader.get(SwitchLBRule, own)
+    elif prefix == "rlr":
+        rule = reader.get(RouterLBRule, own)
+    return rule if rule is not None and (rule.spec.namespace or "default") == namespace else None
+
+
+def _of_rule(reader: Reader, key: str) -> Mapping[str, str]:
+    """Return the annotations that a rule gives its Service, "" for an absent one. Empty for other Services."""
+    rule = _rule(reader, key)
+    if rule is None:
+        return {}
+    if isinstance(rule, SwitchLBRule):
+        copied = {name: rule.metadata.annotation(name) for name in (_ROUTER, _SWITCH)}
+        return {_SWITCH_VIP: rule.spec.vip, _ROUTER_VIP: "", VPC_NOTE: "", **copied}
+    eip = reader.get(OvnEip, rule.spec.ovn_eip)
+    lease = eip_lease(eip) if eip is not None else None
+    vips = address.join(lease.v4, lease.v6) if lease is not None else ""
+    return {_SWITCH_VIP: "", _ROUTER_VIP: vips, _ROUTER: rule.spec.vpc, _SWITCH: ""}
+
+
+def rule_addresses(reader: Reader) -> Mapping[str, tuple[str, ...]]:
+    """Return the addresses of all load-balancer rules, by the namespace of their Services (memoised question)."""
+    found: dict[str, set[str]] = {}
+    for prefix, rules in (("slr", reader.all(SwitchLBRule)), ("rlr", reader.all(RouterLBRule))):
+        for rule in rules:
+            namespace = rule.spec.namespace or "default"
+            notes = _of_rule(reader, f"{namespace}/{prefix}-{rule.metadata.name}")
+            texts = (part.strip() for name in _RULES for part in notes.get(name, "").split(","))
+            found.setdefault(namespace, set()).update(map(address.shortest, filter(address.host_family, texts)))
+    return {namespace: tuple(sorted(hosts)) for namespace, hosts in found.items() if hosts}
+
+
+def _annotation_problems(reader: Reader, service: Service) -> Iterator[tuple[str, str]]:
+    """Yield each annotation that places the Service where its namespace may not, with the reason."""
+    notes, namespace = service.metadata.all_annotations(), service.metadata.namespace
+    for name, kind in _RULES.items():
+        if notes.get(name):
+            yield name, f"annotation {name} has no effect in namespace {namespace}: ask an administrator for a {kind}"
+    for name, vpc in ((_ROUTER, notes.get(_ROUTER)), (VPC_NOTE, named_vpc(service))):
+        if vpc and vpc not in reader.query(namespace_vpcs, namespace):
+            advice = "an administrator can list it in spec.namespaces of the Vpc"
+            yield name, f"namespace {namespace} may not use vpc {vpc}: {advice}"
+    for provider in annotated_providers("logical_switch", notes):
+        name = annotation("logical_switch", provider)
+        if notes[name] and (problem := reader.query(subnet_problem, namespace, notes[name])):
+            yield name, problem
+
+
+def _service_faults(reader: Reader, service: Service) -> Iterator[Fault]:
+    meta = service.metadata
+    if _rule(reader, meta.key) is None:
+        yield from (annotation_fault(*wrong) for wrong in _annotation_problems(reader, service))
+    if meta.annotation(_BGP) == "true" and (problem := bgp_problem(reader, meta.namespace)):
+        yield annotation_fault(_BGP, problem)
+    grants = reader.query(granted, meta.namespace)
+    if refused := [ip for ip in service.spec.external_ips or () if not grants.may_take(ip)]:
+        advice = f"an administrator can list them in annotation {EXTERNAL_IPS} of the Namespace"
+        message = f"namespace {meta.namespace} may not use the externalIPs {', '.join(refused[:5])}: {advice}"
+        yield Fault("spec.externalIPs", message)
+
+
+# -- EndpointSlices
+
+
+def permitted_slice(reader: Reader, key: str) -> EndpointSlice | None:
+    """Return an EndpointSlice without the endpoints that lead to other namespaces."""
+    found = reader.get(EndpointSlice, key)
+    refused = dict(reader.query(_refused_endpoints, key)) if found is not None and _restricted(reader, key) else {}
+    if found is None or not refused:
+        return found
+    return replace(
+        found, endpoints=tuple(one for place, one in enumerate(found.endpoints or ()) if place not in refused)
+    )
+
+
+def _refused_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
+    """Return the position of each refused endpoint of a slice, with the reason (memoised question)."""
+    found = reader.get(EndpointSlice, key)
+    return tuple(_endpoint_problems(reader, found, stored=True)) if found is not None else ()
+
+
+def _endpoint_problems(reader: Reader, found: EndpointSlice, *, stored: bool) -> Iterator[tuple[int, str]]:
+    namespace, services = found.metadata.namespace, service_of(found)
+    if not services or services[0] == _API_SERVICE:
+        return
+    # Kubernetes rewrites the slices with its label of a Service with a selector, so their addresses need no look-up.
+    # The webhook gets only the writes of others, and believes no label.
+    selected = stored and found.metadata.label(_MANAGED_BY) == _SLICE_CONTROLLER and reader.query(_selects, services[0])
+    rule = _rule(reader, services[0])
+    listed = set(map(address.shortest, rule.spec.endpoints)) if rule is not None else set()
+    for place, endpoint in enumerate(found.endpoints or ()):
+        if problem := _target_problem(endpoint, namespace):
+            yield place, problem
+        elif not selected:
+            hosts = (address.shortest(text) for text in endpoint.addresses if address.host_family(text))
+            problems = (_address_problem(reader, namespace, host) for host in hosts if host not in listed)
+            if problem := next(filter(None, problems), ""):
+                yield place, problem
+
+
+def _selects(reader: Reader, key: str) -> bool:
+    service = reader.get(Service, key)
+    return service is not None and bool(service.spec.selector) and service.spec.type != "ExternalName"
+
+
+def _target_problem(endpoint: Endpoint, namespace: str) -> str:
+    target = endpoint.target_ref
+    if target is None or target.kind != "Pod" or target.namespace in ("", namespace):
+        return ""
+    return f"targetRef names pod {target.namespace}/{target.name} of another namespace"
+
+
+def _address_problem(reader: Reader, namespace: str, host: str) -> str:
+    """Return why an endpoint may not have an address: a pod of another namespace has it, or can get it."""
+    for vpc in reader.query(namespace_vpcs, namespace):
+        for name in reader.query(subnets_of_vpc, vpc):
+            view = reader.query(subnet_view, name)
+            if view is None or name == options(reader).node_switch or not address.contains(view.cidr_block, host):
+                continue
+            if (name, host) in reader.query(_leased, namespace) or has_alone(reader, namespace, name):
+                return ""
+            outside = (view.vlan and is_excluded(view, host)) or host in reader.query(node_addresses)
+            if not outside and not has_vip(reader, namespace, name, host):
+                return f"{host} is in subnet {name}, and no pod or Vip of namespace {namespace} has it"
+    return ""
+
+
+def _leased(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
+    """Return subnet and address of each lease of a namespace (memoised question)."""
+    specs = (lease.spec for name in reader.by(_LEASES, namespace) if (lease := lease_of(reader, name)) is not None)
+    return frozenset((spec.subnet, host) for spec in specs for host in (spec.v4_ip_address, spec.v6_ip_address))
+
+
+def _endpoint_fault(name: str, place: int, problem: str) -> Fault:
+    advice = f"Remove the endpoint, or ask an administrator for the label {NETWORK_ADMIN}=true on the Namespace"
+    return Fault(f"endpoints[{place}]", f"EndpointSlice {name}: {problem}. {advice}")
+
+
+# -- telling the owner
+
+
+def _service(reader: Reader, key: str) -> Iterator[Item]:
+    service = reader.get(Service, key)
+    if service is None or not _restricted(reader, key):
+        return
+    faults = list(_service_faults(reader, service))
+    for name in reader.by("service-slices", key):
+        faults += [_endpoint_fault(name, *first) for first in reader.query(_refused_endpoints, name)[:1]]
+    if faults:
+        # A grant can end each of them. `_check_service` refuses those that a write adds.
+        yield warning("Service", key, NOT_PERMITTED, *(replace(fault, waits=True) for fault in faults))
+
+
+def _check_service(reader: Reader, request: Request) -> Iterator[Denial]:
+    """Refuse what a write adds. kube-proxy serves the `externalIPs` of every stored Service."""
+    if isinstance(request.value, Service) and _restricted(reader, request.key):
+        before = set(_service_faults(reader, request.old)) if isinstance(request.old, Service) else set()
+        had = request.old.spec.external_ips if isinstance(request.old, Service) else None
+        added = set(request.value.spec.external_ips or ()) - set(had or ())
+        grants = reader.query(granted, request.key.partition("/")[0])
+        for fault in _service_faults(reader, request.value):
+            new = not all(map(grants.may_take, added)) if fault.field == "spec.externalIPs" else fault not in before
+            if new:
+                yield Denial(fault.field, fault.message, FORBIDDEN)
+
+
+def _check_slice(reader: Reader, request: Request) -> Iterator[Denial]:
+    """Refuse the endpoints that a write adds. Nodes and kube-proxy serve every stored endpoint."""
+    new, old = request.value, request.old
+    if isinstance(new, EndpointSlice) and _restricted(reader, request.key):
+        before = {text for _, text in _endpoint_problems(reader, old, stored=False)} if old is not None else set()
+        for place, problem in _endpoint_problems(reader, new, stored=False):
+            if problem not in before:
+                fault = _endpoint_fault(request.key, place, problem)
+                yield Denial(fault.field, fault.message, FORBIDDEN)
+
+
+def _by_namespace(lease: IP) -> tuple[str, ...]:
+    return (lease.spec.namespace,) if lease.spec.namespace else ()
+
+
+FEATURE: Final = Feature(
+    name="service-tenancy",
+    kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice)),
+    units=(Unit("service-tenancy", "Service", _service, needed=_strict),),
+    indexes=(Index(_LEASES, "IP", _by_namespace),),
+    checks=(Check("Service", _check_service), Check("EndpointSlice", _check_slice)),
+)

@@ -1,0 +1,238 @@
+"""Service → entries of its VPC's load balancers (spec D.9): how pods reach Services.
+
+The rows are `compile/vpcs/load_balancers.py`'s, one for each VPC, protocol and kind of affinity; switches refer to
+them. A Service yields one entry for each of its addresses and ports. How hosts and the world outside reach it, the
+nodes decide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
+from ovnbridge.compile.services import health_checks as lb_health
+from ovnbridge.compile.services import topology as service_topology
+from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
+from ovnbridge.compile.services.placement import reported, vpc_of_service
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.vpcs import load_balancers as vpc_lb
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Item, Member
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.model import address
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.ovn import Ref
+from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
+from ovnbridge.model.service import (
+    AFFINITY_SECONDS,
+    OTHER_PROXY,
+    ROUTER_VIP_NOTE,
+    Backend,
+    SlicePort,
+    affinity_seconds,
+    by_asked_node,
+    chosen,
+    cluster_addresses,
+    given_addresses,
+    of_rule,
+    outer_addresses,
+    service_of,
+    slice_ports,
+)
+
+
+def _service(reader: Reader, key: str) -> Iterator[Item]:
+    service, opts = _addressed(reader, key), options(reader)
+    if service is None:
+        return
+    yield from reported(reader, service)
+    if not (vpc := vpc_of_service(reader, key)):
+        return
+    vips = {vip: address.host_family(vip) or 4 for vip in _addresses(service)}
+    session = service.spec.session_affinity == "ClientIP"
+    slices = [port for found in reader.by("service-slices", key) for port in reader.query(_slice_ports, found)]
+    by_node = service_topology.vips(reader, service, vips)
+    node_ports, timed = reader.query(_node_ports, key), reader.query(_timed, key)
+    yield from (balancer.row(reader) for balancer in reader.query(_by_node, key))
+    outer = reader.query(_outer, key)
+    yield from (balancer.row(reader) for balancer in node_ports | timed | outer)
+    inner = {*cluster_addresses(service)}
+    for port in service.spec.ports or ():
+        protocol = port.protocol.lower()
+        if protocol not in PROTOCOLS:
+            continue
+        usual = opts.load_balancer(vpc, protocol, session)
+        row = next((balancer.name for balancer in timed if balancer.protocol == protocol), usual)
+        serving = {
+            family: ",".join(sorted(map(str, chosen(slices, family, port.name, port.protocol))))
+            for family in sorted({*vips.values()})
+        }
+        served = {vip: family for vip, family in vips.items() if serving[family]}  # the node refuses the others
+        outer_row = next((balancer.name for balancer in outer if balancer.protocol == protocol), row)
+        for vip, family in served.items():
+            if vip not in by_node:
+                name = row if vip in inner else outer_row
+                yield Member("Load_Balancer", name, "vips", str(Backend(vip, port.port)), entry=serving[family])
+        if not served and vpc != opts.cluster_router:
+            yield _placeholder(row)
+        for balancer in node_ports:
+            if balancer.protocol == protocol:
+                if not any(serving.values()):
+                    yield _placeholder(balancer.name)
+                yield from service_topology.node_ports(reader, service, port, balancer.name)
+        if by_node:
+            yield from service_topology.entries(
+                reader, service, port, vpc, {vip: by_node[vip] for vip in served if vip in by_node}
+            )
+        if of_rule(service):
+            mine = {str(Backend(vip, port.port)): serving[family] for vip, family in served.items()}
+            router = vpc_lb.OtherBalancer(vpc, vpc_lb.ROUTER, protocol, session)
+            yield from _of_rule(reader, service, row, router, mine)
+
+
+def _placeholder(balancer: str) -> Member:
+    """A VIP that no packet has. OVN stops translating the open connections of a switch that has no VIP left."""
+    return Member("Load_Balancer", balancer, "vips", "127.0.0.1:9", entry="127.0.0.1:9")
+
+
+def _balanced(reader: Reader, key: str) -> Service | None:
+    """A Service that has entries in OVN."""
+    service = _addressed(reader, key)
+    return service if service is not None and vpc_of_service(reader, key) else None
+
+
+def _addressed(reader: Reader, key: str) -> Service | None:
+    """A Service that has addresses for OVN to serve."""
+    service = permitted_service(reader, key)
+    if service is None or not options(reader).enable_lb or unknown(reader, "EndpointSlice"):
+        return None
+    return None if service.metadata.label(OTHER_PROXY) or not any(_addresses(service)) else service
+
+
+def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer]:
+    """The load balancers with backends by node that a Service is in (memoised question)."""
+    service = _balanced(reader, key)
+    vips = service_topology.vips(reader, service, _addresses(service)) if service is not None else {}
+    if service is None or not vips:
+        return frozenset()
+    vpc, session = vpc_of_service(reader, key), service.spec.session_affinity == "ClientIP"
+    protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
+    families = {address.host_family(vip) or 4 for vip in vips}
+    return frozenset(vpc_lb.NearBalancer(vpc, p, family, session) for p in protocols for family in families)
+
+
+def _node_ports(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+    """The load balancers with a Service's ports at nodes' addresses (memoised question)."""
+    service, vpc = _balanced(reader, key), options(reader).cluster_router
+    if service is None or not by_asked_node(service) or vpc_of_service(reader, key) != vpc:
+        return frozenset()
+    protocols = {port.protocol.lower() for port in service.spec.ports or () if port.node_port} & {*PROTOCOLS}
+    session = service.spec.session_affinity == "ClientIP"
+    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.NODE_PORTS, protocol, session) for protocol in protocols)
+
+
+def _timed(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+    """The load balancers of a Service that remembers clients for a time of its own (memoised question)."""
+    service = _balanced(reader, key)
+    if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_time(service):
+        return frozenset()
+    vpc, seconds = vpc_of_service(reader, key), affinity_seconds(service)
+    protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
+    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.AFFINITY, p, session=True, seconds=seconds) for p in protocols)
+
+
+def _outer(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+    """The load balancers of a Service's `externalIPs` and LoadBalancer addresses (memoised question)."""
+    service = _balanced(reader, key)
+    if service is None or not _has_outer(service) or reader.query(_timed, key):
+        return frozenset()
+    vpc, session = vpc_of_service(reader, key), service.spec.session_affinity == "ClientIP"
+    protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
+    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.OUTER, protocol, session) for protocol in protocols)
+
+
+def _has_outer(service: Service) -> bool:
+    return not of_rule(service) and any(outer_addresses(service))
+
+
+def _has_own_time(service: Service) -> bool:
+    return affinity_seconds(service) not in (0, AFFINITY_SECONDS)
+
+
+def further_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
+    """Load balancers that the switches of a VPC's pods need besides its six (memoised question)."""
+    by_node = (one for key in reader.by("near-services", "") for one in reader.query(_by_node, key))
+    timed = (one for key in reader.by("timed-services", "") for one in reader.query(_timed, key))
+    outer = (one for key in reader.by("outer-services", "") for one in reader.query(_outer, key))
+    nodes = reader.query(node_load_balancers) if vpc == options(reader).cluster_router else frozenset()
+    return nodes | {one.name for found in (by_node, timed, outer) for one in found if one.vpc == vpc}
+
+
+def node_load_balancers(reader: Reader) -> frozenset[str]:
+    """Load balancers that the nodes' switch needs, and those of pods that reach nodes (memoised question)."""
+    return frozenset(one.name for key in reader.by("near-node-ports", "") for one in reader.query(_node_ports, key))
+
+
+def _of_rule(
+    reader: Reader, service: Service, row: str, router: vpc_lb.OtherBalancer, served: Mapping[str, str]
+) -> Iterator[Item]:
+    """What the Services of load-balancer rules have besides: health checks, and a load balancer of the router."""
+    balancers = [row]
+    if served and service.metadata.annotation(ROUTER_VIP_NOTE) and reader.get(Vpc, router.vpc) is not None:
+        yield router.row(reader)
+        yield Member("Logical_Router", router.vpc, "load_balancer", Ref("Load_Balancer", router.name))
+        for vip, backends in served.items():
+            yield Member("Load_Balancer", router.name, "vips", vip, entry=backends)
+        balancers.append(router.name)
+    if lb_health.wanted(service):
+        asked = [vip for vip in served if not vip.startswith("[")]
+        for one in balancers:
+            yield from lb_health.checks(reader, service, one, asked)
+
+
+def _slice_ports(reader: Reader, key: str) -> tuple[SlicePort, ...]:
+    """The ports of an EndpointSlice (memoised question): one changed endpoint of thousands has one slice read again."""
+    found = permitted_slice(reader, key)
+    return slice_ports(found) if found is not None else ()
+
+
+def _addresses(service: Service) -> Iterator[str]:
+    """Addresses at which pods find a Service.
+
+    Those outside the cluster are among them: a pod is not held to what `externalTrafficPolicy` says to clients outside.
+    An address with `loadBalancerSourceRanges` is left to the nodes, which look at who asks.
+    """
+    if of_rule(service):
+        yield from given_addresses(service)
+        return
+    yield from cluster_addresses(service)
+    if service.spec.load_balancer_source_ranges:
+        yield from (ip for ip in service.spec.external_ips or () if address.host_family(ip))
+    else:
+        yield from outer_addresses(service)
+
+
+def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
+    """The VPC of a Service; the default one while it has none."""
+    return vpc_of_service(reader, service.metadata.key) or opts.cluster_router
+
+
+def subnets_around(reader: Reader, host: str) -> tuple[str, ...]:
+    """OVN's subnets in whose CIDR an address is (memoised question)."""
+    views = (reader.query(subnet_view, name) for name in reader.keys("Subnet"))
+    return tuple(v.name for v in views if v is not None and v.is_ovn and address.contains(v.cidr_block, host))
+
+
+FEATURE = Feature(
+    name="service",
+    kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice)),
+    units=(Unit("service", "Service", _service),),
+    owns={lb_health.CHECKS: lb_health.own},
+    indexes=(
+        Index("service-slices", "EndpointSlice", service_of),
+        Index("outer-services", "Service", lambda service: ("",) if any(outer_addresses(service)) else ()),
+        Index("timed-services", "Service", lambda service: ("",) if _has_own_time(service) else ()),
+    ),
+)

@@ -1,0 +1,109 @@
+"""SwitchLBRule → the Service that makes it work (spec A.14, D.11): a load balancer on an address inside a VPC.
+
+The Service `slr-<rule>` has no cluster IP; an annotation names its address, and `compile/services/service.py` balances
+it as any other. Kubernetes finds its endpoints by the rule's selector; those that the rule lists are a slice of ours.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.services import health_checks as lb_health
+from ovnbridge.compile.services import rule_service as lb_service
+from ovnbridge.compile.services.placement import ROUTER_NOTE, SWITCH_NOTE, placement, vpc_of_service
+from ovnbridge.compile.services.service import subnets_around
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.workloads.vip import SWITCH_LB
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Fault, Item
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.address import host_family
+from ovnbridge.model.crd.address import Vip
+from ovnbridge.model.crd.loadbalancer import SwitchLBRule
+from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SWITCH_LB_RULE, VIP
+from ovnbridge.model.service import SWITCH_VIP_NOTE
+
+PREFIX: Final = "slr-"
+"""Of the names of such Services."""
+_KIND: Final = "SwitchLBRule"
+_COPIED: Final = (ROUTER_NOTE, SWITCH_NOTE, lb_health.NOTE)
+
+
+def _rule(reader: Reader, name: str) -> Iterator[Item]:
+    rule = reader.get(SwitchLBRule, name)
+    if rule is None or rule.metadata.deleting:
+        return
+    spec = rule.spec
+    if wrong := tuple(_faults(rule)):
+        yield from lb_service.outcome(rule, "", wrong)
+        return
+    notes = {SWITCH_VIP_NOTE: spec.vip, **{note: rule.metadata.annotation(note) or None for note in _COPIED}}
+    key = f"{spec.namespace or 'default'}/{PREFIX}{name}"
+    yield from lb_service.items(reader, key, spec, notes, [host_family(vip) or 4 for vip in _vips(rule)])
+    yield from lb_service.outcome(rule, key, (*_misplaced(reader, rule, key), *_unanswered(reader, rule, key)))
+
+
+def _misplaced(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
+    """An annotation that names nothing, or an endpoint that seems to be meant for another VPC than the rule's."""
+    vpc, fault = reader.query(placement, key)
+    if fault is not None:
+        yield fault
+    if not reader.any("service-slices", key) or any(map(rule.metadata.annotation, (ROUTER_NOTE, SWITCH_NOTE))):
+        return
+    for endpoint in rule.spec.endpoints:
+        if reader.query(subnets_around, endpoint) and not _subnets(reader, vpc, endpoint):
+            message = (
+                f"the rule is in Vpc {vpc}, and endpoint {endpoint} is in no subnet of it: "
+                f"name the rule's Vpc in its annotation {ROUTER_NOTE}"
+            )
+            yield Fault("spec.endpoints", message, waits=True)
+            return
+
+
+def _subnets(reader: Reader, vpc: str, host: str) -> list[str]:
+    """A VPC's subnets in whose CIDR an address is."""
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_around, host))
+    return [view.name for view in views if view is not None and view.vpc == vpc]
+
+
+def _unanswered(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
+    """Addresses that pods of the same subnet look for on their switch, where nobody answers for them."""
+    slices = (reader.get(EndpointSlice, name) for name in reader.by("service-slices", key))
+    vpc = vpc_of_service(reader, key) if any(found is not None and found.endpoints for found in slices) else ""
+    for vip in _vips(rule):
+        for subnet in _subnets(reader, vpc, vip) if vpc else reader.query(subnets_around, vip):
+            held = [reader.get(Vip, key) for key in reader.by("vip-address", f"{subnet}|{vip}")]
+            if not any(found is not None and found.spec.type == SWITCH_LB for found in held):
+                message = f"{vip} is an address of subnet {subnet}: reserve it with a Vip of type {SWITCH_LB}"
+                yield Fault("spec.vip", message, waits=True)
+
+
+def _vips(rule: SwitchLBRule) -> list[str]:
+    return [vip.strip() for vip in rule.spec.vip.split(",")]
+
+
+def _faults(rule: SwitchLBRule) -> Iterator[Fault]:
+    for vip in _vips(rule):
+        if host_family(vip) is None:
+            yield Fault("spec.vip", f"vip {vip!r} is not an address")
+    yield from lb_service.faults(rule.spec)
+
+
+def _service(reader: Reader, key: str) -> Iterator[Item]:
+    return lb_service.leftover(reader, key, SwitchLBRule, PREFIX, SWITCH_VIP_NOTE)
+
+
+FEATURE = Feature(
+    name="switch-lb-rule",
+    kinds=(
+        Kind(SWITCH_LB_RULE, SwitchLBRule, optional=True),
+        Kind(SERVICE, Service),
+        Kind(ENDPOINT_SLICE, EndpointSlice),
+        lb_service.ENDPOINTS_KIND,
+        Kind(VIP, Vip),
+    ),
+    units=(lb_health.UNIT, Unit("switch-lb-rule", _KIND, _rule), Unit("switch-lb-service", "Service", _service)),
+    indexes=(lb_health.INDEX,),
+)

@@ -1,0 +1,191 @@
+"""VpcDns → a DNS server inside a VPC (spec A.15, D.21): a CoreDNS Deployment and the load balancer of its address.
+
+Its pods are in the VPC's subnet, and through a second network of the default VPC they reach the API server. What all
+servers have in common stands in the ConfigMap `vpc-dns-config` of the controller's namespace. Whether names are
+resolved, their nodes find out from inside the VPC (`node/probes/dns.py`).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
+from ovnbridge.compile.deployment import LABEL, deployment
+from ovnbridge.compile.options import Options, options, unknown
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Absent, Fault, Item, Object, Spec, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.model.address import host_family, split
+from ovnbridge.model.crd.base import Condition
+from ovnbridge.model.crd.dns import VpcDns, VpcDnsStatus
+from ovnbridge.model.crd.loadbalancer import SwitchLBRule
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import ConfigMap, Deployment, EndpointSlice, Node
+from ovnbridge.model.names import annotation
+from ovnbridge.model.resource import CONFIG_MAP, ENDPOINT_SLICE, NODE, SWITCH_LB_RULE, VPC, VPC_DNS
+from ovnbridge.model.service import NAME_SERVER, RESOLVING
+
+CONFIG: Final = "vpc-dns-config"
+PREFIX: Final = "vpc-dns-"
+_KIND: Final = "VpcDns"
+_WAITS: Final = "VpcDnsNotReady"
+_IMAGE: Final = "registry.k8s.io/coredns/coredns:v1.12.1"
+_PORTS: Final = (("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP"))
+
+
+def _dns(reader: Reader, name: str) -> Iterator[Item]:
+    dns = reader.get(VpcDns, name)
+    if dns is None or dns.metadata.deleting or unknown(reader, "ConfigMap"):
+        return
+    opts = options(reader)
+    found = reader.get(ConfigMap, f"{opts.namespace}/{CONFIG}")
+    config = (found.data or {}) if found is not None else {}
+    problem = _obstacle(reader, dns, config)
+    active = not problem
+    if active:
+        key = f"{opts.namespace}/{PREFIX}{name}"
+        template = _template(reader, dns, config, opts)
+        yield from deployment(reader, key, template, template["metadata"]["labels"], max(dns.spec.replicas, 1))
+        yield from _rule(f"{PREFIX}{name}", config["coredns-vip"], opts.namespace)
+        servers = _ready(reader, f"{opts.namespace}/slr-{PREFIX}{name}")
+        if not servers:
+            problem = f"no pod of Deployment {key} is ready"
+        elif not any(reader.by("vpc-dns-resolving", server) for server in servers):
+            problem = f"{config['coredns-vip']} does not resolve names for pods of Vpc {dns.spec.vpc}"
+    else:
+        yield warning(_KIND, name, _WAITS, Fault("spec", problem, waits=True))
+    ready = Condition(
+        type="Ready",
+        status="False" if problem else "True",
+        reason=_WAITS if problem else "Resolves",
+        message=problem,
+        observed_generation=dns.metadata.generation,
+    )
+    yield Status(_KIND, name, VpcDnsStatus(conditions=(ready,), active=active))
+
+
+def _obstacle(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str:
+    """Why there is no server, or ""."""
+    if config.get("enable-vpc-dns", "true") != "true" or host_family(config.get("coredns-vip", "")) is None:
+        return f"ConfigMap {CONFIG} must say enable-vpc-dns: true, and an address in coredns-vip"
+    missing = [key for key in ("nad-name", "nad-provider") if not config.get(key)]
+    if missing:
+        return f"ConfigMap {CONFIG} lacks {', '.join(missing)}: through that network the server reaches the API"
+    subnet = reader.query(subnet_view, dns.spec.subnet)
+    if reader.get(Vpc, dns.spec.vpc) is None or subnet is None or subnet.vpc != dns.spec.vpc:
+        return f"there is no Vpc {dns.spec.vpc!r} with a subnet {dns.spec.subnet!r}"
+    age = (dns.metadata.creation_timestamp, dns.metadata.name)
+    for other in (reader.get(VpcDns, key) for key in reader.by("vpc-dns-vpc", dns.spec.vpc)):
+        if other is not None and (other.metadata.creation_timestamp, other.metadata.name) < age:
+            return f"VpcDns {other.metadata.name} serves Vpc {dns.spec.vpc}"
+    return ""
+
+
+def _ready(reader: Reader, service: str) -> set[str]:
+    """Keys of the servers' pods that are ready: CoreDNS says so once it has read the cluster's Services."""
+    slices = (reader.get(EndpointSlice, key) for key in reader.by("service-slices", service))
+    endpoints = [one for found in slices if found for one in found.endpoints or () if one.conditions.ready is not False]
+    return {f"{one.target_ref.namespace}/{one.target_ref.name}" for one in endpoints if one.target_ref}
+
+
+def _rule(name: str, vip: str, namespace: str) -> Iterator[Item]:
+    ports = [{"name": port, "port": number, "targetPort": number, "protocol": p} for port, number, p in _PORTS]
+    spec = {"namespace": namespace, "vip": vip, "selector": [f"k8s-app:{name}"], "ports": ports}
+    body = {"apiVersion": "kubeovn.io/v1", "kind": "SwitchLBRule", "metadata": {"name": name}, "spec": spec}
+    yield Object("SwitchLBRule", name, body)
+    yield Spec("SwitchLBRule", name, spec)
+
+
+def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Options) -> dict[str, Any]:
+    name, provider = f"{PREFIX}{dns.metadata.name}", config["nad-provider"]
+    host = config.get("k8s-service-host") or opts.kubernetes_service_host
+    default = reader.query(subnet_view, opts.default_ls)
+    gateways = {host_family(gateway): gateway for gateway in split(default.gateway if default else "") if gateway}
+    version = host_family(host)
+    routes = [{"dst": f"{host}/{32 if version == 4 else 128}", "gw": gateways[version]}] if version in gateways else []
+    notes = {
+        "k8s.v1.cni.cncf.io/networks": f"default/{config['nad-name']}",
+        annotation("logical_switch"): dns.spec.subnet,
+        NAME_SERVER: config["coredns-vip"],
+        annotation("logical_switch", provider): opts.default_ls,
+        **({annotation("routes", provider): json.dumps(routes)} if routes else {}),
+    }
+    environment = [{"name": "KUBERNETES_SERVICE_HOST", "value": host}] if host else []
+    if port := config.get("k8s-service-port"):
+        environment.append({"name": "KUBERNETES_SERVICE_PORT", "value": port})
+    container = {
+        "name": "coredns",
+        "image": config.get("coredns-image") or _IMAGE,
+        "args": ["-conf", "/etc/coredns/Corefile"],
+        "env": environment,
+        "ports": [{"name": port, "containerPort": number, "protocol": p} for port, number, p in _PORTS],
+        "livenessProbe": {
+            "httpGet": {"path": "/health", "port": 8080},
+            "initialDelaySeconds": 60,
+            "failureThreshold": 5,
+        },
+        "readinessProbe": {"httpGet": {"path": "/ready", "port": 8181}},
+        "volumeMounts": [{"name": "config", "mountPath": "/etc/coredns", "readOnly": True}],
+    }
+    items = [{"key": "Corefile", "path": "Corefile"}]
+    spec = {
+        "serviceAccountName": "vpc-dns",
+        "dnsPolicy": "Default",
+        "priorityClassName": "system-cluster-critical",
+        "containers": [container],
+        "volumes": [{"name": "config", "configMap": {"name": dns.spec.corefile, "items": items}}],
+    }
+    return {"metadata": {"labels": {"k8s-app": name}, "annotations": notes}, "spec": spec}
+
+
+def _left_deployment(reader: Reader, key: str) -> Iterator[Item]:
+    """A Deployment whose VpcDns is gone, goes."""
+    found = reader.get(Deployment, key)
+    if found is not None and found.metadata.label(LABEL) == "true" and _is_left(reader, found.metadata.name):
+        yield Absent("Deployment", key)
+
+
+def _left_rule(reader: Reader, name: str) -> Iterator[Item]:
+    """Its load balancer as well."""
+    rule = reader.get(SwitchLBRule, name)
+    if rule is not None and rule.spec.selector == (f"k8s-app:{name}",) and _is_left(reader, name):
+        yield Absent("SwitchLBRule", name)
+
+
+def _is_left(reader: Reader, name: str) -> bool:
+    if not name.startswith(PREFIX) or unknown(reader, _KIND):
+        return False
+    return reader.get(VpcDns, name.removeprefix(PREFIX)) is None
+
+
+def _resolving(node: Node) -> tuple[str, ...]:
+    """Servers' pods there whose address answers them."""
+    return tuple(filter(None, node.metadata.annotation(RESOLVING).split(",")))
+
+
+def _by_vpc(dns: VpcDns) -> tuple[str, ...]:
+    return (dns.spec.vpc,)
+
+
+FEATURE = Feature(
+    name="vpc-dns",
+    kinds=(
+        Kind(VPC_DNS, VpcDns, optional=True),
+        Kind(SWITCH_LB_RULE, SwitchLBRule, optional=True),
+        Kind(CONFIG_MAP, ConfigMap, fields=f"metadata.name={CONFIG}"),
+        DEPLOYMENTS,
+        Kind(ENDPOINT_SLICE, EndpointSlice),
+        Kind(VPC, Vpc),
+        Kind(NODE, Node),
+    ),
+    units=(
+        Unit("vpc-dns", _KIND, _dns),
+        Unit("vpc-dns-deployment", "Deployment", _left_deployment),
+        Unit("vpc-dns-rule", "SwitchLBRule", _left_rule),
+    ),
+    indexes=(Index("vpc-dns-vpc", _KIND, _by_vpc), Index("vpc-dns-resolving", "Node", _resolving)),
+)

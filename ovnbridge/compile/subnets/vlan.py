@@ -1,0 +1,141 @@
+"""Vlan → its status, and whether underlay subnets may use it yet (spec A.7, D.2.0 "Vlan gate", D.1 point 9, D.17)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile.options import options
+from ovnbridge.compile.subnets.spec import SubnetProblem
+from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Fault, Item, Spec, Status, warning
+from ovnbridge.engine.world import Index
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
+from ovnbridge.model.names import abridged
+from ovnbridge.model.resource import VLAN
+
+VLAN_FAILED: Final = "ValidateSubnetVlanFailed"
+
+
+class VlanView(msgspec.Struct, frozen=True):
+    """A Vlan with its old field names resolved; `conflict` names an older Vlan with the same tag, or is ""."""
+
+    name: str
+    tag: int
+    network: str
+    conflict: str
+
+
+class Waiting(msgspec.Struct, frozen=True):
+    """A subnet must wait for something that is about to come."""
+
+    message: str
+
+
+def vlan_view(reader: Reader, name: str) -> VlanView | None:
+    """A Vlan, None when absent (memoised question)."""
+    vlan = reader.get(Vlan, name)
+    if vlan is None:
+        return None
+    tag, network = _tag(vlan), _network(vlan)
+    rank = (vlan.metadata.creation_timestamp, name)
+    for other in reader.by("vlan-tag", _tag_key(vlan)) if tag else ():  # untagged ones share the network (spec D.17)
+        if other != name and (reader.query(_created, other), other) < rank:
+            return VlanView(name, tag, network, other)
+    return VlanView(name, tag, network, "")
+
+
+def vlan_problem(reader: Reader, name: str) -> SubnetProblem | Waiting | None:
+    """Why a subnet cannot use a Vlan, or must wait for it (spec D.2.0; memoised question)."""
+    view = reader.query(vlan_view, name)
+    if view is None:
+        return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", f"vlan {name} does not exist", waits=True))
+    if not view.network:
+        return Waiting(f"vlan {name} gets the default provider network")  # by `_vlan`, spec D.17
+    if view.conflict:
+        message = f"vlan {name} has the id {view.tag} of vlan {view.conflict} on {view.network}"
+        return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", message, waits=True))
+    # The network's status.vlans, which is where others see it, is written from the same facts.
+    if reader.get(ProviderNetwork, view.network) is None:
+        return Waiting(f"provider network {view.network} does not exist yet")
+    return None
+
+
+def _tag(vlan: Vlan) -> int:
+    return vlan.spec.id or vlan.spec.vlan_id
+
+
+def _network(vlan: Vlan) -> str:
+    return vlan.spec.provider or vlan.spec.provider_interface_name
+
+
+def _tag_key(vlan: Vlan) -> str:
+    return f"{_network(vlan)}|{_tag(vlan)}"
+
+
+def _created(reader: Reader, name: str) -> str:
+    """When a Vlan was created (memoised question)."""
+    vlan = reader.get(Vlan, name)
+    return vlan.metadata.creation_timestamp if vlan is not None else ""
+
+
+def _vlan(reader: Reader, name: str) -> Iterator[Item]:
+    vlan, view = reader.get(Vlan, name), reader.query(vlan_view, name)
+    if vlan is None or view is None:
+        return
+    if vlan.spec.vlan_id or vlan.spec.provider_interface_name:
+        fields = {"id": view.tag, "provider": view.network, "vlanId": None, "providerInterfaceName": None}
+        yield Spec("Vlan", name, fields)
+    elif not view.network:
+        yield Spec("Vlan", name, {"provider": options(reader).default_provider_name})
+    if view.conflict:
+        message = f"id {view.tag} on provider network {view.network} is that of vlan {view.conflict}"
+        yield warning("Vlan", name, "VlanConflict", Fault("spec.id", message))
+    subnets = tuple(sorted(reader.by("subnet-vlan", name)))
+    yield Status("Vlan", name, msgspec.structs.replace(vlan.status, subnets=subnets, conflict=bool(view.conflict)))
+
+
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """A Vlan with subnets stays. A Vlan needs a provider network and a valid tag (spec A.7, F.6)."""
+    users = reader.by("subnet-vlan", request.key)
+    if request.operation == DELETE and users:
+        yield Denial("", f"vlan {request.key} is in use by subnet {abridged(users)}", FORBIDDEN)
+    new = request.value
+    if request.operation != DELETE and isinstance(new, Vlan):
+        if not (new.spec.provider or new.spec.provider_interface_name):
+            yield Denial("spec.provider", "a vlan is on a provider network")
+        if not 0 <= (new.spec.id or new.spec.vlan_id) <= 4095:
+            yield Denial("spec.id", f"{new.spec.id or new.spec.vlan_id} is not between 0 and 4095")
+
+
+def _by_tag(vlan: Vlan) -> tuple[str, ...]:
+    return (_tag_key(vlan),)
+
+
+def _by_network(vlan: Vlan) -> tuple[str, ...]:
+    return (_network(vlan),)
+
+
+def _by_vlan(subnet: Subnet) -> tuple[str, ...]:
+    return (subnet.spec.vlan,) if subnet.spec.vlan else ()
+
+
+INDEXES = (
+    Index("vlan-tag", "Vlan", _by_tag),
+    Index("vlan-network", "Vlan", _by_network),
+    Index("subnet-vlan", "Subnet", _by_vlan),
+)
+
+
+FEATURE = Feature(
+    name="vlan",
+    kinds=(Kind(VLAN, Vlan),),
+    units=(Unit("vlan", "Vlan", _vlan),),
+    indexes=INDEXES,
+    checks=(Check("Vlan", _check),),
+)

@@ -1,0 +1,1 @@
+"""The logical switch of a Subnet, and the Subnet's status."""

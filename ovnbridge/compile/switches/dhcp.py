@@ -1,0 +1,136 @@
+"""DHCP_Options rows: one per family of a subnet, and per port where a pod says its own (spec D.2, D.3).
+
+`port_rows` and `port_columns` are for the unit that compiles pods' ports.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from ovnbridge.compile.bounds import LONGEST_OPTIONS
+from ovnbridge.compile.options import Options
+from ovnbridge.compile.rows import marked
+from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.feature import Fact
+from ovnbridge.engine.items import Row
+from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import SubnetSpec
+from ovnbridge.model.ovn import Key, Ref
+
+TABLE: Final = "DHCP_Options"
+SERVER_MAC: Final = "DHCPServerMac"
+"""World table: the MAC addresses that existing rows' servers answer with, by `dhcp_key`."""
+_SUFFIXES: Final = {4: "dhcp-v4-options", 6: "dhcp-v6-options"}
+_OVERHEAD: Final = {"vxlan": 50, "stt": 72}
+"""Bytes of the tunnel's headers; 100 for geneve, which is also said for "vlan"."""
+
+
+def parsed(text: str) -> dict[str, str]:
+    """`name=value,name=value`; a value in braces may hold commas, and `;` in dns_server stands for one.
+
+    What has no `=` is left out.
+    """
+    options: dict[str, str] = {}
+    for part in _split(text):
+        name, equals, value = part.partition("=")
+        name, value = name.strip(), value.strip()
+        if equals and name:
+            options[name] = value.replace(";", ",") if name == "dns_server" else value
+    return options
+
+
+def _split(text: str) -> Iterator[str]:
+    depth, start = 0, 0
+    for position, character in enumerate(text):
+        if character in "{}":
+            depth += 1 if character == "{" else -1
+        elif character == "," and depth <= 0:
+            yield text[start:position]
+            start = position + 1
+    yield text[start:]
+
+
+def mtu(view: SubnetView, opts: Options) -> int:
+    """MTU of a subnet's pods in bytes (spec D.2)."""
+    if view.mtu:
+        return view.mtu
+    return 1500 if view.vlan else 1500 - _OVERHEAD.get(opts.network_type, 100)
+
+
+def row_key(subnet: str, protocol: str, port: str = "") -> Key:
+    """Natural key of a row; `protocol` is IPv4 or IPv6."""
+    return (subnet, protocol, port)
+
+
+def dhcp_key(key: Any) -> str:
+    """World key of a DHCP_Options row, by its natural key."""
+    return "/".join(map(str, key))
+
+
+def _server(uuid: str, key: Any, row: Mapping[str, Any]) -> tuple[str, str | None]:
+    """The MAC address that the server of an existing row answers with."""
+    options = row.get("options") or {}
+    return dhcp_key(key), options.get("server_mac") or options.get("server_id")
+
+
+FACTS: Final = (Fact(TABLE, SERVER_MAC, _server),)
+
+
+def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Row]:
+    """The subnet's own rows."""
+    if spec.enable_dhcp:
+        yield from _rows(reader, view, {4: spec.dhcp_v4_options, 6: spec.dhcp_v6_options}, "", opts)
+
+
+def own_options(wishes: Mapping[str, str]) -> dict[int, str]:
+    """The options that a pod wishes for one of its ports (`nets.wishes`), by family."""
+    found = {version: wishes.get(suffix, "") for version, suffix in _SUFFIXES.items()}
+    return {version: text for version, text in found.items() if 0 < len(text) <= LONGEST_OPTIONS}
+
+
+def port_rows(reader: Reader, view: SubnetView, port: str, own: Mapping[int, str], opts: Options) -> Iterator[Row]:
+    """Rows of a port with options of its own."""
+    return _rows(reader, view, own, port, opts) if own else iter(())
+
+
+def port_columns(view: SubnetView, port: str, own: Mapping[int, str], v4: str, v6: str) -> dict[str, Ref | None]:
+    """`dhcpv4_options` and `dhcpv6_options` of a port with these addresses: its own row, else the subnet's."""
+    columns: dict[str, Ref | None] = {"dhcpv4_options": None, "dhcpv6_options": None}
+    if not own and not view.enable_dhcp:
+        return columns
+    for cidr, _ in view.pairs():
+        version = address.family(cidr) or 4
+        row: Key | None = None
+        if v4 if version == 4 else v6:
+            if version in own:
+                row = row_key(view.name, f"IPv{version}", port)
+            elif view.enable_dhcp:
+                row = row_key(view.name, f"IPv{version}")
+        columns[f"dhcpv{version}_options"] = Ref(TABLE, row) if row is not None else None
+    return columns
+
+
+def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str, opts: Options) -> Iterator[Row]:
+    router, _ = address.split(view.u2o_ip)  # the default way of an interconnected underlay's clients, as in Kube-OVN
+    for cidr, gateway in view.pairs():
+        version = address.family(cidr) or 4
+        if version not in texts:
+            continue
+        key = row_key(view.name, f"IPv{version}", port)
+        # Clients remember whom they have their lease from.
+        mac = reader.get(SERVER_MAC, dhcp_key(key)) or address.derived_mac("dhcp", view.name)
+        if version == 4:
+            defaults = {
+                "lease_time": "3600",
+                "router": router or gateway,
+                "server_id": "169.254.0.254",
+                "server_mac": mac,
+                "mtu": str(mtu(view, opts)),
+            }
+        else:
+            defaults = {"server_id": mac}
+        ids = marked({"ls": view.name, "protocol": f"IPv{version}", **({"port": port} if port else {})})
+        options = {**defaults, **parsed(texts[version])}
+        yield Row(TABLE, key, {"cidr": cidr, "options": options, "external_ids": ids})

@@ -1,0 +1,46 @@
+"""Multicast snooping: the switch's options, and the querier's port and address (spec D.2 "Multicast")."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from ovnbridge.compile.lease import OWNER_NAMESPACE, address_columns, own_lease
+from ovnbridge.compile.rows import switch_port
+from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.compile.switches import u2o
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.items import Item
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.subnet import SubnetSpec
+from ovnbridge.model.names import mcast_owner
+
+
+def querier_lease(reader: Reader, subnet: str) -> IP | None:
+    """The IP object of a subnet's querier, None while there is none."""
+    owner = mcast_owner(subnet)
+    lease = own_lease(reader, owner, OWNER_NAMESPACE, owner)
+    return lease if lease is not None and lease.spec.subnet == subnet else None
+
+
+def switch_config(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
+    """`other_config` of the switch: empty until the querier has its address."""
+    lease = querier_lease(reader, view.name) if spec.enable_multicast_snoop else None
+    if lease is None:
+        return {}
+    config = {"mcast_snoop": "true", "mcast_querier": "true", "mcast_eth_src": lease.spec.mac_address}
+    if lease.spec.v4_ip_address:
+        config["mcast_ip4_src"] = lease.spec.v4_ip_address
+    return config
+
+
+def querier(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
+    """The querier's claim, and its port once it has an address."""
+    if not spec.enable_multicast_snoop or not view.cidr_block:
+        return
+    owner = mcast_owner(view.name)
+    held = u2o.own_address(reader, owner, view.name)
+    yield from held.items
+    if held.lease is None:
+        return
+    ids = {"pod": f"{OWNER_NAMESPACE}/{owner}"}
+    yield switch_port(owner, view.name, {"addresses": address_columns(held.lease)}, ids)

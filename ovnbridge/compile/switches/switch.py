@@ -1,0 +1,228 @@
+"""Subnet → finalizer, defaults, address range, logical switch, its ports and the pair towards the router (spec D.2)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from ovnbridge.compile import deletion
+from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
+from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
+from ovnbridge.compile.policies import subnet_acls as subnet_acl
+from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
+from ovnbridge.compile.services import hairpin as service_hairpin
+from ovnbridge.compile.services.service import further_load_balancers, node_load_balancers
+from ovnbridge.compile.subnets import conflicts as subnet_conflict
+from ovnbridge.compile.subnets import view as subnets
+from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
+from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
+from ovnbridge.compile.subnets.vlan import Waiting
+from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
+from ovnbridge.compile.vpcs.router import EXTERNAL_VPC
+from ovnbridge.compile.workloads.vip import balanced
+from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Fact, Feature, Kind
+from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Pool, Row, Spec, warning
+from ovnbridge.ipam import SubnetFacts
+from ovnbridge.model import address
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.ovn_nat import OvnEip
+from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.interconnection import is_transit_switch
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import FINALIZER, abridged, router_port_name, switch_router_port_name
+from ovnbridge.model.ovn import Key, Ref
+from ovnbridge.model.resource import IP as IP_RESOURCE
+from ovnbridge.model.resource import NODE, OVN_EIP, SUBNET
+
+_RA_DEFAULTS = "address_mode=dhcpv6_stateful,max_interval=30,min_interval=5,send_periodic=true"
+
+
+def _subnet(reader: Reader, name: str) -> Iterator[Item]:
+    subnet = reader.query(described, name)
+    if subnet is None:
+        return
+    opts = options(reader)
+    if reader.query(leaving, name):
+        yield Finalizer("Subnet", name, FINALIZER, present=False)
+        return
+    view = reader.query(checked, name)
+    if isinstance(view, SubnetProblem | Waiting):
+        yield from _held(name, subnet.spec.vpc or opts.cluster_router)
+    if isinstance(view, SubnetProblem):
+        yield warning("Subnet", name, view.reason, view.fault)
+    if isinstance(view, Waiting):
+        yield from _write_back(name, subnet, opts)  # the defaults come before the vlan gate (spec D.2)
+    spec = reader.query(accepted_spec, name)
+    if not isinstance(view, SubnetView) or not isinstance(spec, SubnetSpec):
+        return
+    yield Finalizer("Subnet", name, FINALIZER)
+    facts = SubnetFacts(name, view.cidr_block, view.gateway, view.exclude_ips, reader.query(closing, name))
+    yield Pool(name, facts)
+    yield from _write_back(name, subnet, opts)
+    if not view.is_ovn:
+        return
+    if reader.get(Vpc, view.vpc) is None:
+        yield from _held(name, view.vpc)
+        return
+    yield _switch(reader, view, spec, opts)
+    if view.needs_router:
+        yield from _uplink(reader, view, spec, opts)
+    if view.vlan:
+        yield localnet.port(view)
+    yield from localnet.virtual_ports(reader, view, spec)
+    yield from multicast.querier(reader, view, spec)
+    yield from subnet_acl.rows(reader, view, spec)
+    yield from service_hairpin.rows(reader, view)
+    yield from dhcp.subnet_rows(reader, view, spec, opts)
+
+
+def _held(name: str, vpc: str) -> Iterator[Hold]:
+    yield Hold(name)
+    yield Hold(vpc_scope(vpc))
+
+
+def _write_back(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
+    wanted = default_spec(name, subnet.spec, opts)
+    if wanted != subnet.spec:
+        before, after = msgspec.to_builtins(subnet.spec), msgspec.to_builtins(wanted)
+        fields = sorted({*before, *after})
+        changed = {field: after.get(field) for field in fields if before.get(field) != after.get(field)}
+        if changed:
+            yield Spec("Subnet", name, changed)
+    if wanted.gateway_type == DISTRIBUTED and subnet.spec.gateway_node and not wanted.gateway_node:
+        message = f"gatewayNode {subnet.spec.gateway_node} has no meaning for a distributed gateway"
+        yield Event("Subnet", name, "Normal", "ChangeToDistributedGw", message)
+
+
+def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Row:
+    lbs: tuple[str, ...] = (*reader.query(node_load_balancers),) if view.name == opts.node_switch else ()
+    vpc = reader.get(Vpc, view.vpc)
+    # The VPC of another program's router has no load balancers, and the row would wait for them for ever.
+    if view.enable_lb and opts.enable_lb and not (vpc and vpc.metadata.label(EXTERNAL_VPC) == "true"):
+        lbs = (*opts.load_balancer_names(view.vpc), *reader.query(further_load_balancers, view.vpc))
+    return Row(
+        "Logical_Switch",
+        view.name,
+        {
+            "name": view.name,
+            "external_ids": marked(),
+            "load_balancer": frozenset(Ref("Load_Balancer", lb) for lb in lbs),
+            "other_config": multicast.switch_config(reader, view, spec),
+        },
+    )
+
+
+def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Item]:
+    """The pair of ports between switch and router, and the router's leave to forward to the subnet."""
+    lrp, lsp = router_port_name(view.vpc, view.name), switch_router_port_name(view.name, view.vpc)
+    yield router_port(
+        lrp,
+        view.vpc,
+        view.u2o_mac or router_mac(reader, lrp),
+        {
+            "networks": frozenset(address.with_mask(view.u2o_ip or view.gateway, view.cidr_block).split(",")),
+            "options": {"route_table": view.route_table} if view.route_table else {},
+            "peer": None,
+            "ipv6_ra_configs": _advertisement(view, spec),
+        },
+        # The name may have been an external port's; the default VPC's own is another feature's (spec D.18).
+        members=() if view.name == opts.external_gateway_switch else ("gateway_chassis",),
+    )
+    yield from router_nodes.rows(reader, view, lrp)
+    yield uplink_port(lsp, view.name, lrp, reader.query(balanced, view.name))
+    if not view.logical and view.vpc == opts.cluster_router:
+        return  # an underlay subnet of the default VPC is entered by its U2O policies
+    for cidr, _ in view.pairs():
+        match = f"ip{address.family(cidr)}.dst == {cidr}"
+        yield router_policy(view.vpc, 31000, match, "allow", ids={"subnet": view.name})
+
+
+def _advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
+    """IPv6 router advertisements of the router port (spec D.2)."""
+    if not spec.enable_ipv6_ra or all(address.family(cidr) != 6 for cidr, _ in view.pairs()):
+        return {}
+    return dhcp.parsed(spec.ipv6_ra_configs or _RA_DEFAULTS)
+
+
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """A subnet in use keeps its gateway, and its deletion waits. No subnet changes its VPC (spec F.5)."""
+    if request.operation == DELETE:
+        if clusters_own(request.key, options(reader)):
+            yield Denial("", f"the cluster cannot be without subnet {request.key}", FORBIDDEN)
+            return
+        for kind, index in subnets.HOLDERS.items():
+            if used := reader.by(index, request.key):
+                yield Caution("", deletion.in_use(f"subnet {request.key}", kind.lower(), used))
+        return
+    new = request.value
+    if not isinstance(new, Subnet):
+        return
+    if request.operation == CREATE and reader.get(Vpc, request.key) is not None:
+        yield Denial("metadata.name", f"vpc {request.key} has this name already", CONFLICT)
+    if isinstance(request.old, Subnet):
+        yield from _changed(reader, request.key, request.old.spec, new.spec)
+
+
+def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Iterator[Denial]:
+    if bool(old.cidr_block) != bool(new.cidr_block):
+        yield Denial("spec.cidrBlock", "a subnet with addresses and one without cannot become each other")
+    router = options(reader).cluster_router
+    if new.vpc != old.vpc and not (old.vpc == "" and new.vpc == router):
+        yield Denial("spec.vpc", f"a subnet stays in its vpc; this one is in {old.vpc or router}")
+    used = reader.by("ip-subnet", name)
+    if used and new.gateway != old.gateway and new.gateway != _defaulted(old):
+        yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {abridged(used)}")
+
+
+def _defaulted(spec: SubnetSpec) -> str:
+    """The gateway that the controller itself writes into this spec (spec D.2.0)."""
+    try:
+        return address.default_gateway(spec.cidr_block, spec.gateway)
+    except ValueError:
+        return spec.gateway
+
+
+def _own_switch(row: ActualRow) -> bool:
+    return ours(row) and not is_transit_switch(name_of(row)) and name_of(row) != "ovn-external"
+
+
+def _own_acl(row: ActualRow) -> bool:
+    return ours(row) and row.parent is not None and row.parent[0] == "Logical_Switch"
+
+
+def _named_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
+    """A subnet's name is the scope of all its rows."""
+    return (subnet_of(row),)
+
+
+def _linked_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
+    if row.columns.get("peer"):  # it leads to another VPC, which may have the name of a subnet
+        return ()
+    return (name_of(row).removeprefix(router_port_name(external_id(row, "lr"), "")),)
+
+
+FEATURE = Feature(
+    name="subnet",
+    kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
+    units=(Unit("subnet", "Subnet", _subnet),),
+    indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES),
+    # Load balancers' addresses answer with the MAC of their router's port, which may be older than we are (spec D.13).
+    facts=(Fact("Logical_Router_Port", ROUTER_MAC, lambda uuid, key, row: (str(key), row.get("mac"))), *dhcp.FACTS),
+    owns={"Logical_Switch": _own_switch, "ACL": _own_acl, "DHCP_Options": marked_with("ls")},
+    scopes={
+        "Logical_Switch": lambda row, _: (name_of(row),),
+        "ACL": lambda _, parent: (str(parent), acl_scope(str(parent))),
+        "Logical_Router_Port": _linked_subnet,
+        "Logical_Switch_Port": _named_subnet,
+        "Logical_Router_Policy": _named_subnet,
+        "Port_Group": _named_subnet,
+        "Address_Set": _named_subnet,
+        "DHCP_Options": _named_subnet,
+    },
+    checks=(Check("Subnet", _check),),
+)

@@ -1,0 +1,130 @@
+"""Underlay subnets that are connected to their VPC's router: the router's address in the subnet, its policies and the
+address sets that they name (spec D.2.3 "u2o").
+
+A unit of its own, so that a node that comes or goes does not recompute switches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ovnbridge.compile.addresses.claim import Claimed, claimed
+from ovnbridge.compile.lease import OWNER_NAMESPACE
+from ovnbridge.compile.nodes.node import NodeView, node_names, node_view
+from ovnbridge.compile.options import Options, options, service_cidrs
+from ovnbridge.compile.ownership import marked_with
+from ovnbridge.compile.rows import address_set, port_group, router_policy
+from ovnbridge.compile.subnets.spec import accepted_spec, described
+from ovnbridge.compile.subnets.view import SubnetView, leaving, subnet_view
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Item, Row
+from ovnbridge.ipam import AddressRequest, Mode
+from ovnbridge.model.address import family, split
+from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.names import named_set, overlay_set, subnet_node_group, u2o_owner
+from ovnbridge.model.resource import SUBNET
+
+
+def _u2o(reader: Reader, name: str) -> Iterator[Item]:
+    view = reader.query(subnet_view, name)
+    subnet, spec = reader.query(described, name), reader.query(accepted_spec, name)
+    if view is None or not view.u2o or not view.is_ovn or not isinstance(spec, SubnetSpec):
+        return
+    if reader.get(Vpc, view.vpc) is None or subnet is None:
+        return
+    if reader.query(leaving, name):
+        return
+    owner = u2o_owner(view.vpc, name)
+    yield from own_address(reader, owner, name, spec.u2o_interconnection_ip).items
+    if not view.u2o_ip:
+        return
+    opts = options(reader)
+    if not view.logical:
+        nodes = [v for n in reader.query(node_names) if (v := reader.query(node_view, n)) is not None]
+        yield from _excluded(view, nodes)
+        yield from _policies(view, opts)
+        if ungrouped(view, opts):
+            for node in nodes:
+                yield from _without_load_balancer(reader, view, node)
+
+
+def own_address(reader: Reader, owner: str, subnet: str, addresses: str = "") -> Claimed:
+    """Claim one of a subnet's own addresses; `addresses`: a static one (`v4`, `v6` or both), or ""."""
+    wish = AddressRequest(
+        subnets=(subnet,),
+        addresses=(addresses,) if addresses else (),
+        mode=Mode.AMEND,
+        pod=owner,
+        namespace=OWNER_NAMESPACE,
+    )
+    return claimed(reader, ("Subnet", subnet), owner, wish, part=owner)
+
+
+def ungrouped(view: SubnetView, opts: Options) -> bool:
+    """Whether pods reach Services through their node, since no load balancer is on the switch; they are then in the
+    group of their subnet and node (spec D.2.3 "u2o without LB")."""
+    lacks = not (view.enable_lb and opts.enable_lb)
+    return lacks and bool(view.u2o_ip) and not view.logical and view.vpc == opts.cluster_router
+
+
+def _excluded(view: SubnetView, nodes: list[NodeView]) -> Iterator[Item]:
+    """Nodes' own addresses, which underlay pods reach through the physical network."""
+    for version in (4, 6):
+        name = _exclude_set(view, version)
+        found = frozenset(one for node in nodes for one in node.addresses if family(one) == version)
+        yield address_set(name, {"subnet": view.name, "isU2ORoutePolicy": "true"}, found)
+
+
+def _exclude_set(view: SubnetView, version: int) -> str:
+    return named_set(view.name, f"u2o_exclude_ip.ip{version}")
+
+
+def _policies(view: SubnetView, opts: Options) -> Iterator[Item]:
+    ids = {"subnet": view.name, "isU2ORoutePolicy": "true"}
+    if view.overlay_only:
+        ids["isU2OOverlayOnlyRoutePolicy"] = "true"
+    default = view.vpc == opts.cluster_router
+    for cidr, gateway in view.pairs():
+        version = family(cidr) or 4
+        if version not in map(family, view.u2o_ip.split(",")):
+            continue
+        source, target = f"ip{version}.src == {cidr}", f"ip{version}.dst == {cidr}"
+        overlay = overlay_set(view.vpc, version)
+        if default or view.overlay_only:
+            nodes = f"ip{version}.dst == ${_exclude_set(view, version)} && {source}"
+            yield _policy(view, 31000, nodes, gateway, ids)
+        if view.overlay_only:
+            yield _policy(view, 30060, f"{source} && {target}", "", ids)
+            yield _policy(view, 30050, source, gateway, ids)
+            yield _policy(view, 29400, f"ip{version}.src == ${overlay} && {target}", "", ids)
+        else:
+            if default:
+                yield _policy(view, 29400, target, "", ids)
+            yield _policy(view, 29000, source, gateway, ids)
+
+
+def _policy(view: SubnetView, priority: int, match: str, hop: str, ids: dict[str, str]) -> Row:
+    return router_policy(view.vpc, priority, match, "reroute" if hop else "allow", {hop} if hop else (), ids)
+
+
+def _without_load_balancer(reader: Reader, view: SubnetView, node: NodeView) -> Iterator[Item]:
+    group = subnet_node_group(view.name, node.name)
+    yield port_group(group, {"lr": view.vpc, "ls": view.name, "u2o": "true"})
+    families = {family(cidr) for cidr, _ in view.pairs()}
+    for service in reader.query(service_cidrs):
+        version = family(service)
+        hop = split(node.join)[0 if version == 4 else 1]
+        if version in families and hop:
+            match = f"ip{version}.src == ${group}_ip{version} && ip{version}.dst == {service}"
+            more = {"isU2ORoutePolicy": "true", "isU2ONoLBRoutePolicy": "true", "node": node.name, "svcCidr": service}
+            yield _policy(view, 29400, match, hop, {"subnet": view.name, **more})
+
+
+FEATURE = Feature(
+    name="u2o",
+    kinds=(Kind(SUBNET, Subnet),),
+    units=(Unit("u2o", "Subnet", _u2o),),
+    owns={"Port_Group": marked_with("u2o"), "Address_Set": marked_with("isU2OOverlayCIDRs", "isU2ORoutePolicy")},
+)

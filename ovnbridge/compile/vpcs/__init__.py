@@ -1,0 +1,1 @@
+"""Logical routers: routes, peering, egress gateways, BFD and interconnection."""

@@ -1,0 +1,175 @@
+"""Things that every cluster has: the default VPC, the default and join subnets, NB options (spec D.1, points 1–8)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ovnbridge.compile.options import Options, external_id, options
+from ovnbridge.compile.ownership import name_of, router_port_of, subnet_of
+from ovnbridge.compile.vpcs.interconnection import interconnection
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Fact, Feature, Kind
+from ovnbridge.engine.items import Hold, Item, Member, Object, Row
+from ovnbridge.engine.world import Index
+from ovnbridge.model.address import default_gateway, protocol
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Node, ServiceCIDR
+from ovnbridge.model.names import ENCRYPTS, annotation
+from ovnbridge.model.ovn import Key, Value
+from ovnbridge.model.resource import NODE, PROVIDER_NETWORK, SERVICE_CIDR, SUBNET, VLAN, VPC
+
+UNDERLAY = "vlan"
+"""Value of `--network-type` of a cluster whose default subnet is an underlay one."""
+_ENCRYPTED = "EncryptedTunnels"
+"""World table with what NB says about tunnels now."""
+_ENCRYPTING = "nodes-by-encryption"
+
+
+def _cluster(reader: Reader, key: str) -> Iterator[Item]:
+    if reader.get(Options, key) is None:
+        return
+    opts = options(reader)
+    yield from _objects(opts)
+    yield from _global(reader, opts)
+    for router in ("", opts.cluster_router):  # spec D.18, not compiled yet
+        yield Hold(_uplink_scope(opts.external_gateway_switch, router))
+
+
+def _uplink_scope(subnet: str, router: str) -> str:
+    """Scope of a switch's port towards a router; without a router, of the switch and its ports that are no pods'."""
+    return f"uplink:{subnet}:{router}"
+
+
+def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    subnet = subnet_of(row)
+    return () if external_id(row, "pod") else (_uplink_scope(subnet, router_port_of(row).removesuffix(f"-{subnet}")),)
+
+
+def _objects(opts: Options) -> Iterator[Item]:
+    yield Object("Vpc", opts.cluster_router, _body("Vpc", opts.cluster_router, {}))
+    gateway = default_gateway(opts.node_switch_cidr, opts.node_switch_gateway)
+    yield Object(
+        "Subnet",
+        opts.node_switch,
+        _body(
+            "Subnet",
+            opts.node_switch,
+            {
+                "vpc": opts.cluster_router,
+                "default": False,
+                "provider": "ovn",
+                "cidrBlock": opts.node_switch_cidr,
+                "gateway": gateway,
+                "excludeIps": gateway.split(","),
+                "protocol": protocol(opts.node_switch_cidr),
+                "disableInterConnection": True,
+            },
+        ),
+    )
+    gateway = default_gateway(opts.default_cidr, opts.default_gateway)
+    yield Object(
+        "Subnet",
+        opts.default_ls,
+        _body(
+            "Subnet",
+            opts.default_ls,
+            {
+                "vpc": opts.cluster_router,
+                "default": True,
+                "provider": "ovn",
+                "cidrBlock": opts.default_cidr,
+                "gateway": gateway,
+                "excludeIps": list(opts.default_exclude_ips) or gateway.split(","),
+                "protocol": protocol(opts.default_cidr),
+                "natOutgoing": True,
+                "gatewayType": "distributed",
+                "enableLb": opts.enable_lb,
+                "disableGatewayCheck": not opts.default_gateway_check,
+                "private": False,
+                **_underlay_spec(opts),
+            },
+        ),
+    )
+    if opts.network_type == UNDERLAY:
+        yield from _underlay(opts)
+
+
+def _underlay_spec(opts: Options) -> dict[str, object]:
+    """What the default subnet says in a cluster whose network is a vlan."""
+    if opts.network_type != UNDERLAY:
+        return {}
+    spec: dict[str, object] = {"vlan": opts.default_vlan_name}
+    if opts.default_logical_gateway:
+        spec["logicalGateway"] = True
+    if opts.default_u2o_interconnection:
+        spec["u2oInterconnection"] = True  # with logicalGateway as well, the subnet says that they exclude each other
+    return spec
+
+
+def _underlay(opts: Options) -> Iterator[Item]:
+    spec: dict[str, object] = {"defaultInterface": opts.default_interface_name}
+    if opts.default_exchange_link_name:
+        spec["exchangeLinkName"] = True
+    name = opts.default_provider_name
+    yield Object("ProviderNetwork", name, _body("ProviderNetwork", name, spec))
+    spec = {"id": opts.default_vlan_id, "provider": name}
+    yield Object("Vlan", opts.default_vlan_name, _body("Vlan", opts.default_vlan_name, spec))
+
+
+def _body(kind: str, name: str, spec: dict[str, object]) -> dict[str, object]:
+    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+def _can_encrypt(reader: Reader) -> bool:
+    """Whether all nodes could when tunnels were in clear text the last time; nodes that come later have to."""
+    if reader.get(_ENCRYPTED, ""):
+        return True
+    return bool(reader.by(_ENCRYPTING, "able")) and not reader.by(_ENCRYPTING, "unable")
+
+
+def _encrypting(node: Node) -> tuple[str, ...]:
+    notes = node.metadata.all_annotations()
+    return (("able" if ENCRYPTS in notes else "unable"),) if annotation("chassis") in notes else ()
+
+
+def _global(reader: Reader, opts: Options) -> Iterator[Item]:
+    """NB_Global, which belongs to OVN: only what is ours in it is wanted."""
+    columns: dict[str, Value] = {"ipsec": opts.encrypted and _can_encrypt(reader)}
+    connected = reader.query(interconnection)
+    if connected is not None and connected.zone:
+        columns["name"] = connected.zone
+    yield Row("NB_Global", (), columns)
+    wanted = {
+        "ls_dnat_mod_dl_dst": str(opts.ls_dnat_mod_dl_dst).lower(),
+        "use_ct_inv_match": "false",
+        "ls_ct_skip_dst_lport_ips": str(opts.ls_ct_skip_dst_lport_ips).lower(),
+    }
+    if opts.skip_conntrack_dst_cidrs:
+        wanted["skip_conntrack_ipcidrs"] = opts.skip_conntrack_dst_cidrs
+    if opts.node_local_dns_ip:
+        wanted["node_local_dns_ip"] = opts.node_local_dns_ip
+    for name, value in wanted.items():
+        yield Member("NB_Global", (), "options", name, entry=value)
+
+
+FEATURE = Feature(
+    name="cluster",
+    kinds=(
+        Kind(VPC, Vpc),
+        Kind(SUBNET, Subnet),
+        Kind(VLAN, Vlan),
+        Kind(PROVIDER_NETWORK, ProviderNetwork),
+        Kind(NODE, Node),
+        Kind(SERVICE_CIDR, ServiceCIDR, optional=True),
+    ),
+    units=(Unit("cluster", "Options", _cluster),),
+    indexes=(Index(_ENCRYPTING, "Node", _encrypting),),
+    facts=(Fact("NB_Global", _ENCRYPTED, lambda uuid, key, row: ("", row.get("ipsec"))),),
+    scopes={
+        "Logical_Switch": lambda row, _: (_uplink_scope(name_of(row), ""),),
+        "Logical_Switch_Port": _switch_port_scopes,
+    },
+)

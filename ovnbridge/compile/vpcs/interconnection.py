@@ -1,0 +1,187 @@
+"""Interconnection with other clusters by OVN-IC → the default VPC's ports on the transit switches (spec D.19, G1).
+
+`roles/ic_controller` reads the ConfigMap `ovn-ic-config` and the databases that the clusters share. It says in an
+annotation of the default Vpc what is to be: this cluster's name, its gateway nodes, its address on each transit switch.
+OVN's own program `ovn-ic`, which runs there too, makes these switches and the routes to the other clusters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from ovnbridge.compile.nodes.chassis import chassis_of
+from ovnbridge.compile.nodes.node import node_names
+from ovnbridge.compile.options import external_id, options, ours, router_mac
+from ovnbridge.compile.ownership import name_of
+from ovnbridge.compile.rows import gateway_chassis, router_policy, router_port, uplink_port
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Fact, Feature, Kind
+from ovnbridge.engine.items import Hold, Item, Labels, Member
+from ovnbridge.model.address import family, normalise, overlaps, split
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.interconnection import ANNOTATION, Interconnection, is_transit_switch, parse
+from ovnbridge.model.kube import Node
+from ovnbridge.model.ovn import Key, Value
+from ovnbridge.model.resource import NODE, SUBNET, VPC
+
+GATEWAY: Final = "ovn.kubernetes.io/ic-gw"
+"""Label of the nodes that connect this cluster with others; their agents tell OVN so."""
+_SWITCH: Final = "TransitSwitch"
+"""World table: transit switches that ovn-ic has made here."""
+_ROUTE: Final = "LearnedRoute"
+"""World table: `LearnedRoute` by UUID."""
+_PRIORITY: Final = 29500
+"""Of policies that let packets to other clusters pass by the ways out."""
+_PORTS: Final = "interconnection/ports"
+_LEARNED: Final = "interconnection/learned"
+"""Scopes of what is made here, and of what ovn-ic makes: that is left to it, and goes when the cluster leaves."""
+
+
+class LearnedRoute(msgspec.Struct, frozen=True):
+    """A route to another cluster, from ovn-ic."""
+
+    prefix: str
+    origin: str
+
+
+def interconnection(reader: Reader) -> Interconnection | None:
+    """What is asked for; None when nobody has said anything (memoised question)."""
+    vpc = reader.get(Vpc, options(reader).cluster_router)
+    return parse(vpc.metadata.annotation(ANNOTATION)) if vpc is not None else None
+
+
+def _cluster(reader: Reader, name: str) -> Iterator[Item]:
+    if name != options(reader).cluster_router or reader.get(Vpc, name) is None:
+        return
+    wanted = reader.query(interconnection)
+    if wanted is None:  # a cluster may have been connected before this program came
+        yield Hold(_PORTS)
+    if wanted is None or wanted.zone:
+        yield Hold(_LEARNED)
+    if wanted is None:
+        return
+    exchange = str(bool(wanted.zone) and wanted.routes).lower()
+    settings = {"ic-route-adv": exchange, "ic-route-learn": exchange}
+    if wanted.zone:
+        settings["ic-route-blacklist"] = ",".join(_private(reader, wanted.remote))
+        yield from _ports(reader, name, wanted)
+    for key, value in settings.items():
+        yield Member("NB_Global", (), "options", key, entry=value)
+
+
+def _private(reader: Reader, remote: tuple[str, ...]) -> list[str]:
+    """Prefixes that are neither announced nor learned: those of subnets that do not want it and of nodes, and what two
+    clusters have both."""
+    found: set[str] = set()
+    for key in reader.keys("Subnet"):
+        subnet = reader.get(Subnet, key)
+        if subnet is None:
+            continue
+        private = subnet.spec.disable_inter_connection or key == options(reader).node_switch
+        for cidr in filter(None, split(subnet.spec.cidr_block)):
+            both = [other for other in remote if overlaps(cidr, other)]
+            if both or private:
+                found.update((cidr, *both))
+    for name in reader.query(node_names):
+        node = reader.get(Node, name)
+        addresses = node.status.addresses or () if node is not None else ()
+        found.update(_host(one.address) for one in addresses if one.type == "InternalIP" and family(one.address))
+    return sorted(found)
+
+
+def _host(address: str) -> str:
+    return f"{address}/{32 if family(address) == 4 else 128}"
+
+
+def _ports(reader: Reader, router: str, wanted: Interconnection) -> Iterator[Item]:
+    """A pair of ports for each transit switch; their active gateways are on different nodes."""
+    chassis = [found for node in wanted.gateways if (found := reader.query(chassis_of, node))]
+    for index, (switch, addresses) in enumerate(sorted(wanted.switches.items())):
+        if reader.get(_SWITCH, switch) is None or not chassis:
+            continue
+        port = f"{wanted.zone}-{switch}"
+        columns: dict[str, Value] = {"networks": frozenset(addresses)}
+        yield router_port(port, router, router_mac(reader, port), columns, members=("gateway_chassis",))
+        yield uplink_port(f"{switch}-{wanted.zone}", switch, port)
+        first = index % len(chassis)
+        yield from gateway_chassis(port, chassis[first:] + chassis[:first])
+
+
+def _label(reader: Reader, name: str) -> Iterator[Item]:
+    node, wanted = reader.get(Node, name), reader.query(interconnection)
+    if node is None or wanted is None:
+        return
+    gateway = bool(wanted.zone) and name in wanted.gateways
+    if gateway or node.metadata.label(GATEWAY):
+        yield Labels("Node", name, {GATEWAY: "true" if gateway else "false"})
+
+
+def _policy(reader: Reader, uuid: str) -> Iterator[Item]:
+    """What is for another cluster does not leave by this one's gateways."""
+    route = reader.get(LearnedRoute, uuid)
+    if route is not None and reader.query(interconnection) is not None:
+        match = (
+            f"ip{family(route.prefix)}.dst == {normalise(route.prefix)}"  # ovn-ic writes a port's address with length
+        )
+        yield router_policy(options(reader).cluster_router, _PRIORITY, match, "allow", (), {"origin": route.origin})
+
+
+def _transit_switch(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:
+    return str(key), True if (row.get("other_config") or {}).get("interconn-ts") else None
+
+
+def _learned(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, LearnedRoute | None]:
+    if "ic-learned-route" not in (row.get("external_ids") or {}):
+        return uuid, None
+    return uuid, LearnedRoute(str(row["ip_prefix"]), (row.get("options") or {}).get("origin", ""))
+
+
+def _own_port(row: ActualRow) -> bool:
+    """Ports between a router and a transit switch."""
+    name = name_of(row)
+    return ours(row) and (is_transit_switch(external_id(row, "ls")) or is_transit_switch(name.rpartition("-")[2]))
+
+
+def _own_policy(row: ActualRow) -> bool:
+    return ours(row) and row.columns.get("priority") == _PRIORITY
+
+
+def _of_program(row: ActualRow) -> bool:
+    """Switches and routes that ovn-ic has made."""
+    config = row.columns.get("other_config")
+    made = isinstance(config, Mapping) and bool(config.get("interconn-ts"))
+    return made or bool(external_id(row, "ic-learned-route"))
+
+
+FEATURE = Feature(
+    name="interconnection",
+    kinds=(Kind(VPC, Vpc), Kind(NODE, Node), Kind(SUBNET, Subnet)),
+    units=(
+        Unit("interconnection", "Vpc", _cluster),
+        Unit("interconnection-gateway", "Node", _label),
+        Unit("interconnection-policy", _ROUTE, _policy),
+    ),
+    facts=(
+        Fact("Logical_Switch", _SWITCH, _transit_switch),
+        Fact("Logical_Router_Static_Route", _ROUTE, _learned),
+    ),
+    owns={
+        "Logical_Switch_Port": _own_port,
+        "Logical_Router_Port": _own_port,
+        "Logical_Router_Policy": _own_policy,
+        "Logical_Switch": _of_program,
+        "Logical_Router_Static_Route": _of_program,
+    },
+    scopes={
+        "Logical_Switch_Port": lambda row, _: (_PORTS,) if _own_port(row) else (),
+        "Logical_Router_Port": lambda row, _: (_PORTS,) if _own_port(row) else (),
+        "Logical_Router_Policy": lambda row, _: (_PORTS,) if _own_policy(row) else (),
+        "Logical_Switch": lambda row, _: (_LEARNED,) if _of_program(row) else (),
+        "Logical_Router_Static_Route": lambda row, _: (_LEARNED,) if _of_program(row) else (),
+    },
+)

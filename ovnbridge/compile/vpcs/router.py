@@ -1,0 +1,242 @@
+"""Vpc → logical router with its ports, routes and load balancers; status and deletion (spec A.2, D.5, D.9, F.6)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from msgspec.structs import replace
+
+from ovnbridge.compile import deletion
+from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
+from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
+from ovnbridge.compile.rows import address_set, logical_router
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
+from ovnbridge.compile.unsupported import with_condition
+from ovnbridge.compile.vpcs import bfd, failover
+from ovnbridge.compile.vpcs import external as vpc_external
+from ovnbridge.compile.vpcs import load_balancers as vpc_lb
+from ovnbridge.compile.vpcs import peering as vpc_peering
+from ovnbridge.compile.vpcs import routes as vpc_routes
+from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Fact, Feature, Kind
+from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Member, Row, Status, warning
+from ovnbridge.engine.world import Index
+from ovnbridge.model.address import split
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc, VpcStatus
+from ovnbridge.model.kube import Namespace
+from ovnbridge.model.names import FINALIZER, abridged, bfd_port_name, overlay_set, router_port_name
+from ovnbridge.model.ovn import Key
+from ovnbridge.model.resource import NAMESPACE, VPC
+
+EXTERNAL_VPC = "ovn.kubernetes.io/vpc_external"
+"""Label of Vpc objects that show routers which somebody else made."""
+
+
+def _vpc(reader: Reader, name: str) -> Iterator[Item]:
+    vpc = reader.get(Vpc, name)
+    if vpc is None:
+        return
+    if vpc.metadata.label(EXTERNAL_VPC) == "true":
+        yield Hold(vpc_scope(name))  # somebody else's router, of which the object is only an image (spec E.9)
+        if vpc.metadata.deleting:
+            yield Finalizer("Vpc", name, FINALIZER, present=False)  # from the time before it had the label
+        else:
+            conditions = with_condition(reader, vpc, vpc.status.conditions)
+            yield Status("Vpc", name, replace(vpc.status, conditions=conditions), after_commit=False)
+        return
+    opts = options(reader)
+    subnets = [v for s in reader.query(subnets_of_vpc, name) if (v := reader.query(subnet_view, s)) is not None]
+    broken = reader.query(broken_subnets, name)
+    users = sorted([*(s.name for s in subnets if s.is_ovn), *broken])
+    if vpc.metadata.deleting and not users and name != opts.cluster_router:
+        yield Finalizer("Vpc", name, FINALIZER, present=False)
+        return
+    yield Finalizer("Vpc", name, FINALIZER)
+    if vpc.metadata.deleting:
+        yield _refusal(vpc, opts, users)
+    wrong = [*vpc_routes.faults(vpc), *vpc_peering.faults(reader, vpc), *bfd.faults(vpc)]
+    if wrong:
+        yield Hold(vpc_scope(name))
+        yield warning("Vpc", name, "ValidateVpcFailed", *wrong)
+    missing = [
+        *vpc_routes.obstacles(reader, vpc),
+        *vpc_peering.obstacles(reader, vpc),
+        *bfd.obstacles(reader, vpc),
+        *vpc_external.obstacles(reader, vpc, opts),
+    ]
+    if missing:  # nothing is wrong with the VPC: what cannot be made yet is held by itself
+        yield warning("Vpc", name, "VpcIncomplete", *missing)
+    yield _router(vpc, u2o=reader.query(connects_underlay, name))
+    if opts.enable_lb:
+        yield from vpc_lb.load_balancers(reader, name, opts)
+    peered = vpc_peering.peerings(reader, vpc)
+    yield from vpc_routes.static_routes(reader, vpc, opts, subnets)
+    yield from vpc_routes.policy_routes(vpc)
+    yield from vpc_peering.peering_ports(reader, vpc, peered)
+    yield from vpc_external.external_ports(reader, vpc)
+    yield from bfd.bfd_port(reader, vpc)
+    if broken:  # their routes by source are not told apart
+        yield Hold(vpc_scope(name))
+    yield from _overlay_cidrs(name, subnets, complete=not broken)
+    yield _status(reader, vpc, opts, users, tuple(peered))
+
+
+def _refusal(vpc: Vpc, opts: Options, users: list[str]) -> Event:
+    """Why a VPC that somebody deleted is still there (spec F.6)."""
+    name = vpc.metadata.name
+    why = "it is the default VPC" if name == opts.cluster_router else f"it has subnets: {', '.join(users)}"
+    return Event("Vpc", name, "Warning", "DeleteVpcFailed", f"vpc {name} cannot be deleted, {why}")
+
+
+def _router(vpc: Vpc, *, u2o: bool) -> Row:
+    values = {"mac_binding_age_threshold": "300", "dynamic_neigh_routers": "true"}
+    learns = vpc.spec.enable_external or vpc.spec.vpc_peerings or u2o
+    if not learns:
+        values["always_learn_from_arp_request"] = "false"
+    return logical_router(vpc.metadata.name, values)
+
+
+def _overlay_cidrs(vpc: str, subnets: list[SubnetView], *, complete: bool) -> Iterator[Item]:
+    """Address sets of all overlay CIDRs of the VPC (spec D.2.3, last paragraph); `complete`: all of them are known.
+
+    There are empty ones where only policies of underlay subnets name them, which a missing set would make invalid.
+    """
+    if not any(s.is_ovn and (not s.vlan or (s.u2o and s.overlay_only)) for s in subnets):
+        return
+    for version in (4, 6):
+        name = overlay_set(vpc, version)
+        yield address_set(name, {"isU2OOverlayCIDRs": "true", "vpc": vpc}, complete=complete)
+        for subnet in subnets:
+            cidr = split(subnet.cidr_block)[0 if version == 4 else 1]
+            if subnet.is_ovn and not subnet.vlan and cidr:
+                yield Member("Address_Set", name, "addresses", cidr)
+
+
+def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered: tuple[str, ...]) -> Status:
+    name = vpc.metadata.name
+    names: dict[str, Any] = {
+        f"{protocol}{'_session' if session else ''}_load_balancer": opts.load_balancer(name, protocol, session)
+        for protocol in PROTOCOLS
+        if opts.enable_lb
+        for session in (False, True)
+    }
+    value = VpcStatus(
+        conditions=with_condition(reader, vpc, vpc.status.conditions),
+        standby=True,
+        default=name == opts.cluster_router,
+        default_logical_switch=reader.query(default_switch, name),
+        router=name,
+        subnets=tuple(subnets),
+        vpc_peerings=peered,
+        bfd_port=bfd.bfd_status(reader, vpc),
+        **vpc_external.external_status(reader, vpc, opts),
+        **names,
+    )
+    return Status("Vpc", name, value)
+
+
+def preferred_subnet(reader: Reader, name: str) -> str:
+    """A custom VPC's `spec.defaultSubnet`, "" for the default VPC (memoised question)."""
+    vpc = reader.get(Vpc, name)
+    return vpc.spec.default_subnet if vpc is not None and name != options(reader).cluster_router else ""
+
+
+def default_switch(reader: Reader, vpc: str) -> str:
+    """A VPC's subnet for namespaces that nothing else is said for (spec D.5), "" for none (memoised question).
+
+    `spec.defaultSubnet` counts once it is a subnet of the VPC, also while it cannot be compiled.
+    """
+    preferred = reader.query(preferred_subnet, vpc)
+    described_as = reader.query(described, preferred) if preferred else None
+    if described_as is None or described_as.spec.vpc != vpc:
+        preferred = ""
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc))
+    return preferred or next((view.name for view in views if view is not None and view.default), "")
+
+
+def vpc_of_namespace(reader: Reader, namespace: str) -> str:
+    """The VPC that a namespace is bound to by `vpc.spec.namespaces`, else the default VPC (memoised question)."""
+    bound = reader.by("vpc-namespaces", namespace)
+    return bound[0] if bound else options(reader).cluster_router
+
+
+def _namespaces(vpc: Vpc) -> tuple[str, ...]:
+    return vpc.spec.namespaces
+
+
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """The deletion of a VPC waits for its subnets. A new VPC must not have a subnet's name (spec F.5)."""
+    if request.operation == DELETE:
+        names = {*reader.query(subnets_of_vpc, request.key), *reader.query(broken_subnets, request.key)}
+        if names and request.key == options(reader).cluster_router:
+            yield Denial("", f"vpc {request.key} is in use by subnet {abridged(sorted(names))}", FORBIDDEN)
+        elif names:
+            yield Caution("", deletion.in_use(f"vpc {request.key}", "subnet", sorted(names)))
+    elif request.operation == CREATE and reader.get(Subnet, request.key) is not None:
+        yield Denial("metadata.name", f"subnet {request.key} has this name already", CONFLICT)
+
+
+def _own_port(row: ActualRow) -> bool:
+    """Ports towards subnets and other VPCs, and for BFD; not those towards other clusters."""
+    name, router = name_of(row), external_id(row, "lr")
+    return ours(row) and (name.startswith(router_port_name(router, "")) or name == bfd_port_name(router))
+
+
+def _own_load_balancer(row: ActualRow) -> bool:
+    return ours(row) and name_of(row).startswith("vpc-") and name_of(row).endswith("-load")
+
+
+def _port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    """Ports for BFD and peering follow the Vpc's spec; those towards subnets follow their subnet."""
+    router = external_id(row, "lr")
+    return (vpc_scope(router),) if name_of(row) == bfd_port_name(router) or row.columns.get("peer") else ()
+
+
+def _group_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
+    return (vpc_scope(bfd.port_of(row).removeprefix(bfd_port_name(""))),)
+
+
+INDEXES = (Index("vpc-namespaces", "Vpc", _namespaces),)
+
+
+FEATURE = Feature(
+    name="vpc",
+    kinds=(Kind(VPC, Vpc), Kind(NAMESPACE, Namespace)),
+    units=(Unit("vpc", "Vpc", _vpc),),
+    indexes=INDEXES,
+    facts=(
+        *vpc_lb.FACTS,
+        Fact("BFD", vpc_routes.BFD_SESSIONS, lambda uuid, key, row: (uuid, True)),
+        Fact(
+            "BFD",
+            failover.SESSIONS,
+            lambda uuid, key, row: (failover.session_key(*map(str, key)), failover.session(row)),
+        ),
+    ),
+    owns={
+        "Logical_Router": ours,
+        "Logical_Router_Port": _own_port,
+        "Logical_Router_Static_Route": ours,
+        "Logical_Router_Policy": only_marked,  # the policies of subnets and nodes say whose they are
+        "Load_Balancer": _own_load_balancer,
+        "HA_Chassis_Group": bfd.own_group,
+        "HA_Chassis": bfd.own_group,
+        "BFD": lambda row: only_marked(row, failover.MARKS) or bfd.own_session(row),
+    },
+    scopes={
+        "Logical_Router": lambda row, _: (vpc_scope(name_of(row)),),
+        "Logical_Router_Port": _port_scopes,
+        "Logical_Router_Static_Route": lambda _, router: (vpc_scope(str(router)),),
+        "Logical_Router_Policy": lambda row, router: (vpc_scope(str(router)),) if only_marked(row) else (),
+        "Address_Set": lambda row, _: () if subnet_of(row) else (vpc_scope(external_id(row, "vpc")),),
+        "BFD": lambda row, _: bfd.session_scopes(row),
+        "HA_Chassis_Group": _group_scopes,
+        "HA_Chassis": _group_scopes,
+    },
+    checks=(Check("Vpc", _check),),
+)

@@ -1,0 +1,94 @@
+"""Warns before a switch has more ports, or the cluster more switches and routers, than the encapsulation can number.
+
+ovn-northd only logs that the tunnel keys are exhausted. The next pod then gets an address and never a working port.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from ovnbridge.compile.options import options
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Fact, Feature
+from ovnbridge.engine.items import Event, Item
+from ovnbridge.engine.world import Index
+from ovnbridge.ipam import SubnetUsage
+from ovnbridge.model.ovn import Key
+
+REASON: Final = "TunnelKeysLow"
+_MAX_DATAPATHS: Final = "MaxTunnelKey"
+"""World table: `NB_Global.options:max_tunid`. ovn-northd lowers it while any chassis offers VXLAN."""
+_VXLAN_DATAPATHS: Final = 4095
+_VXLAN_PORTS: Final = 2047
+_GENEVE_PORTS: Final = 32767
+_OTHER_PORTS: Final = 2
+"""Ports of a switch that hold no address of its subnet: the router's and the localnet port."""
+_WARN_AT: Final = 0.9
+_LARGE: Final = "large-subnets"
+"""Index of the subnets that are near the lower of the two port limits."""
+
+
+def _max_datapaths(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, int | None]:
+    text = (row.get("options") or {}).get("max_tunid", "")
+    return "", int(text) if text.isdecimal() else None
+
+
+def _uses_vxlan(reader: Reader) -> bool:
+    limit = reader.get(_MAX_DATAPATHS, "")
+    return options(reader).network_type == "vxlan" if limit is None else bool(limit <= _VXLAN_DATAPATHS)
+
+
+def _level(used: int, limit: int) -> str:
+    """Describe the usage without the count, so that each level causes one event."""
+    return "all" if used >= limit else "at least 90%" if used >= _WARN_AT * limit else ""
+
+
+def _ports(reader: Reader, name: str) -> Iterator[Item]:
+    view, usage = reader.query(subnet_view, name), reader.get(SubnetUsage, name)
+    if view is None or not view.is_ovn or usage is None:
+        return
+    encapsulation, limit = ("VXLAN", _VXLAN_PORTS) if _uses_vxlan(reader) else ("Geneve", _GENEVE_PORTS)
+    if level := _level(usage.using + _OTHER_PORTS, limit):
+        message = (
+            f"the subnet uses {level} of the {limit} ports that a switch can have with {encapsulation}."
+            " Pods beyond that limit get no network. Put new pods into another subnet."
+        )
+        yield Event("Subnet", name, "Warning", REASON, message)
+
+
+def _large(usage: SubnetUsage) -> tuple[str, ...]:
+    return ("",) if _level(usage.using + _OTHER_PORTS, _VXLAN_PORTS) else ()
+
+
+def _any_large(reader: Reader) -> bool:
+    return reader.any(_LARGE, "")
+
+
+def _has_switch(reader: Reader, name: str) -> bool:
+    view = reader.query(subnet_view, name)
+    return view is not None and view.is_ovn
+
+
+def _datapaths(reader: Reader, _: str) -> Iterator[Item]:
+    if not _uses_vxlan(reader):  # Geneve has 16 million keys
+        return
+    limit = reader.get(_MAX_DATAPATHS, "") or _VXLAN_DATAPATHS
+    routers, subnets = len(reader.keys("Vpc")), reader.keys("Subnet")
+    if not _level(routers + len(subnets), limit):
+        return
+    if level := _level(routers + sum(reader.query(_has_switch, name) for name in subnets), limit):
+        message = (
+            f"Subnets and Vpcs use {level} of the {limit} switches and routers that OVN can have with VXLAN."
+            " Those beyond that limit forward nothing. Delete unused ones, or change the tunnel type to Geneve."
+        )
+        yield Event("Vpc", options(reader).cluster_router, "Warning", REASON, message)
+
+
+FEATURE = Feature(
+    name="tunnel-keys",
+    units=(Unit("port-keys", "Subnet", _ports, _any_large), Unit("datapath-keys", "Options", _datapaths)),
+    indexes=(Index(_LARGE, "SubnetUsage", _large),),
+    facts=(Fact("NB_Global", _MAX_DATAPATHS, _max_datapaths),),
+)

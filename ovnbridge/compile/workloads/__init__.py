@@ -1,0 +1,1 @@
+"""Which networks and addresses a workload may have."""

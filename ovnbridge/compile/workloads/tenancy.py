@@ -1,0 +1,271 @@
+"""What a namespace is entitled to (`--tenancy`): subnets, IPPools, Vips, security groups and static addresses.
+
+Kube-OVN lets whoever may create pods choose everything. With `--tenancy=strict` a namespace is entitled to its own
+subnets, to those of its VPC that are nobody else's, and to what an administrator lists. The pod's unit asks here, so
+the webhook gives the same answer. A running pod keeps what it has, and gains nothing by an edit of its annotations.
+`model/annotations.py` lists every input with its rule. `service_tenancy` has the rules for Services.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from ovnbridge.compile.addresses.ippool import pool_facts
+from ovnbridge.compile.announcement import POLICIES
+from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.lease import vip_subnet
+from ovnbridge.compile.options import STRICT, options
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.vpcs.router import vpc_of_namespace
+from ovnbridge.compile.workloads.namespace import namespace_subnets
+from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.items import Fault, annotation_fault
+from ovnbridge.model import address
+from ovnbridge.model.crd.address import IPPool, Vip
+from ovnbridge.model.crd.security import SecurityGroup
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.grants import (
+    ALLOW_BGP,
+    EVERYTHING,
+    EXTERNAL_IPS,
+    MIRROR_TARGETS,
+    NETWORK_ADMIN,
+    NOTHING,
+    Grants,
+    grants_of,
+)
+from ovnbridge.model.kube import Namespace, Service
+from ovnbridge.model.mirror import tunnel
+from ovnbridge.model.names import OVN_PROVIDER, annotation
+
+NAMESPACES: Final = "ovnbridge.io/namespaces"
+"""Annotation of a Subnet, Vip or SecurityGroup: further namespaces that may use it; `*` for all."""
+SUBNETS: Final = "ovnbridge.io/subnets"
+"""Annotation of a Namespace: subnets that its pods may choose besides."""
+
+
+def granted(reader: Reader, namespace: str) -> Grants:
+    """Return what an administrator grants a namespace (memoised question)."""
+    if options(reader).tenancy != STRICT:
+        return EVERYTHING
+    found = reader.get(Namespace, namespace)
+    return grants_of(found) if found is not None else NOTHING
+
+
+def restricted(reader: Reader, namespace: str) -> bool:
+    """Whether the pods of a namespace may not choose everything (memoised question)."""
+    return not granted(reader, namespace).unrestricted
+
+
+def choice_faults(
+    reader: Reader, namespace: str, net: Net, notes: Mapping[str, str], wishes: Mapping[str, str]
+) -> list[Fault]:
+    """Which of a new pod's wishes for one of its networks its namespace is not entitled to.
+
+    `wishes` are those of its annotations `notes` that only users write."""
+    if not reader.query(restricted, namespace):
+        return []
+    return [annotation_fault(*wrong) for wrong in _problems(reader, namespace, net, notes, wishes) if wrong[1]]
+
+
+def _problems(
+    reader: Reader, namespace: str, net: Net, notes: Mapping[str, str], wishes: Mapping[str, str]
+) -> Iterator[tuple[str, str]]:
+    """Annotations with what is wrong with them, or ""."""
+    name = annotation("logical_switch", net.provider)
+    given = notes.get(name, "")
+    # Who made the subnet for an attachment named the attachment's namespace.
+    own = net.attachment.rpartition(".")[2] == namespace
+    attached = "" if net.primary else attached_subnet(reader, net)
+    if given and not (own and given == attached):
+        yield name, reader.query(subnet_problem, namespace, given)
+    elif attached and not own:
+        yield NETWORKS, reader.query(subnet_problem, namespace, attached)
+    if not wishes:
+        return
+    if pool := wishes.get("ip_pool", "").strip():
+        yield annotation("ip_pool", net.provider), pool_problem(reader, namespace, pool)
+    if vip := wishes.get("vip", "") if net.primary else "":
+        yield annotation("vip"), _vip_problem(reader, namespace, vip)
+    for suffix, problem in _port_problems(reader, namespace, net, wishes):
+        yield annotation(suffix, net.provider), problem
+
+
+def refused_wishes(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> dict[str, Fault]:
+    """Return the annotations that would change the port of a running pod and are not permitted, by suffix."""
+    if not wishes or not reader.query(restricted, namespace):
+        return {}
+    found = _port_problems(reader, namespace, net, wishes)
+    return {suffix: annotation_fault(annotation(suffix, net.provider), problem) for suffix, problem in found}
+
+
+def _port_problems(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    reserved = f"is for namespaces with the label {NETWORK_ADMIN}=true"
+    if wishes.get("north_gateway"):
+        yield "north_gateway", f"annotation {annotation('north_gateway', net.provider)} {reserved}"
+    if wishes.get("layer2_forward") == "true":
+        yield "layer2_forward", f"annotation {annotation('layer2_forward', net.provider)} {reserved}"
+    if groups := refused_groups(reader, namespace, wishes.get("security_groups", "")):
+        advice = f"an administrator can list it in annotation {NAMESPACES} of the SecurityGroup"
+        yield "security_groups", f"namespace {namespace} may not use security group {', '.join(groups)}: {advice}"
+
+
+def refused_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]:
+    """Return the listed security groups that exist and do not name the namespace.
+
+    Other groups trust the addresses of a group's members, and its rules take precedence over NetworkPolicies.
+    """
+    found = ((name, reader.get(SecurityGroup, name)) for name in listed(names))
+    return tuple(
+        name for name, group in found if group and not _allows(group.metadata.annotation(NAMESPACES), namespace)
+    )
+
+
+def node_faults(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> Iterator[Fault]:
+    """Yield the annotations of a pod that speakers and node agents ignore for lack of a grant."""
+    if net.primary and wishes.get("bgp") in POLICIES and (problem := bgp_problem(reader, namespace)):
+        yield annotation_fault(annotation("bgp"), problem)
+    target = tunnel(wishes.get("mirror", ""))
+    if target is not None and not reader.query(granted, namespace).may_mirror_to(target["remote_ip"]):
+        advice = f"an administrator can list the address in annotation {MIRROR_TARGETS} of the Namespace"
+        message = f"namespace {namespace} may not mirror packets to {target['remote_ip']}: {advice}"
+        yield annotation_fault(annotation("mirror", net.provider), message)
+
+
+def bgp_problem(reader: Reader, namespace: str) -> str:
+    """Return why speakers ignore the annotation `bgp` in a namespace, or ""."""
+    if reader.query(granted, namespace).may_announce():
+        return ""
+    advice = f"an administrator can set annotation {ALLOW_BGP}=true on the Namespace"
+    return f"namespace {namespace} may not use annotation {annotation('bgp')}: {advice}"
+
+
+def most_log_lines(reader: Reader, namespace: str) -> int:
+    """Return how many lines a second a NetworkPolicy may log. All namespaces share the disks of the nodes."""
+    return 1000 if reader.query(restricted, namespace) else 2**32 - 1
+
+
+def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of_service: bool = False) -> str:
+    """Return why a namespace may not request this address of a subnet, or "".
+
+    The ledger knows only the addresses that it allocated. Machines outside the cluster have excluded ones. A pod can
+    displace such a machine only on a physical network, but a Service's address is served on every switch.
+    """
+    view = reader.query(subnet_view, subnet)
+    if view is None or not address.contains(view.cidr_block, host):
+        return ""
+    if reader.query(granted, namespace).may_take(host) or has_alone(reader, namespace, subnet):
+        return ""
+    if view.provider.removesuffix(f".{OVN_PROVIDER}").rpartition(".")[2] == namespace != OVN_PROVIDER:
+        return ""  # the subnet of one of the namespace's attachments
+    if (of_service or view.vlan or not view.is_ovn) and is_excluded(view, host):
+        advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of Namespace {namespace}"
+        return f"{host} is in excludeIps of subnet {subnet}: {advice}"
+    version, number = address.host_family(host), address.number_of(host)
+    for name in reader.by("ippool-subnet", subnet):
+        pool, facts = reader.get(IPPool, name), reader.query(pool_facts, name)
+        foreign = pool is not None and pool.spec.namespaces and namespace not in pool.spec.namespaces
+        if foreign and facts is not None and any(v == version and lo <= number <= hi for v, lo, hi in facts.ranges):
+            return f"{host} is in ippool {name}, which is for other namespaces: request another address"
+    return ""
+
+
+def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> Fault | None:
+    """Return why a Service of type LoadBalancer may not get its address from this subnet or IPPool."""
+    namespace, wanted = service.metadata.namespace, service.spec.load_balancer_ip
+    if not reader.query(restricted, namespace):
+        return None
+    if (pool or subnet) != options(reader).service_address_pool:  # the flag's pool is for all namespaces
+        problem = pool_problem(reader, namespace, pool) if pool else reader.query(subnet_problem, namespace, subnet)
+        if problem:
+            return Fault("metadata.annotations", problem)
+    problem = static_problem(reader, namespace, subnet, wanted, of_service=True) if wanted else ""
+    return Fault("spec.loadBalancerIP", problem) if problem else None
+
+
+def is_excluded(view: SubnetView, host: str) -> bool:
+    """Return whether an address is in a subnet's `excludeIps`."""
+    version, number = address.host_family(host), address.number_of(host)
+    spans = filter(None, map(address.span, view.exclude_ips))
+    return any(v == version and low <= number <= high for v, low, high in spans)
+
+
+def has_alone(reader: Reader, namespace: str, subnet: str) -> bool:
+    """Return whether a subnet is bound to this namespace and to no other."""
+    found = reader.query(described, subnet)
+    return found is not None and found.spec.namespaces == (namespace,) and not found.spec.namespace_selectors
+
+
+def namespace_vpcs(reader: Reader, namespace: str) -> tuple[str, ...]:
+    """Return the VPC of a namespace and those of its subnets, sorted (memoised question)."""
+    views = (reader.query(subnet_view, name) for name in reader.query(namespace_subnets, namespace))
+    return tuple(sorted({reader.query(vpc_of_namespace, namespace), *(v.vpc for v in views if v is not None)}))
+
+
+def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
+    """Why the pods of a namespace may not choose a subnet, or "" (memoised question)."""
+    if name == options(reader).node_switch:
+        return f"subnet {name} is for nodes"
+    found = reader.get(Subnet, name)
+    own = reader.query(namespace_subnets, namespace)
+    if found is None or name in own or _allows(found.metadata.annotation(NAMESPACES), namespace):
+        return ""
+    space = reader.get(Namespace, namespace)
+    if space is not None and _allows(space.metadata.annotation(SUBNETS), name):
+        return ""
+    spec, view = found.spec, reader.query(subnet_view, name)
+    somebodys = spec.namespaces or spec.namespace_selectors or spec.private
+    if view is not None and view.vpc in reader.query(namespace_vpcs, namespace) and not somebodys:
+        return ""
+    return f"namespace {namespace} may not use subnet {name}: an administrator can list it in annotation {NAMESPACES}"
+
+
+def pool_problem(reader: Reader, namespace: str, name: str) -> str:
+    """Why a namespace may not use an IPPool; a text that names none is a list of addresses."""
+    pool, facts = reader.get(IPPool, name), reader.query(pool_facts, name)
+    if pool is None or facts is None:
+        return ""
+    if pool.spec.namespaces and namespace not in pool.spec.namespaces:
+        return f"ippool {name} is for other namespaces"
+    return reader.query(subnet_problem, namespace, facts.subnet)
+
+
+def _vip_problem(reader: Reader, namespace: str, name: str) -> str:
+    vip = reader.get(Vip, name)
+    if vip is None or vip_entitled(vip, namespace):
+        return ""
+    return f"vip {name} is not for namespace {namespace}: its spec.namespace or annotation {NAMESPACES} must say so"
+
+
+def vip_entitled(vip: Vip, namespace: str) -> bool:
+    """Whether the pods of a namespace may use a Vip."""
+    return vip.spec.namespace == namespace or _allows(vip.metadata.annotation(NAMESPACES), namespace)
+
+
+def further_problem(reader: Reader, namespace: str, view: SubnetView, texts: Iterable[str]) -> str:
+    """Why a port may not use one of these addresses besides its own (annotation `port_vips`), or "".
+
+    In a subnet of this namespace alone it may. Elsewhere the address could be a neighbour's tomorrow.
+    """
+    if not reader.query(restricted, namespace):
+        return ""
+    alone = has_alone(reader, namespace, view.name)
+    for text in texts:
+        if not alone and not has_vip(reader, namespace, view.name, text):
+            return f"{text} is no address of a Vip for namespace {namespace} in subnet {view.name}"
+        if not address.contains(view.cidr_block, text) or text in address.split(view.gateway):
+            return f"{text} is not for pods of subnet {view.name}"
+    return ""
+
+
+def has_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
+    """Return whether a Vip that the namespace may use has this address of a subnet."""
+    found = (reader.get(Vip, name) for name in reader.by("vip-address", f"{subnet}|{text}"))
+    return any(v is not None and vip_subnet(v) == subnet and vip_entitled(v, namespace) for v in found)
+
+
+def _allows(text: str, name: str) -> bool:
+    return name in listed(text) or text.strip() == "*"

@@ -1,0 +1,382 @@
+"""Vip → an address without a pod, its port, and the pods that may use it (spec A.6, C.8, D.13)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile import deletion
+from ovnbridge.compile.addresses import holders
+from ovnbridge.compile.addresses.claim import REFUSED, Claimed, claimed
+from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.lease import (
+    GRANT,
+    iptables_eip_lease,
+    iptables_eip_owner,
+    lease_of,
+    others_lease,
+    own_lease,
+    vip_lease,
+    vip_owner,
+    vip_subnet,
+)
+from ovnbridge.compile.options import ROUTER_MAC
+from ovnbridge.compile.rows import switch_port
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.unsupported import with_condition
+from ovnbridge.compile.workloads.networks import allocated_providers, pod_nets
+from ovnbridge.compile.workloads.sticky import alive, holder
+from ovnbridge.compile.workloads.tenancy import restricted, vip_entitled
+from ovnbridge.engine.admission import CREATE, DELETE, Caution, Check, Denial, Request
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
+from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Labels, Spec, Status, presentable, warning
+from ovnbridge.engine.world import Index
+from ovnbridge.ipam import AddressRequest, Lease, Mode
+from ovnbridge.model import address
+from ovnbridge.model.crd.address import Vip, VipStatus
+from ovnbridge.model.crd.base import Condition
+from ovnbridge.model.crd.nat_gateway import IptablesEIP
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import (
+    FINALIZER,
+    LABEL_IP_RESERVED,
+    LABEL_SUBNET,
+    OVN_PROVIDER,
+    annotation,
+    label_value,
+    port_name,
+    router_port_name,
+)
+from ovnbridge.model.ovn import Value
+from ovnbridge.model.resource import IPTABLES_EIP, VIP
+
+SWITCH_LB: Final = "switch_lb_vip"
+HOST_VM: Final = "kube_host_vm_vip"
+
+
+def vip_of(reader: Reader, name: str) -> Vip | None:
+    """A Vip by name."""
+    found = reader.get(Vip, name)
+    return found if found is not None else None
+
+
+def allowed_pairs(reader: Reader, names: str, namespace: str, subnet: str) -> tuple[str, ...]:
+    """Addresses of the Vips that a pod's `aaps` annotation names, as far as they are in its namespace and subnet."""
+    found: dict[str, None] = {}
+    for name in listed(names):
+        vip = vip_of(reader, name)
+        if vip is None or vip.spec.namespace != namespace or vip_subnet(vip) != subnet:
+            continue
+        found.update(dict.fromkeys(text for text in (vip.status.v4_ip, vip.status.v6_ip) if text))
+    return tuple(found)
+
+
+def _vip(reader: Reader, name: str) -> Iterator[Item]:
+    vip = vip_of(reader, name)
+    if vip is None:
+        return
+    lease = vip_lease(vip)
+    user = _user(reader, name, vip)
+    if vip.metadata.deleting:
+        paired = _paired_pods(reader, name, vip)
+        if not (user or paired):
+            yield Finalizer("Vip", name, FINALIZER, present=False)
+            return
+        yield deletion.waits("Vip", name, deletion.in_use(f"vip {name}", "pod", [user] if user else paired))
+    yield Finalizer("Vip", name, FINALIZER)
+    subnet = vip_subnet(vip)
+    if lease is None and _awaits_router(reader, vip, subnet):
+        return
+    fault = _fault(reader, vip, subnet, lease)
+    owner = vip_owner(name)
+    held = Claimed(reader.get(GRANT, owner), (), fault.message if fault is not None else "")
+    if fault is not None:
+        yield warning("Vip", name, REFUSED, fault)
+    if lease is not None or fault is None:
+        held = claimed(reader, ("Vip", name), owner, _request(reader, name, vip, subnet, lease), recorded=lease)
+        yield from held.items
+    if lease is None and held.refusal:
+        failed = Condition(type="Ready", status="False", reason=REFUSED, message=presentable(held.refusal))
+        yield Status("Vip", name, VipStatus(conditions=(failed,), type=vip.spec.type), after_commit=False)
+    granted = held.lease
+    if granted is None:
+        return
+    granted = msgspec.structs.replace(granted, mac=_router_mac(reader, vip, granted.subnet) or granted.mac)
+    yield from _written(reader, name, vip, granted, user)
+    if lease is None:
+        return
+    view = reader.query(subnet_view, lease.subnet)
+    if view is None or (view.is_ovn and reader.get(Vpc, view.vpc) is None):
+        yield Hold(lease.subnet)
+    elif view.is_ovn:
+        yield from _port(reader, name, vip, lease, view)
+
+
+def _paired_pods(reader: Reader, name: str, vip: Vip) -> list[str]:
+    """The live pods that may use the Vip's address by their annotation `aaps`."""
+    keys = reader.by("pod-aaps", f"{vip.spec.namespace}/{name}") if vip_lease(vip) is not None else ()
+    return [key for key in keys if (pod := reader.get(Pod, key)) is not None and alive(pod)]
+
+
+def _fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault | None:
+    """What is wrong with a Vip (spec F.5)."""
+    spec = vip.spec
+    if lease is not None:
+        for field, given, held in (
+            ("subnet", spec.subnet, lease.subnet),
+            ("v4ip", spec.v4_ip, lease.v4),
+            ("v6ip", spec.v6_ip, lease.v6),
+            # A load balancer's address answers with its router's MAC, whatever that becomes.
+            ("macAddress", "" if spec.type == SWITCH_LB else spec.mac_address.lower(), lease.mac.lower()),
+        ):
+            if given and given != held:
+                message = f"{field} cannot be changed from {held or 'nothing'} to {given}: the address is assigned"
+                return Fault(f"spec.{field}", message)
+        return None
+    if not subnet:
+        return Fault("spec.subnet", "subnet is required")
+    view = reader.query(subnet_view, subnet)
+    if view is None:
+        message = f"subnet {subnet} does not exist or is not valid"
+        return Fault("spec.subnet", message, waits=reader.query(described, subnet) is None)
+    if not view.cidr_block:
+        return Fault("spec.subnet", f"subnet {subnet} manages no addresses")
+    for field, text, version in (("v4ip", spec.v4_ip, 4), ("v6ip", spec.v6_ip, 6)):
+        if not text:
+            continue
+        if address.host_family(text) != version:
+            return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address")
+        if text != text.lower():
+            return Fault(f"spec.{field}", f"{field} {text} must be in lower case")
+        if not address.contains(view.cidr_block, text):
+            return Fault(f"spec.{field}", f"{field} {text} is not in subnet {subnet} {view.cidr_block}")
+    if spec.mac_address and not address.valid_mac(spec.mac_address):
+        return Fault("spec.macAddress", f"macAddress {spec.mac_address!r} is not a MAC address")
+    return None
+
+
+def _request(reader: Reader, name: str, vip: Vip, subnet: str, lease: Lease | None) -> AddressRequest:
+    static = address.join(vip.spec.v4_ip, vip.spec.v6_ip)
+    router = bool(_router_mac(reader, vip, subnet))
+    return AddressRequest(
+        subnets=(subnet,),
+        addresses=(static,) if static and lease is None else (),
+        mac="" if router or lease is not None else vip.spec.mac_address,
+        want_mac=not router,
+        mode=Mode.GRANT if lease is None else Mode.KEEP,
+        pod=name,
+        namespace=vip.spec.namespace,
+    )
+
+
+def _router_mac(reader: Reader, vip: Vip, subnet: str) -> str:
+    """The MAC that a load balancer's address answers with: the router port's (spec D.13). "" for other types."""
+    view = reader.query(subnet_view, subnet)
+    if vip.spec.type != SWITCH_LB or view is None:
+        return ""
+    port = router_port_name(view.vpc, view.name)
+    if view.u2o_mac:
+        return view.u2o_mac
+    known: str | None = reader.get(ROUTER_MAC, port)
+    if known is not None:
+        return known
+    return address.derived_mac("router-port", port) if view.is_ovn and view.needs_router else ""
+
+
+def _awaits_router(reader: Reader, vip: Vip, subnet: str) -> bool:
+    """Whether the router whose MAC a load balancer's address answers with is still to come: it is drawn with the
+    router's address in an interconnected underlay."""
+    view = reader.query(subnet_view, subnet)
+    return vip.spec.type == SWITCH_LB and view is not None and view.u2o and not view.u2o_mac
+
+
+def _user(reader: Reader, name: str, vip: Vip) -> str:
+    """The owner of the lease that has taken the Vip's address over (annotation `vip`), or "".
+
+    Who has it keeps it, also while a StatefulSet's pod is not there; otherwise the eldest pod that asks for it.
+    """
+    present = vip.metadata.label(LABEL_IP_RESERVED)
+    held = lease_of(reader, present) if present else None
+    if held is not None and (held.spec.v4_ip_address, held.spec.v6_ip_address) == (vip.status.v4_ip, vip.status.v6_ip):
+        return present
+    users: dict[str, tuple[str, str]] = {}
+    for key in reader.by("pod-vip", name):
+        pod = reader.get(Pod, key)
+        if pod is not None and alive(pod) and not pod.spec.host_network and _may_take(reader, pod, vip):
+            if not any(net.primary for net in pod_nets(reader, pod)[0]):
+                continue  # only the network of provider `ovn` takes a Vip's address
+            own, _ = holder(reader, pod)
+            users[port_name(own, pod.metadata.namespace)] = (pod.metadata.creation_timestamp, key)
+    if present in users or not users:
+        return present if present in users else ""
+    return "" if vip.metadata.deleting else min(users, key=lambda owner: users[owner])
+
+
+def _may_take(reader: Reader, pod: Pod, vip: Vip) -> bool:
+    """Whether a pod is entitled to the Vip and has no other address: a running pod does not change its address."""
+    if not vip_entitled(vip, pod.metadata.namespace) and reader.query(restricted, pod.metadata.namespace):
+        return False
+    runs = pod.metadata.annotation(annotation("allocated")) == "true"
+    held = address.shortest(pod.metadata.annotation(annotation("ip_address")))
+    return not runs or held == address.join(vip.status.v4_ip, vip.status.v6_ip)
+
+
+def _written(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) -> Iterator[Item]:
+    """What the object says of its address; the status goes last and makes it true."""
+    values = {"v4ip": lease.v4, "v6ip": lease.v6, "macAddress": lease.mac}
+    given = {"v4ip": vip.spec.v4_ip, "v6ip": vip.spec.v6_ip, "macAddress": vip.spec.mac_address}
+    missing = {field: value for field, value in values.items() if value and not given[field]}
+    if missing:
+        yield Spec("Vip", name, missing)
+    yield Labels("Vip", name, {LABEL_SUBNET: label_value(lease.subnet), LABEL_IP_RESERVED: user})
+    # A status with an address but without selector is of a writer that does not say it: taken over as it is.
+    silent = vip_lease(vip) is not None and not vip.status.selector
+    selector = () if silent else vip.spec.selector
+    status = VipStatus(
+        conditions=with_condition(reader, vip, ()),
+        type=vip.spec.type,
+        v4_ip=lease.v4,
+        v6_ip=lease.v6,
+        mac=lease.mac,
+        selector=selector,
+    )
+    yield Status("Vip", name, status, after_commit=False)
+
+
+def balanced(reader: Reader, subnet: str) -> tuple[str, ...]:
+    """Load balancers' addresses in a subnet, for which the port towards its router answers (memoised question)."""
+    found = (vip_of(reader, name) for name in reader.by("vip-subnet", subnet))
+    leases = (vip_lease(vip) for vip in found if vip is not None and vip.spec.type == SWITCH_LB)
+    return tuple(sorted(text for lease in leases if lease is not None for text in (lease.v4, lease.v6) if text))
+
+
+def vip_port(name: str, vip: Vip, provider: str = OVN_PROVIDER) -> str:
+    """The name of a Vip's port, "" when it has none."""
+    if vip.spec.type in (SWITCH_LB, HOST_VM):
+        return port_name(name, vip.spec.namespace, provider)
+    return name if vip.spec.namespace else ""
+
+
+def vip_with_port(reader: Reader, port: str, pod: str) -> str:
+    """The Vip whose port has the name of this port of a pod, or ""."""
+    for name in (pod, port):
+        vip = vip_of(reader, name)
+        if vip is not None and vip_lease(vip) is not None and vip_port(name, vip) == port:
+            return name
+    return ""
+
+
+def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -> Iterator[Item]:
+    port = vip_port(name, vip, view.provider)
+    if taken := others_lease(reader, port, "", "") if port else "":
+        yield Event("Vip", name, "Warning", "CreateOVNPortFailed", taken)
+        return
+    mac = _router_mac(reader, vip, view.name) or lease.mac
+    addresses = " ".join(part for part in (mac, lease.v4, lease.v6) if part)
+    if vip.spec.type in (SWITCH_LB, HOST_VM):
+        # With the router's MAC here as well, OVN may send to this port, where nobody is, what the router is to get.
+        by_router = vip.spec.type == SWITCH_LB and view.needs_router
+        columns: dict[str, Value] = {"addresses": frozenset() if by_router else frozenset({addresses})}
+        if vip.spec.type == SWITCH_LB:
+            columns["options"] = {"arp_proxy": "true"}
+        yield switch_port(port, view.name, columns)
+    elif port:
+        virtual = {"virtual-ip": address.join(lease.v4, lease.v6)}
+        parents = ",".join(_parents(reader, name, vip, lease.subnet))
+        if parents:
+            virtual["virtual-parents"] = parents
+        yield switch_port(port, view.name, {"type": "virtual", "options": virtual})
+
+
+def _parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:
+    """Ports of the pods that may take the address: in the Vip's namespace, selected, and naming it in `aaps`."""
+    wanted = dict(entry.replace(" ", "").partition(":")[::2] for entry in vip.spec.selector)
+    for key in reader.by("pod-aaps", f"{vip.spec.namespace}/{name}"):
+        pod = reader.get(Pod, key)
+        if pod is None or not alive(pod) or pod.spec.host_network:
+            continue
+        labels = pod.metadata.all_labels()
+        if any(labels.get(label) != value for label, value in wanted.items()):
+            continue
+        own, _ = holder(reader, pod)
+        yield from _ports(reader, pod, own, subnet)
+
+
+def _ports(reader: Reader, pod: Pod, own: str, subnet: str) -> Iterator[str]:
+    """A pod's ports in a subnet. The annotations say which leases to look at."""
+    namespace = pod.metadata.namespace
+    for provider in sorted(allocated_providers(pod.metadata.all_annotations())):
+        lease = own_lease(reader, port := port_name(own, namespace, provider), namespace, own)
+        if lease is not None and lease.spec.subnet == subnet:
+            yield port
+
+
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """The deletion of a Vip waits for its pods. A new Vip needs a subnet and free addresses (spec F.5)."""
+    if request.operation == DELETE:
+        if users := reader.by("admission-pod-vip", request.key):
+            yield Caution("", deletion.in_use(f"vip {request.key}", "pod", users))
+        return
+    new = request.value
+    if not isinstance(new, Vip):
+        return
+    spec = new.spec
+    if not spec.subnet:
+        yield Denial("spec.subnet", "a vip belongs to a subnet")
+    elif request.operation == CREATE and reader.query(described, spec.subnet) is None:
+        yield Denial("spec.subnet", f"subnet {spec.subnet} does not exist: create it before the vip")
+    if spec.mac_address and not address.valid_mac(spec.mac_address):
+        yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
+    view = reader.query(subnet_view, spec.subnet)
+    yield from holders.check_address(reader, spec.subnet, view, "spec.v4ip", spec.v4_ip, {f"vip {request.key}"})
+    yield from holders.check_address(reader, spec.subnet, view, "spec.v6ip", spec.v6_ip, {f"vip {request.key}"})
+
+
+def _by_any_use(pod: Pod) -> Iterable[str]:
+    """Vips that a pod names: `aaps` and `vip`, which are names in its own namespace's view (spec B.1)."""
+    names = ",".join(pod.metadata.annotation(annotation(name)) for name in ("aaps", "vip"))
+    return {name.strip() for name in names.split(",") if name.strip()}
+
+
+def _by_vip(pod: Pod) -> tuple[str, ...]:
+    name = pod.metadata.annotation(annotation("vip"))
+    return (name,) if name else ()
+
+
+def _by_pair(pod: Pod) -> tuple[str, ...]:
+    names = pod.metadata.annotation(annotation("aaps"))
+    return tuple(f"{pod.metadata.namespace}/{name}" for name in listed(names)) if names else ()
+
+
+def _by_subnet(vip: Vip) -> tuple[str, ...]:
+    return (vip_subnet(vip),) if vip_lease(vip) is not None else ()
+
+
+def _by_address(vip: Vip) -> tuple[str, ...]:
+    return tuple(f"{vip_subnet(vip)}|{text}" for text in (vip.status.v4_ip, vip.status.v6_ip) if text)
+
+
+INDEXES = (
+    Index("vip-subnet", "Vip", _by_subnet),
+    Index("vip-address", "Vip", _by_address),
+    Index("pod-vip", "Pod", _by_vip),
+    Index("pod-aaps", "Pod", _by_pair),
+)
+
+
+FEATURE = Feature(
+    name="vip",
+    kinds=(Kind(VIP, Vip), Kind(IPTABLES_EIP, IptablesEIP)),
+    units=(Unit("vip", "Vip", _vip),),
+    indexes=INDEXES,
+    checks=(Check("Vip", _check, (*holders.INDEXES, Index("admission-pod-vip", "Pod", _by_any_use))),),
+    leases=(
+        LeaseRecord("Vip", vip_owner, vip_lease, shared_with=lambda vip: vip.metadata.label(LABEL_IP_RESERVED)),
+        LeaseRecord("IptablesEIP", iptables_eip_owner, iptables_eip_lease),
+    ),
+)

@@ -1,0 +1,157 @@
+"""Puts the CNI plug-in and its configuration where the container runtime looks for them (spec A1). Blocking.
+
+Everything appears in one step: a temporary file beside the target, then a rename.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import json
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from ovnbridge.observe.log import logger
+
+log = logger(__name__)
+
+CONFIG_MODE: Final = 0o600
+BINARY_MODE: Final = 0o755
+PLUGIN_NAME: Final = "kube-ovn"
+STANDARD: Final = ("loopback", "portmap", "macvlan", "ipvlan")
+"""Plug-ins of the CNI project that Kube-OVN brings too: our configuration, the runtime and Multus name them."""
+STANDARD_DIRECTORY: Final = Path("/usr/lib/cni")
+"""The image has static builds there. Debian's package `containernetworking-plugins` uses the same directory."""
+
+
+class InstallError(Exception):
+    """Something that is to be installed does not exist."""
+
+
+def default_shim() -> Path | None:
+    """The plug-in binary: beside the package, or in the build directory of a source tree."""
+    package = Path(__file__).resolve().parents[2]
+    for path in (package / "bin" / PLUGIN_NAME, package.parent / "build" / "cni-shim" / PLUGIN_NAME):
+        if path.is_file():
+            return path
+    return None
+
+
+def install_plugin(source: Path, directory: Path) -> bool:
+    """Install the plug-in binary; False when it is there already. Raises InstallError, OSError."""
+    try:
+        content = source.read_bytes()
+    except FileNotFoundError:
+        raise InstallError(f"CNI plug-in {source} does not exist; build it with `make -C cni-shim`") from None
+    target = directory / PLUGIN_NAME
+    _remove_leftovers(target)
+    with contextlib.suppress(OSError):
+        if target.read_bytes() == content and target.stat().st_mode & 0o777 == BINARY_MODE:
+            return False
+    _write(target, content, BINARY_MODE)
+    return True
+
+
+def install_standard_plugins(directory: Path, source: Path = STANDARD_DIRECTORY) -> list[str]:
+    """Install those of `STANDARD` that `source` has and the host lacks; returns their names. Raises OSError."""
+    missing = [name for name in STANDARD if (source / name).is_file() and not (directory / name).exists()]
+    for name in missing:
+        _remove_leftovers(directory / name)
+        _write(directory / name, (source / name).read_bytes(), BINARY_MODE)
+    return missing
+
+
+def install_configuration(source: Path, target: Path, *, socket: str, binaries: Path | None = None) -> bool:
+    """Install the network configuration, ours when `source` does not exist; an existing one only gets its mode.
+
+    Chained plug-ins that the directory `binaries` does not have are left out: with one of them missing the runtime
+    starts no pod at all. True when it was written. Raises OSError.
+    """
+    _remove_leftovers(target)
+    if target.exists():
+        if target.stat().st_mode & 0o777 != CONFIG_MODE:
+            target.chmod(CONFIG_MODE)
+        return False
+    try:
+        content = source.read_bytes()
+    except FileNotFoundError:
+        content = default_configuration(socket)
+    if binaries is not None:
+        content, missing = _without_missing(content, binaries)
+        if missing:
+            log.warning(
+                "cni plug-ins are not installed and left out of the network configuration",
+                plugins=",".join(missing),
+                lost="host ports of pods" if "portmap" in missing else "",
+                remedy=f"install containernetworking-plugins into {binaries}, delete {target}, restart this agent",
+            )
+    _write(target, content, CONFIG_MODE)
+    return True
+
+
+def _without_missing(content: bytes, binaries: Path) -> tuple[bytes, list[str]]:
+    """A configuration without the plug-ins that nothing can execute, and their names; ours always stays."""
+    try:
+        configuration = json.loads(content)
+        plugins = configuration["plugins"]
+        missing = [p["type"] for p in plugins if p["type"] != PLUGIN_NAME and not (binaries / p["type"]).is_file()]
+    except (ValueError, KeyError, TypeError):
+        return content, []  # the administrator's own; the runtime says what is wrong with it
+    if not missing:
+        return content, []
+    configuration["plugins"] = [plugin for plugin in plugins if plugin["type"] not in missing]
+    return json.dumps(configuration, indent=4).encode() + b"\n", missing
+
+
+def default_configuration(socket: str) -> bytes:
+    """The configuration that Kube-OVN's image carries."""
+    plugins = [
+        {"type": PLUGIN_NAME, "server_socket": socket},
+        {"type": "portmap", "capabilities": {"portMappings": True}},
+    ]
+    return json.dumps({"name": PLUGIN_NAME, "cniVersion": "0.3.1", "plugins": plugins}, indent=4).encode() + b"\n"
+
+
+def enable_forwarding(pod_ips: Iterable[str]) -> list[str]:
+    """Let the node route for its pods, for the families that it has; returns what could not be set."""
+    wanted: dict[str, str] = {}
+    for ip in pod_ips:
+        if ":" in ip:
+            wanted["ipv6/conf/all/forwarding"] = "1"
+        else:
+            wanted |= {"ipv4/ip_forward": "1", "ipv4/conf/all/rp_filter": "0"}
+    failed = []
+    for name, value in wanted.items():
+        path = Path("/proc/sys/net", name)
+        try:
+            # Loose mode (2) accepts what pods send, and the agent sets it for `u2oInterconnection`.
+            if path.read_text().strip() not in (value, "2"):
+                path.write_text(value)
+        except OSError as error:
+            failed.append(f"{name}: {error.strerror}")
+    return failed
+
+
+def _write(target: Path, content: bytes, mode: int) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    temporary = target.with_name(f"{target.name}.tmp.{os.getpid()}")
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(content)
+            os.fchmod(file.fileno(), mode)
+            os.fsync(file.fileno())
+        os.rename(temporary, target)
+    except OSError:
+        with contextlib.suppress(OSError):
+            temporary.unlink()
+        raise
+
+
+def _remove_leftovers(target: Path) -> None:
+    """Temporary files of an installation that was interrupted."""
+    for path in glob.glob(f"{glob.escape(str(target))}.tmp.*"):
+        with contextlib.suppress(OSError):
+            os.unlink(path)

@@ -1,0 +1,71 @@
+"""What the agent would change in this machine's Open vSwitch and kernel, found out without an agent: for `doctor`.
+
+It runs the agent's own machine over objects that somebody else has read, and writes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from ovnbridge.engine.diff import Change, Delete, Mutate
+from ovnbridge.engine.feature import Features
+from ovnbridge.model.kernel import HEALTH_PORT
+from ovnbridge.node.cluster import ClusterView
+from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY, probes
+from ovnbridge.node.compile.options import NodeOptions
+from ovnbridge.node.dataplane.machine import Machine
+from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.names import NODE_INTERFACE
+from ovnbridge.node.ovs import LocalSwitch
+from ovnbridge.node.plan import Encapsulation
+from ovnbridge.ovsdb.client import Database
+
+
+async def differences(
+    objects: Mapping[str, Mapping[str, Any]], options: NodeOptions, database: Database
+) -> list[Change]:
+    """What would be written now. `objects` by kind and World key; `database` is the local Open vSwitch's.
+
+    Whether the agent here serves Services only its flags say, and the chains that it then keeps: without them in view
+    they would all seem to be leftovers. Raises OSError, NftError.
+    """
+    found = await _compare(FEATURES, objects, options, database)
+    if any(isinstance(change, Delete) and "services" in str(change.key) for change in found):
+        return await _compare(WITHOUT_KUBE_PROXY, objects, options, database)
+    return found
+
+
+async def _compare(
+    features: Features,
+    objects: Mapping[str, Mapping[str, Any]],
+    options: NodeOptions,
+    database: Database,
+) -> list[Change]:
+    cluster = ClusterView(options.node_name, features)
+    for kind in features.kinds:
+        cluster.replace(kind.resource, dict(objects.get(kind.resource.kind, {})))
+    kernel = Kernel()
+    try:
+        switch = LocalSwitch(database)
+        machine = Machine(cluster=cluster, kernel=kernel, switch=switch, options=options)
+        database.tell_again()
+        machine.tunnels_end(_chosen(switch))
+        machine.survey((await kernel.run(host_kernel.read)).ips)
+        machine.engine.settle()
+        return [change for change in await machine.compare() if not _only_the_agent_knows(change)]
+    finally:
+        kernel.close()
+
+
+def _only_the_agent_knows(change: Change) -> bool:
+    """Its process serves health ports, and finds out which ports of probes are open."""
+    return change.table == HEALTH_PORT or (isinstance(change, Mutate) and change.key in probes.SETS)
+
+
+def _chosen(switch: LocalSwitch) -> Encapsulation:
+    """Where tunnels end the agent chooses by its flags: what it has written is believed."""
+    port = switch.interface(NODE_INTERFACE) or {}
+    ip = switch.external_ids().get("ovn-encap-ip-default", "")
+    return Encapsulation(interface="", ip=ip, mtu=port.get("mtu_request") or 0)

@@ -1,0 +1,255 @@
+"""The node's engine: World → units of `node/compile` → desired rows → keepers of Open vSwitch and the kernel.
+
+The World is filled by `cluster` (Kubernetes), `host` (this machine) and `ports` (what CNI requests have made).
+Notifications of nftables and sysctls wake the comparison here. Those of routes and rules come through `host`, which
+listens to them anyway.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+import time
+from collections.abc import Callable, Collection, Iterable
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from ovnbridge.engine.desired import RowKey
+from ovnbridge.engine.diff import ActualRow, Change
+from ovnbridge.engine.engine import Engine, Query
+from ovnbridge.model.kernel import LINK, NFTABLES
+from ovnbridge.node.cluster import ClusterView
+from ovnbridge.node.compile.options import HOST_ADDRESSES, OPTIONS, NodeOptions
+from ovnbridge.node.dataplane import sysctls
+from ovnbridge.node.dataplane.announcer import Announcer
+from ovnbridge.node.dataplane.conntrack import Conntrack, again
+from ovnbridge.node.dataplane.fdb import StaticMacs
+from ovnbridge.node.dataplane.health_ports import HealthPorts
+from ovnbridge.node.dataplane.host_firewall import HostFirewall, legacy_in_use
+from ovnbridge.node.dataplane.nftables import TABLE, Nftables
+from ovnbridge.node.dataplane.ovs_reconciler import SwitchKeeper
+from ovnbridge.node.dataplane.ports import PodPorts
+from ovnbridge.node.dataplane.qdiscs import Qdiscs
+from ovnbridge.node.dataplane.reconciler import Keeper
+from ovnbridge.node.dataplane.routing import Routing
+from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.ovs import LocalSwitch
+from ovnbridge.node.plan import Encapsulation
+from ovnbridge.observe.log import logger
+
+log = logger(__name__)
+
+V = TypeVar("V")
+_SLICE: Final = 0.02
+_STEPS: Final = 16
+_POLL_SECONDS: Final = 5.0
+_NETFILTER: Final = 12
+_NFTABLES_GROUP: Final = 1 << 6
+_HEADER: Final = struct.Struct("=IHHII")
+_NAME: Final = b"\0" + TABLE.encode() + b"\0"
+_HOST_CHAINS: Final = tuple(b"\0" + name + b"\0" for name in (b"FORWARD", b"INPUT", b"filter_FORWARD", b"filter_INPUT"))
+"""Names as attributes: what stands before them ends with a zero."""
+
+
+class Machine:
+    """See the module's docstring."""
+
+    def __init__(self, *, cluster: ClusterView, kernel: Kernel, switch: LocalSwitch, options: NodeOptions) -> None:
+        self.world = cluster.world
+        self.engine = Engine(self.world, cluster.features.units)
+        desired = self.engine.desired
+        self.nftables = Nftables()
+        self.rules = Keeper(self.nftables, desired, self._owns)
+        self.routes = Keeper(Routing(kernel), desired, self._owns, always_read=True)
+        self.firewall = Keeper(HostFirewall(), desired, self._owns, always_read=True)
+        self.node_name = cluster.node_name
+        self.senders = Keeper(
+            Conntrack(self._rules_written, lambda: switch.userspace), desired, self._owns, always_read=True
+        )
+        self._senders_changed = asyncio.Event()
+        self.addresses = Keeper(Announcer(kernel), desired, self._owns, always_read=True)
+        self.switch = SwitchKeeper(switch.database, desired, self._owns, self.world, cluster.features, self.wake)
+        self.ports = PodPorts(switch, self.switch, self.world, self.wake)
+        self._switch = switch
+        self.health = Keeper(HealthPorts(), desired, self._owns, always_read=True)
+        self.macs = Keeper(StaticMacs(switch), desired, self._owns, always_read=True)
+        self.qdiscs = Qdiscs(kernel)
+        self.limits = Keeper(self.qdiscs, desired, self._owns, always_read=True)
+        self.settings = Keeper(sysctls.Sysctls(), desired, self._owns, always_read=True)
+        self.links: set[str] = set()
+        """Names of the links that units have spoken of; `host` listens for them."""
+        self._cluster = cluster
+        self._running = False
+        self._wake = asyncio.Event()
+        self._surveyed = asyncio.Event()
+        self.world.put(OPTIONS, "", options)
+        cluster.subscribe(lambda plural, key: self._wake.set())
+
+    @property
+    def kernel_keepers(self) -> tuple[Keeper, ...]:
+        """Those of the kernel's facilities."""
+        return (
+            self.rules,
+            self.routes,
+            self.firewall,
+            self.senders,
+            self.addresses,
+            self.health,
+            self.limits,
+            self.macs,
+            self.settings,
+        )
+
+    @property
+    def keepers(self) -> tuple[SwitchKeeper | Keeper, ...]:
+        """All keepers."""
+        return self.switch, *self.kernel_keepers
+
+    def _owns(self, table: str, row: ActualRow) -> bool:
+        return table in NFTABLES or self._cluster.features.own(table, row)
+
+    def survey(self, addresses: Iterable[str]) -> None:
+        """What `host` found: this machine's own addresses; links and routes may have changed too."""
+        if self.world.put(HOST_ADDRESSES, "", tuple(sorted(addresses))):
+            self._wake.set()
+        self._surveyed.set()
+        self.routes.look()
+
+    def tunnels_end(self, chosen: Encapsulation) -> None:
+        """What `host` has chosen."""
+        self.world.put(Encapsulation.__name__, "", chosen)
+        self._wake.set()
+
+    def wake(self) -> None:
+        """Something in the World changed."""
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Keep Open vSwitch and the kernel until cancelled."""
+        await self._switch.synced()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.switch.run(), name="keeper Open_vSwitch")
+            tasks.create_task(self._keep_kernel(), name="kernel")
+            while True:
+                await self._wake.wait()
+                await self._settle()
+
+    async def _keep_kernel(self) -> None:
+        """Begins when everything is known that units read: what they do not want yet would be removed."""
+        await self._cluster.listed.wait()
+        await self._surveyed.wait()
+        self._running = True
+        await self._settle()
+        self.switch.touch([("Mirror", key) for key in self.switch.replica.keys("Mirror")])  # wanted in an earlier life
+        with (
+            socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
+            host_kernel.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),
+        ):
+            monitor.bind((0, _NFTABLES_GROUP))
+            monitor.setblocking(False)
+            loop = asyncio.get_running_loop()
+            loop.add_reader(monitor.fileno(), self._on_notification, monitor)
+            try:
+                async with asyncio.TaskGroup() as tasks:
+                    for keeper in self.kernel_keepers:
+                        tasks.create_task(keeper.run(), name=f"keeper {min(keeper.tables)}")
+                    tasks.create_task(self._poll(), name="poll")
+                    tasks.create_task(again(self._senders_changed, self.senders.look), name="senders")
+            finally:
+                loop.remove_reader(monitor.fileno())
+
+    async def _poll(self) -> None:
+        """Look at the facilities that send no notifications, where they are in use."""
+        while True:
+            await asyncio.sleep(_POLL_SECONDS)
+            if self.macs.rows.rows:
+                self.macs.look()
+            if legacy_in_use():
+                self.firewall.look()
+
+    async def _rules_written(self) -> None:
+        """At once when nobody writes them, as in `plan`."""
+        if self._running:
+            await self.rules.settled.wait()
+
+    async def compare(self) -> list[Change]:
+        """What would be written now (`plan`)."""
+        return [change for keeper in self.keepers for change in await keeper.compare()]
+
+    def ask(self, question: Callable[..., V], *arguments: Any) -> V:
+        """The answer of a question that units ask too."""
+        return self.engine.ask(Query(question, arguments))  # type: ignore[no-any-return]
+
+    async def report(self) -> dict[str, Any]:
+        """Every row that is wanted or differs, for `plan`, `explain` and `doctor` (`operations/plans/node.py`)."""
+        changes: dict[RowKey, list[Change]] = {}
+        for change in await self.compare():
+            changes.setdefault((change.table, change.key), []).append(change)
+        keys = sorted({*self.engine.desired.row_keys(), *changes}, key=str)
+        rows = [self._reported(key, changes.get(key, ())) for key in keys]
+        return {"node": self.node_name, "rows": msgspec.to_builtins(rows)}
+
+    def _reported(self, at: RowKey, changes: Iterable[Change]) -> dict[str, Any]:
+        desired, keeper = self.engine.desired, next(keeper for keeper in self.keepers if at[0] in keeper.tables)
+        wanted, actual, units = desired.row(*at), keeper.find(*at), desired.units_of_row(*at)
+        members = {column: sorted(values, key=str) for column, values in desired.members(*at).items()}
+        kinds = {kind.resource.kind for kind in self._cluster.features.kinds}
+        read = {cell for unit in units for cell in self.engine.causes(unit) if cell.space in kinds}
+        return {
+            "table": at[0],
+            "key": at[1],
+            "desired": {**wanted.columns, **members} if wanted is not None else None,
+            "actual": dict(actual.columns) if actual is not None else None,
+            "wanted_by": [f"{unit.unit} {unit.key}".strip() for unit in units],
+            "because": sorted(f"{cell.space} {cell.key}" for cell in read if self.world.get(cell.space, cell.key)),
+            "changes": [type(change).__name__.lower() for change in changes],
+            "refused": keeper.problems.get(at, ""),
+        }
+
+    async def _settle(self) -> None:
+        self._wake.clear()
+        end = time.monotonic() + _SLICE
+        while self.engine.settle(_STEPS):
+            if time.monotonic() > end:
+                await asyncio.sleep(0)
+                end = time.monotonic() + _SLICE
+        touched = self.engine.desired.take_touched()
+        self.links.update(str(key) for table, key in touched.rows if table == LINK)
+        for keeper in self.keepers:
+            rows = {key: members for key, members in touched.rows.items() if key[0] in keeper.tables}
+            if rows:
+                keeper.touch(rows)
+                if keeper is self.senders:
+                    self._senders_changed.set()
+        self.switch.look()
+
+    def _on_notification(self, monitor: socket.socket) -> None:
+        while True:
+            try:
+                data = monitor.recv(1 << 16)
+            except BlockingIOError:
+                return
+            except OSError:  # ENOBUFS: notifications were lost
+                self.rules.look()
+                self.firewall.look()
+                continue
+            if changed_by_others(data, _NAME, self.nftables.own):
+                self.rules.look()
+            if any(changed_by_others(data, name, ()) for name in _HOST_CHAINS):
+                self.firewall.look()
+
+
+def changed_by_others(data: bytes, name: bytes, own: Collection[int]) -> bool:
+    """Whether notifications of nftables are about a table or chain and of somebody else's doing."""
+    offset = 0
+    while offset + _HEADER.size <= len(data):
+        length, _, _, _, process = _HEADER.unpack_from(data, offset)
+        if length < _HEADER.size:
+            break
+        if process not in own and data.find(name, offset, offset + length) >= 0:
+            return True
+        offset += (length + 3) & ~3
+    return False

@@ -1,0 +1,254 @@
+"""Our nftables table: reads it, and writes changes as one atomic transaction, both through the `nft` program.
+
+Fed by `keeper` with the differ's changes of `NftSet`, `NftMap` and `NftChain` rows. What nft prints is not letter for
+letter what was written, so each rule, and each set's definition, carries a digest of its text in its comment; by that
+it is known again, also after a restart of the agent. A rule that somebody else added has none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from ovnbridge.engine.desired import DesiredStore, RowKey
+from ovnbridge.engine.diff import Change, Delete, Insert, Mutate, Update
+from ovnbridge.engine.items import Row
+from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET, NFTABLES
+from ovnbridge.node.dataplane.tables import Rows
+
+TABLE: Final = "ovnbridge"
+"""Name of our table, of family inet."""
+
+_KIND: Final = {NFT_SET: "set", NFT_MAP: "map", NFT_CHAIN: "chain"}
+_COMMENT: Final = re.compile(r'\s+comment "([^"]*)"$')
+_DIGEST: Final = re.compile(r"#([0-9a-f]{10})$")
+_WORD: Final = re.compile(r"[A-Za-z][\w.-]*")
+
+
+class NftError(Exception):
+    """nft refused a transaction; the message is nft's."""
+
+
+class Nftables:
+    """See the module's docstring; a `Facility`."""
+
+    tables: Final = NFTABLES
+
+    def __init__(self, *, program: str = "nft") -> None:
+        self._program = program
+        self.own: dict[int, None] = {}
+        """Process ids of our last transactions, by which the kernel names them in its notifications."""
+        self.transactions = 0
+        """Counts what was written."""
+
+    async def read(self, desired: DesiredStore) -> Rows:
+        """All rows of our table. Raises NftError, OSError."""
+        code, output, error = await self._run(["-j", "list", "table", "inet", TABLE])
+        if code:
+            if "No such file" in error:
+                return {}
+            raise NftError(error.strip())
+        return rows_of(msgspec.json.decode(output)["nftables"], texts_of(desired))
+
+    async def elements(self, name: str) -> list[Any]:
+        """Elements of a set as nft's JSON has them, counters included. Raises OSError."""
+        _, output, _ = await self._run(["-j", "list", "set", "inet", TABLE, name])
+        listed = msgspec.json.decode(output)["nftables"] if output else ()
+        return [element for entry in listed if "set" in entry for element in entry["set"].get("elem", ())]
+
+    async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
+        """Make the changes, all or none; if that is refused, each row by itself. Returns what was refused, and why."""
+        try:
+            await self._commit(script(changes, desired))
+        except NftError as error:
+            rows = list(dict.fromkeys((change.table, change.key) for change in changes))
+            if len(rows) == 1:
+                return {rows[0]: str(error)}
+            await self._make_containers(changes)
+            refused: dict[RowKey, str] = {}
+            for part in (rows[: len(rows) // 2], rows[len(rows) // 2 :]):
+                refused |= await self.write([c for c in changes if (c.table, c.key) in part], desired)
+            return refused
+        return {}
+
+    async def _make_containers(self, changes: Sequence[Change]) -> None:
+        """Chains lead to maps and maps to chains: they must be there before what is in them can be tried by itself."""
+        lines = [_container(c.table, f"inet {TABLE} {c.key}", c.columns) for c in changes if isinstance(c, Insert)]
+        for text in dict.fromkeys(("\n".join(lines), *lines)):
+            try:
+                await self._commit(f"add table inet {TABLE}\n{text}")
+            except NftError:
+                continue  # what is bad is refused again, and reported, with its row
+            if text not in lines:
+                return
+
+    async def _commit(self, text: str) -> None:
+        self.transactions += 1
+        code, _, error = await self._run(["-f", "-"], text)
+        if code:
+            raise NftError(" ".join(error.split())[:500])
+
+    async def _run(self, arguments: Sequence[str], text: str = "") -> tuple[int, bytes, str]:
+        process = await asyncio.create_subprocess_exec(
+            self._program,
+            *arguments,
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
+        )
+        self.own[process.pid] = None
+        if len(self.own) > 16:
+            del self.own[next(iter(self.own))]
+        output, error = await process.communicate(text.encode())
+        return process.returncode or 0, output, error.decode(errors="replace")
+
+
+# ---- writing
+
+
+def script(changes: Sequence[Change], desired: DesiredStore) -> str:
+    """What nft is to do, in an order that is valid at each line."""
+    if any(_redefines(change) for change in changes):
+        return "\n".join([f"add table inet {TABLE}", f"delete table inet {TABLE}", *_lines(_everything(desired))])
+    return "\n".join(_lines(changes))
+
+
+def _redefines(change: Change) -> bool:
+    """Whether something must be made anew that others refer to: then the whole table is, in the same transaction."""
+    return isinstance(change, Update) and bool({"definition", "hook"} & change.columns.keys())
+
+
+def _everything(desired: DesiredStore) -> Iterator[Change]:
+    for table, key in desired.row_keys():
+        row = desired.row(table, key) if table in NFTABLES else None
+        if row is None:
+            continue
+        columns = dict(row.columns)
+        for column, values in desired.members(table, key).items():
+            if table == NFT_MAP:
+                columns[column] = {str(value): values.first(value) or "" for value in values}
+            else:
+                columns[column] = frozenset(values)
+        yield Insert(table, key, "", columns, None, "")
+
+
+def _lines(changes: Iterable[Change]) -> Iterator[str]:
+    """Containers first, then elements that go, rules, elements that come; then containers that go.
+
+    A map goes before the chains that it leads to, and both when no rule speaks of them any more.
+    """
+    steps: list[list[str]] = [[f"add table inet {TABLE}"], [], [], [], [], [], []]
+    for change in changes:
+        name = f"inet {TABLE} {change.key}"
+        if isinstance(change, Delete):
+            if change.table == NFT_CHAIN:
+                steps[3].append(f"flush chain {name}")
+                steps[6].append(f"delete chain {name}")
+            else:
+                steps[5].append(f"delete {_KIND[change.table]} {name}")
+        elif isinstance(change, Mutate):
+            if change.remove:
+                steps[2].append(f"delete element {name} {{ {', '.join(sorted(map(str, change.remove)))} }}")
+            if change.add:
+                steps[4].append(_elements(name, change.add))
+        else:
+            if isinstance(change, Insert):
+                steps[1].append(_container(change.table, name, change.columns))
+            if "rules" in change.columns:
+                steps[3].append(f"flush chain {name}")
+                rules = str(change.columns["rules"] or "").splitlines()
+                steps[3].extend(f"add rule {name} {signed(rule)}" for rule in rules)
+            if elements := change.columns.get("elements"):
+                steps[4].append(_elements(name, elements))  # type: ignore[arg-type]
+    return (line for step in steps for line in step)
+
+
+def _container(table: str, name: str, columns: Mapping[str, Any]) -> str:
+    if table != NFT_CHAIN:
+        definition = columns["definition"]
+        return f'add {_KIND[table]} {name} {{ {definition} comment "#{digest(definition)}"; }}'
+    if not columns.get("hook"):
+        return f"add chain {name}"
+    kind, hook, priority = columns["hook"].split()
+    return f"add chain {name} {{ type {kind} hook {hook} priority {priority}; policy accept; }}"
+
+
+def _elements(name: str, elements: Iterable[Any]) -> str:
+    if isinstance(elements, Mapping):
+        texts = [f"{value} : {data}" for value, data in sorted(elements.items())]
+    else:
+        texts = sorted(map(str, elements))
+    return f"add element {name} {{ {', '.join(texts)} }}"
+
+
+def digest(text: str) -> str:
+    """What stands for a text in a comment."""
+    return hashlib.blake2b(text.encode(), digest_size=5).hexdigest()
+
+
+def signed(rule: str) -> str:
+    """A rule with its digest at the end of its comment."""
+    found = _COMMENT.search(rule)
+    words = f"{found[1]} " if found else ""
+    return f'{_COMMENT.sub("", rule)} comment "{words}#{digest(rule)}"'
+
+
+# ---- reading
+
+
+def texts_of(desired: DesiredStore) -> dict[str, str]:
+    """All texts that are wanted, by digest."""
+    found: dict[str, str] = {}
+    for table, key in desired.row_keys():
+        row: Row | None = desired.row(table, key) if table in NFTABLES else None
+        if row is not None:
+            texts = [str(row.columns.get("definition") or ""), *str(row.columns.get("rules") or "").splitlines()]
+            found.update({digest(text): text for text in texts if text})
+    return found
+
+
+def rows_of(listing: Iterable[Mapping[str, Any]], texts: Mapping[str, str]) -> Rows:
+    """Rows from nft's JSON; a rule or definition that nobody wants is described by its digest or as unknown."""
+    rows: Rows = {}
+    rules: dict[str, list[str]] = {}
+
+    def text(thing: Mapping[str, Any]) -> str:
+        found = _DIGEST.search(str(thing.get("comment", "")))
+        return texts.get(found[1], f"#{found[1]}") if found else "unknown"
+
+    for entry in listing:
+        if (chain := entry.get("chain")) is not None:
+            hook = f"{chain['type']} {chain['hook']} {chain['prio']}" if "hook" in chain else ""
+            rows[NFT_CHAIN, chain["name"]] = {"hook": hook, "rules": ""}
+        elif (rule := entry.get("rule")) is not None:
+            rules.setdefault(rule["chain"], []).append(text(rule))
+        elif (found := entry.get("set")) is not None:
+            elements = frozenset(element_of(element) for element in found.get("elem", ()))
+            rows[NFT_SET, found["name"]] = {"definition": text(found), "elements": elements}
+        elif (found := entry.get("map")) is not None:
+            entries = {element_of(value): element_of(data) for value, data in found.get("elem", ())}
+            rows[NFT_MAP, found["name"]] = {"definition": text(found), "elements": entries}
+    for name, texts_ in rules.items():
+        rows[NFT_CHAIN, name]["rules"] = "\n".join(texts_)
+    return rows
+
+
+def element_of(value: Any) -> str:
+    """An element or its data as text, the way `node/compile/rows.py` writes it."""
+    if not isinstance(value, dict):
+        return str(value)
+    ((kind, inner),) = value.items()
+    if kind == "elem":
+        return element_of(inner["val"])
+    if kind == "concat":
+        return " . ".join(element_of(part) for part in inner)
+    if kind == "prefix":
+        return f"{element_of(inner['addr'])}/{inner['len']}"
+    if kind == "range":
+        return "-".join(element_of(end) for end in inner)
+    return f"{kind} {inner['target']}" if inner else str(kind)

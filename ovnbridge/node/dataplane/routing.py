@@ -1,0 +1,139 @@
+"""Links, routes and ip rules: reads those that may be ours, and writes changes through netlink.
+
+Fed by `keeper` with the differ's changes, links first. In the main table only routes over `ovn0` are
+rows; in other tables, all routes. They are read anew before each comparison: there are few, and an administrator's own
+route to the same place counts as present.
+"""
+
+from __future__ import annotations
+
+import errno
+import ipaddress
+import os
+import socket
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from pyroute2.netlink.rtnl import RTM_NEWROUTE, RTM_NEWRULE
+
+from ovnbridge.engine.desired import DesiredStore, RowKey
+from ovnbridge.engine.diff import Change, Delete, Insert, Update
+from ovnbridge.model.kernel import LINK, ROUTE, RULE
+from ovnbridge.node.dataplane.tables import Rows, wanted_rows
+from ovnbridge.node.linux import links, netlink
+from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.linux.netlink import MAIN_TABLE, Netlink
+from ovnbridge.node.names import NODE_INTERFACE
+
+_UNICAST: Final = 1
+_DEFAULT_METRIC_V6: Final = 1024
+_OTHERS: Final = frozenset({253, 255})  # default, local
+_FAMILIES: Final = (socket.AF_INET, socket.AF_INET6)
+_MISSING: Final = frozenset({errno.ESRCH, errno.ENOENT, errno.ENODEV})
+
+
+class Routing:
+    """See the module's docstring; a `Facility`."""
+
+    tables: Final = frozenset({LINK, ROUTE, RULE})
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+
+    async def read(self, desired: DesiredStore) -> Rows:
+        """All rows. Raises OSError."""
+        return await self._kernel.run(_read, wanted_rows(desired, ROUTE), wanted_rows(desired, LINK))
+
+    async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
+        """Make the changes one after the other. Returns what was refused, and why."""
+        return await self._kernel.run(_write, changes, desired)
+
+
+def _read(wanted: Mapping[Any, Mapping[str, Any]], wanted_links: Iterable[Any]) -> Rows:
+    names = dict(socket.if_nameindex())
+    rows: Rows = {}
+    elsewhere: Rows = {}
+    with Netlink() as sock:
+        rows |= {(LINK, name): found for name in wanted_links if (found := links.read(sock, name))}
+        for family in _FAMILIES:
+            for message in sock.dump(netlink.get_routes(family), reply=RTM_NEWROUTE, keep=_may_concern):
+                prefix = _prefix(message, "RTA_DST", "dst_len")
+                table = message.get_attr("RTA_TABLE") or message["table"]
+                columns = _route(message, table)
+                if ipaddress.ip_network(prefix).is_link_local:
+                    continue
+                if table != MAIN_TABLE or names.get(message.get_attr("RTA_OIF")) == NODE_INTERFACE:
+                    rows[ROUTE, (table, prefix)] = columns
+                elif (row := wanted.get((table, prefix))) is not None and row["source"] == columns["source"]:
+                    elsewhere[ROUTE, (table, prefix)] = dict(row)
+            for message in sock.dump(netlink.get_rules(family), reply=RTM_NEWRULE):
+                mark = message.get_attr("FRA_FWMARK") or 0
+                if mark or message.get_attr("FRA_SRC"):
+                    table = message.get_attr("FRA_TABLE") or message["table"]
+                    key = (message.get_attr("FRA_PRIORITY") or 0, _prefix(message, "FRA_SRC", "src_len"), table)
+                    rows[RULE, key] = {"protocol": message.get_attr("FRA_PROTOCOL") or 0, "mark": mark}
+    return elsewhere | rows
+
+
+def _may_concern(payload: bytes) -> bool:
+    return payload[7] == _UNICAST and payload[4] not in _OTHERS
+
+
+def _prefix(message: Any, attribute: str, length: str) -> str:
+    default = "::" if message["family"] == socket.AF_INET6 else "0.0.0.0"
+    return f"{message.get_attr(attribute) or default}/{message[length]}"
+
+
+def _route(message: Any, table: int) -> dict[str, Any]:
+    """IPv6 routes come back with the kernel's default metric."""
+    metric = message.get_attr("RTA_PRIORITY") or 0
+    return {
+        "table": table,
+        "gateway": message.get_attr("RTA_GATEWAY") or "",
+        "source": message.get_attr("RTA_PREFSRC") or "",
+        "scope": message["scope"],
+        "protocol": message["proto"],
+        "metric": 0 if message["family"] == socket.AF_INET6 and metric == _DEFAULT_METRIC_V6 else metric,
+    }
+
+
+def _write(changes: Sequence[Change], desired: DesiredStore) -> dict[RowKey, str]:
+    refused: dict[RowKey, str] = {}
+    with Netlink() as sock:
+        index = {name: number for number, name in socket.if_nameindex()}.get(NODE_INTERFACE, 0)
+        for change in changes:
+            at = change.table, change.key
+            row = desired.row(*at)
+            if change.table == LINK:
+                try:
+                    if row is not None and isinstance(change, Update):
+                        links.write(sock, change, row.columns)
+                except OSError as error:
+                    refused[at] = str(error)
+                continue
+            codes = sock.attempt(list(_requests(change, dict(row.columns) if row else {}, index)))
+            code = codes[-1] if codes else errno.ENODEV
+            if code and not (isinstance(change, Delete) and code in _MISSING):
+                refused[at] = os.strerror(code)
+    return refused
+
+
+def _requests(change: Change, columns: Mapping[str, Any], link: int) -> Iterable[Any]:
+    """Requests of which the last one must succeed; none while `ovn0` does not exist."""
+    assert isinstance(change.key, tuple)
+    if change.table == RULE:
+        priority, source, table = int(change.key[0]), str(change.key[1]), int(change.key[2])
+        if not isinstance(change, Insert):
+            yield netlink.delete_rule(source, table=table, priority=priority)
+        if not isinstance(change, Delete):
+            yield netlink.new_rule(source, table=table, priority=priority, **columns)
+        return
+    table, prefix = int(change.key[0]), str(change.key[1])
+    if table != MAIN_TABLE:
+        link = 0
+    elif not link:
+        return
+    if isinstance(change, Delete):
+        yield netlink.delete_route(link, prefix, table=table)
+    else:
+        yield netlink.replace_route(link, prefix, **columns)

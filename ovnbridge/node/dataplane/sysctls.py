@@ -1,0 +1,64 @@
+"""Network settings of the kernel as rows. Fed by `keeper` with changes of `Sysctl` rows, whose key is sysctl's name."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from ovnbridge.engine.desired import DesiredStore, RowKey
+from ovnbridge.engine.diff import Change
+from ovnbridge.model.kernel import SYSCTL
+from ovnbridge.model.ovn import Key
+from ovnbridge.node.dataplane.tables import Rows, wanted_rows
+from ovnbridge.node.linux import netlink
+from ovnbridge.node.names import NODE_INTERFACE
+
+NOTIFICATIONS: Final = 1 << 23 | 1 << 24
+"""The kernel's groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF."""
+_ALL_LINKS: Final = -1
+
+
+class Sysctls:
+    """See the module's docstring; a `Facility`."""
+
+    tables: Final = frozenset({SYSCTL})
+
+    async def read(self, desired: DesiredStore) -> Rows:
+        """The wanted settings that this kernel has. Raises OSError."""
+        rows: Rows = {}
+        for name in wanted_rows(desired, SYSCTL):
+            with suppress(FileNotFoundError):
+                rows[SYSCTL, name] = {"value": _path(name).read_text().strip()}
+        return rows
+
+    async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
+        """Set them. Returns what was refused, and why."""
+        refused = {}
+        for change in changes:
+            if row := desired.row(SYSCTL, change.key):
+                try:
+                    _path(change.key).write_text(str(row.columns["value"]))
+                except OSError as error:
+                    refused[SYSCTL, change.key] = str(error)
+        return refused
+
+
+def of_all_links(data: bytes) -> bool:
+    """Whether notifications are about the whole node, not about one link. Their first attribute is the link's index."""
+    return any(netlink.index_in(payload, 8) == _ALL_LINKS for _, _, _, payload in netlink.split(data))
+
+
+def of_node(data: bytes) -> bool:
+    """Whether notifications are about the whole node or about `ovn0`."""
+    with suppress(OSError):  # there is no such link yet
+        index = socket.if_nametoindex(NODE_INTERFACE)
+        if any(netlink.index_in(payload, 8) == index for _, _, _, payload in netlink.split(data)):
+            return True
+    return of_all_links(data)
+
+
+def _path(name: Key) -> Path:
+    return Path("/proc/sys", *str(name).split("."))

@@ -1,0 +1,1 @@
+"""Encrypted tunnels: strongSwan and the node's keys."""

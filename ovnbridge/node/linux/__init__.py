@@ -1,0 +1,1 @@
+"""Blocking system calls: netlink, network namespaces and raw packets."""

@@ -1,0 +1,314 @@
+"""Moves addresses, routes and permanent neighbours from one link of this machine to another. Blocking.
+
+Nothing is removed before its copy is there, so that a run that was killed anywhere is repeated to the same end. What
+the kernel has told is sent back to it with another link's index: nothing of a route is lost that we do not know.
+
+A floating address does not move. kube-vip or keepalived will delete it from the link where they added it, so it stays
+there, and the other link has a copy for as long as it does.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import ipaddress
+import struct
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any, Final, TypeAlias
+
+from pyroute2.netlink import NLM_F_APPEND, NLM_F_CREATE
+from pyroute2.netlink.rtnl import (
+    RTM_DELADDR,
+    RTM_DELNEIGH,
+    RTM_DELROUTE,
+    RTM_NEWADDR,
+    RTM_NEWNEIGH,
+    RTM_NEWROUTE,
+)
+
+from ovnbridge.node.linux import netlink
+from ovnbridge.node.linux.netlink import Netlink, NetlinkError
+
+_HEADER: Final = struct.Struct("=IHHII")
+_INDEX: Final = 4
+"""Offset of the link's index in messages about addresses and neighbours."""
+_ADDRESS_HEADER, _ROUTE_HEADER, _NEIGHBOUR_HEADER = 8, 12, 12
+_IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_FLAGS, _IFA_PRIORITY = 1, 2, 4, 8, 9
+_PERMANENT: Final = 0x80
+_NO_PREFIX_ROUTE: Final = 0x200
+_COPY_METRIC: Final = struct.pack("=I", 1079)
+"""The metric that marks an address as the copy of a floating one."""
+_RTA_OIF, _RTA_MULTIPATH, _RTA_CACHEINFO, _RTA_NEXTHOP = 4, 9, 12, 30
+_NDA_CACHEINFO, _NDA_PROBES = 3, 4
+_BY_KERNEL: Final = 2
+"""Protocol of routes that come and go with an address."""
+_ON_LINK: Final = 4
+_INET6: Final = 10
+_FAMILIES: Final = (2, _INET6)
+_REMOVAL: Final = {RTM_NEWADDR: RTM_DELADDR, RTM_NEWROUTE: RTM_DELROUTE, RTM_NEWNEIGH: RTM_DELNEIGH}
+_GONE: Final = (errno.ESRCH, errno.EADDRNOTAVAIL, errno.ENOENT)
+
+Things: TypeAlias = list[tuple[int, bytes]]
+"""Kind and payload of the messages that tell of addresses, routes and neighbours."""
+_Prefix: TypeAlias = ipaddress.IPv4Interface | ipaddress.IPv6Interface
+
+
+class _Message(dict[str, Any]):
+    """A request in the form that `Netlink` sends, with a payload that is ready."""
+
+    data: bytes
+
+    def __init__(self, kind: int, payload: bytes, *, flags: int = 0) -> None:
+        super().__init__(header={"type": kind, "flags": flags, "sequence_number": 0}, attrs=[])
+        self._payload = payload
+
+    def encode(self) -> None:
+        header = self["header"]
+        size = _HEADER.size + len(self._payload)
+        self.data = _HEADER.pack(size, header["type"], header["flags"], header["sequence_number"], 0) + self._payload
+
+
+def move(source: int, target: int) -> int:
+    """Move everything from a link to another, by index; returns how many things. Raises NetlinkError, all undone."""
+    with Netlink() as sock:
+        return _move(sock, source, target, _read(sock, source))
+
+
+def move_to_bridge(interface: int, bridge: int) -> int:
+    """Like `move`, but floating addresses stay on the interface, and the bridge gets or loses their copies."""
+    with Netlink() as sock:
+        addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
+        floating = _floating(addresses, interface, bridge)
+        wanted = {_prefix(payload): (RTM_NEWADDR, _address(payload, 0, bridge, copy=True)) for payload in floating}
+        have = {_prefix(p): (RTM_NEWADDR, p) for p in addresses if _index(p) == bridge and _is_copy(p)}
+        _remove(sock, [thing for prefix, thing in have.items() if prefix not in wanted])
+        added = [thing for prefix, thing in wanted.items() if prefix not in have]
+        _create(sock, added)
+        return len(added) + _move(sock, interface, bridge, _read(sock, interface, without=floating))
+
+
+def snapshot(*links: int) -> Things:
+    """Everything that `move` would take from these links."""
+    with Netlink() as sock:
+        return list(dict.fromkeys(thing for link in links for thing in _copies(_read(sock, link), link, 0)))
+
+
+def carried(bridge: int, interface: int) -> Things:
+    """What the bridge has after `move_to_bridge`, without the copies of floating addresses."""
+    with Netlink() as sock:
+        floating = _floating(_dump(sock, netlink.get_addresses(), RTM_NEWADDR), interface, bridge)
+        found = (_copies(_read(sock, link, without=floating), link, 0) for link in (bridge, interface))
+        return list(dict.fromkeys(thing for things in found for thing in things))
+
+
+def leased(link: int) -> list[str]:
+    """Return the link's addresses that have a lifetime (DHCP, SLAAC). `move` makes them permanent."""
+    with Netlink() as sock:
+        payloads = [p for p in _dump(sock, netlink.get_addresses(), RTM_NEWADDR) if _moves(p, link)]
+    return [str(_prefix(payload).ip) for payload in payloads if not payload[2] & _PERMANENT]
+
+
+def restore(link: int, things: Things) -> None:
+    """Give a link what another one had. Raises NetlinkError."""
+    with Netlink() as sock:
+        _create(sock, _copies(things, 0, link))
+
+
+def _move(sock: Netlink, source: int, target: int, found: Things) -> int:
+    if not found:
+        return 0
+    originals, copies = _copies(found, source, source), _copies(found, source, target)
+    before = set(_copies(_read(sock, target), target, target))
+    try:
+        _create(sock, copies)
+        _remove(sock, originals)
+    except NetlinkError:
+        with contextlib.suppress(NetlinkError):  # the kernel tries every request, whichever fail
+            _create(sock, originals)
+        with contextlib.suppress(NetlinkError):
+            _remove(sock, [thing for thing in copies if thing not in before])
+        raise
+    return len(found)
+
+
+def _floating(addresses: list[bytes], interface: int, bridge: int) -> list[bytes]:
+    """The permanent addresses that another program has added to the interface beside the host's own.
+
+    These are single addresses (/32, /128) beside a subnet of their family, and new addresses of a subnet that has
+    moved to the bridge.
+    """
+    here = {_prefix(payload): payload for payload in addresses if _moves(payload, interface)}
+    there = {_prefix(payload) for payload in addresses if _moves(payload, bridge)}
+    families = {one.version for one in (*here, *there) if one.network.num_addresses > 1}
+    moved = {one.network for one in there} - {one.network for one in there if one in here}
+
+    def floats(one: _Prefix) -> bool:
+        return one.version in families if one.network.num_addresses == 1 else one.network in moved
+
+    return [payload for one, payload in here.items() if payload[2] & _PERMANENT and one not in there and floats(one)]
+
+
+def _remove(sock: Netlink, things: Things) -> None:
+    sock.apply([_Message(_REMOVAL[kind], payload) for kind, payload in reversed(things)], tolerate=_GONE)
+
+
+def _create(sock: Netlink, things: Things) -> None:
+    append = {RTM_NEWROUTE: NLM_F_APPEND}  # beside the one that is there, and never in its place
+    requests = [_Message(kind, payload, flags=NLM_F_CREATE | append.get(kind, 0)) for kind, payload in things]
+    sock.apply(requests, tolerate=(errno.EEXIST,))
+
+
+def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
+    """Addresses, then routes, then neighbours of a link. `without` are payloads of addresses to leave out."""
+    left_out = set(map(_prefix, without))
+    addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
+    addresses = [payload for payload in addresses if _moves(payload, link) and _prefix(payload) not in left_out]
+    routes = [
+        payload
+        for family in _FAMILIES
+        for route in _dump(sock, netlink.get_routes(family), RTM_NEWROUTE)
+        for payload in _separate_hops(route)
+        if payload[4] != netlink.LOCAL_TABLE and payload[5] != _BY_KERNEL and _leads_to(payload, link)
+    ]
+    neighbours = [
+        payload
+        for family in _FAMILIES
+        for payload in _dump(sock, netlink.get_neighbours(family), RTM_NEWNEIGH)
+        if _index(payload) == link and struct.unpack_from("=H", payload, 8)[0] == netlink.NUD_PERMANENT
+    ]
+    # Routes over gateways need the routes to these: the narrowest scope has the highest number.
+    routes.sort(key=lambda payload: -payload[6])
+    return [
+        *((RTM_NEWADDR, payload) for payload in addresses),
+        *((RTM_NEWROUTE, payload) for payload in routes),
+        *((RTM_NEWNEIGH, payload) for payload in neighbours),
+    ]
+
+
+def _copies(things: Things, source: int, target: int) -> Things:
+    """The same things of another link."""
+    return [(kind, _COPY[kind](payload, source, target)) for kind, payload in things]
+
+
+def _dump(sock: Netlink, request: Any, reply: int) -> list[bytes]:
+    """Payloads as they came. A dump that is repeated, because something changed, gives the same ones again."""
+    found: dict[bytes, None] = {}
+
+    def keep(payload: bytes) -> bool:
+        found[payload] = None
+        return False
+
+    sock.dump(request, reply=reply, keep=keep)
+    return list(found)
+
+
+def _index(payload: bytes) -> int:
+    return int(struct.unpack_from("=i", payload, _INDEX)[0])
+
+
+def _moves(payload: bytes, link: int) -> bool:
+    """Whether an address is on the link, and is neither a copy nor the IPv6 address that each link has of its own."""
+    if _index(payload) != link or _is_copy(payload):
+        return False
+    return payload[0] != _INET6 or not _prefix(payload).ip.is_link_local
+
+
+def _prefix(payload: bytes) -> _Prefix:
+    found = dict(_attributes(payload, _ADDRESS_HEADER))
+    return ipaddress.ip_interface((found.get(_IFA_LOCAL) or found[_IFA_ADDRESS], payload[1]))
+
+
+def _is_copy(payload: bytes) -> bool:
+    return dict(_attributes(payload, _ADDRESS_HEADER)).get(_IFA_PRIORITY) == _COPY_METRIC
+
+
+def _address(payload: bytes, _source: int, link: int, *, copy: bool = False) -> bytes:
+    """An address without label and lifetime; it is in use already, so nobody needs to be asked for it."""
+    kept = (_IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_PRIORITY)
+    found = dict(_attributes(payload, _ADDRESS_HEADER))
+    flags = struct.unpack("=I", found.get(_IFA_FLAGS, bytes(4)))[0] & _NO_PREFIX_ROUTE
+    if copy:
+        found[_IFA_PRIORITY], flags = _COPY_METRIC, _NO_PREFIX_ROUTE
+    if payload[0] == _INET6:
+        flags |= netlink.IFA_F_NODAD
+    header = struct.pack("=BBBBi", payload[0], payload[1], 0, payload[3], link)
+    attributes = [(kind, value) for kind, value in found.items() if kind in kept]
+    return header + _encoded([*attributes, (_IFA_FLAGS, struct.pack("=I", flags))])
+
+
+def _separate_hops(payload: bytes) -> Iterator[bytes]:
+    """An IPv6 route with several next hops as one route for each, which is how the kernel adds and deletes them."""
+    attributes = dict(_attributes(payload, _ROUTE_HEADER)) if payload[0] == _INET6 else {}
+    hops = attributes.pop(_RTA_MULTIPATH, b"")
+    if not hops:
+        yield payload
+    for offset, _ in _hops(hops):
+        hop = hops[offset : offset + struct.unpack_from("=H", hops, offset)[0]]
+        yield payload[:_ROUTE_HEADER] + _encoded([*attributes.items(), (_RTA_MULTIPATH, hop)])
+
+
+def _leads_to(payload: bytes, link: int) -> bool:
+    for kind, value in _attributes(payload, _ROUTE_HEADER):
+        if kind == _RTA_OIF and struct.unpack("=i", value)[0] == link:
+            return True
+        if kind == _RTA_MULTIPATH and link in {hop for _, hop in _hops(value)}:
+            return True
+    return False
+
+
+def _route(payload: bytes, source: int, target: int) -> bytes:
+    """A route with `target` wherever `source` stands."""
+    flags = struct.unpack_from("=I", payload, 8)[0] & _ON_LINK
+    attributes = []
+    for kind, value in _attributes(payload, _ROUTE_HEADER):
+        if kind == _RTA_OIF:
+            value = struct.pack("=i", target) if struct.unpack("=i", value)[0] == source else value
+        elif kind == _RTA_MULTIPATH:
+            hops = bytearray(value)
+            for offset, link in _hops(value):
+                hops[offset + 2] &= _ON_LINK
+                struct.pack_into("=i", hops, offset + 4, target if link == source else link)
+            value = bytes(hops)
+        if kind not in (_RTA_CACHEINFO, _RTA_NEXTHOP):
+            attributes.append((kind, value))
+    return payload[:8] + struct.pack("=I", flags) + _encoded(attributes)
+
+
+def _hops(value: bytes) -> Iterator[tuple[int, int]]:
+    """Offset and link of each next hop (struct rtnexthop)."""
+    offset = 0
+    while offset + 8 <= len(value):
+        length, _, _, link = struct.unpack_from("=HBBi", value, offset)
+        if length < 8:
+            return
+        yield offset, link
+        offset += (length + 3) & ~3
+
+
+def _neighbour(payload: bytes, _source: int, link: int) -> bytes:
+    """A neighbour without what the kernel counts."""
+    attributes = _attributes(payload, _NEIGHBOUR_HEADER)
+    kept = [(kind, value) for kind, value in attributes if kind not in (_NDA_CACHEINFO, _NDA_PROBES)]
+    return payload[:_INDEX] + struct.pack("=i", link) + payload[8:_NEIGHBOUR_HEADER] + _encoded(kept)
+
+
+def _attributes(payload: bytes, offset: int) -> Iterator[tuple[int, bytes]]:
+    while offset + 4 <= len(payload):
+        length, kind = struct.unpack_from("=HH", payload, offset)
+        if length < 4:
+            return
+        yield kind, payload[offset + 4 : offset + length]
+        offset += (length + 3) & ~3
+
+
+def _encoded(attributes: list[tuple[int, bytes]]) -> bytes:
+    return b"".join(
+        struct.pack("=HH", 4 + len(value), kind) + value + bytes(-len(value) % 4) for kind, value in attributes
+    )
+
+
+_COPY: Final[Mapping[int, Callable[[bytes, int, int], bytes]]] = {
+    RTM_NEWADDR: _address,
+    RTM_NEWROUTE: _route,
+    RTM_NEWNEIGH: _neighbour,
+}

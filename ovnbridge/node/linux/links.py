@@ -1,0 +1,58 @@
+"""Links that Open vSwitch has made, with their addresses, as rows: `ovn0`, the tunnels' link, the mirror's. Blocking.
+
+`routing` reads and writes them together with the routes, which need them. Only links that a unit speaks of are read.
+"""
+
+from __future__ import annotations
+
+import errno
+import ipaddress
+import socket
+from collections.abc import Mapping
+from typing import Any, Final
+
+from pyroute2.netlink.rtnl import RTM_NEWADDR
+
+from ovnbridge.engine.diff import Update
+from ovnbridge.node.linux import netlink, netns
+from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.veth import read_link
+from ovnbridge.node.plan import link_local
+
+_ATTRIBUTES: Final = {"mac": "address", "mtu": "mtu", "queue_length": "txqlen", "up": "up"}
+"""Columns, and what `netlink.change_link` calls them."""
+
+
+def read(sock: Netlink, name: str) -> dict[str, Any] | None:
+    """The columns of a link, None while it does not exist. Raises OSError."""
+    link = read_link(sock, name)
+    if link is None:
+        return None
+    found = sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda p: netlink.index_in(p) == link.index)
+    addresses = frozenset(map(netlink.address_of, found))
+    local = {text for text in addresses if ipaddress.ip_interface(text).is_link_local}
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
+        return {
+            **{column: getattr(link, column) for column in _ATTRIBUTES},
+            "addresses": addresses - local,
+            "link_local": bool(local),
+            "tx_checksum": netns.tx_checksum(control, name),
+        }
+
+
+def write(sock: Netlink, change: Update, wanted: Mapping[str, Any]) -> None:
+    """Give a link those of the `wanted` columns that differ. Raises OSError."""
+    name, changed = str(change.key), change.columns
+    index = socket.if_nametoindex(name)
+    # The link first: one that is down refuses the routes of IPv6 addresses.
+    requests = [netlink.change_link(index, **{word: wanted[c]}) for c, word in _ATTRIBUTES.items() if c in changed]
+    lacking = [link_local(wanted["mac"])] if "link_local" in changed else []
+    if "addresses" in changed:
+        present = change.before["addresses"]
+        requests += [netlink.delete_address(index, address) for address in sorted(present - wanted["addresses"])]
+        lacking += sorted(wanted["addresses"] - present)
+    requests += [netlink.new_address(index, a, flags=netlink.IFA_F_NODAD if ":" in a else 0) for a in lacking]
+    sock.apply(requests, tolerate=(errno.EEXIST, errno.EADDRNOTAVAIL))
+    if "tx_checksum" in changed:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
+            netns.disable_tx_checksum(control, name)

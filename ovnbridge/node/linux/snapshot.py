@@ -1,0 +1,137 @@
+"""The kernel of this machine, as far as `host` needs it: a snapshot and notifications. Blocking.
+
+Only what matters is decoded: a node has hundreds of pod links, each with a link-local address and routes of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import struct
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import Final
+
+import msgspec
+from pyroute2.netlink.rtnl import (
+    RTM_DELADDR,
+    RTM_DELLINK,
+    RTM_DELROUTE,
+    RTM_DELRULE,
+    RTM_NEWADDR,
+    RTM_NEWLINK,
+    RTM_NEWROUTE,
+    RTM_NEWRULE,
+)
+
+from ovnbridge.node.compile.rows import PROTOCOL
+from ovnbridge.node.linux import netlink
+from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.veth import read_link
+from ovnbridge.node.names import NODE_INTERFACE
+from ovnbridge.node.plan import HostAddress, HostLink
+
+MONITOR_GROUPS: Final = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x40000
+"""Links, and IPv4 and IPv6 addresses, routes and rules."""
+_SOL_NETLINK, _LISTEN_ALL_NSID = 270, 8
+_SCOPE_LINK: Final = 253
+_UNICAST: Final = 1
+_RTA_OIF: Final = 4
+_BOOT: Final = 3  # protocol of routes that no daemon set
+
+
+class HostState(msgspec.Struct, frozen=True, kw_only=True):
+    """This machine's addresses and links.
+
+    Of links without an address, except `ovn0`, only name and index are read.
+    """
+
+    links: Mapping[str, HostLink]
+    addresses: tuple[HostAddress, ...]
+
+    @property
+    def ips(self) -> frozenset[str]:
+        """The bare addresses."""
+        return frozenset(entry.address.partition("/")[0] for entry in self.addresses)
+
+
+def read() -> HostState:
+    """Take a snapshot."""
+    names = dict(socket.if_nameindex())
+    with Netlink() as sock:
+        addresses = tuple(
+            HostAddress(link=names[m["index"]], address=netlink.address_of(m))
+            for m in sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda p: p[3] != _SCOPE_LINK)
+            if m["index"] in names
+        )
+        wanted = {entry.link for entry in addresses} | ({NODE_INTERFACE} & set(names.values()))
+        found = [read_link(sock, name) for name in sorted(wanted)]
+    links = {name: HostLink(name=name, index=index) for index, name in names.items() if name != NODE_INTERFACE}
+    return HostState(links=links | {link.name: link for link in found if link is not None}, addresses=addresses)
+
+
+def _of_main_table(payload: bytes) -> bool:
+    return payload[4] == netlink.MAIN_TABLE and payload[7] == _UNICAST
+
+
+@contextlib.contextmanager
+def watching(
+    concerns: Callable[[bytes], bool], changed: Callable[[], None], groups: int = MONITOR_GROUPS, *, pods: bool = False
+) -> Iterator[None]:
+    """Meanwhile `changed` is called when the kernel notifies something that `concerns` the caller, or when
+    notifications were lost. `pods`: also of the namespaces that hold the other ends of this one's veth pairs."""
+    with Netlink(groups=groups) as monitor:
+        if pods:
+            with contextlib.suppress(PermissionError):  # without CAP_NET_BROADCAST only this one is heard
+                monitor.socket.setsockopt(_SOL_NETLINK, _LISTEN_ALL_NSID, 1)
+        monitor.socket.setblocking(False)
+
+        def read() -> None:
+            while True:
+                try:
+                    data = monitor.socket.recv(1 << 16)
+                except BlockingIOError:
+                    return
+                except OSError:  # ENOBUFS: some were lost
+                    changed()
+                    continue
+                if concerns(data):
+                    changed()
+
+        loop = asyncio.get_running_loop()
+        loop.add_reader(monitor.socket.fileno(), read)
+        try:
+            yield
+        finally:
+            loop.remove_reader(monitor.socket.fileno())
+
+
+def concerns_host(data: bytes, links: Iterable[int], names: Collection[str] = ()) -> bool:
+    """Whether notifications are about links with these indexes or names, our routes, a rule or a global address."""
+    indexes = frozenset(links)
+    for kind, _, _, payload in netlink.split(data):
+        if kind in (RTM_NEWLINK, RTM_DELLINK):
+            if netlink.index_in(payload) in indexes or any(name.encode() + b"\0" in payload for name in names):
+                return True
+        elif kind in (RTM_NEWADDR, RTM_DELADDR):
+            if payload[3] != _SCOPE_LINK:
+                return True
+        elif kind in (RTM_NEWRULE, RTM_DELRULE) or (
+            kind in (RTM_NEWROUTE, RTM_DELROUTE)
+            and (payload[5] == PROTOCOL or (_of_main_table(payload) and _output(payload) in indexes))
+        ):
+            return True
+    return False
+
+
+def _output(payload: bytes) -> int:
+    """RTA_OIF of a route message."""
+    offset = 12
+    while offset + 4 <= len(payload):
+        length, kind = struct.unpack_from("=HH", payload, offset)
+        if kind == _RTA_OIF:
+            return netlink.index_in(payload, offset + 4)
+        if length < 4:
+            break
+        offset += (length + 3) & ~3
+    return 0

@@ -1,0 +1,148 @@
+"""Takes kubelets' probes into custom VPCs from the node to their pods (spec B9).
+
+The rules of `node/compile/probes.py` lead them to a socket on the loopback interface. What arrives there is connected
+to the pod's own address from inside the pod's network namespace: no network is between them, so none must be routed,
+and a pod's policies do not matter, as for all probes. The rules hear from here which ports are open.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import socket
+import struct
+from pathlib import Path
+from typing import Final
+
+from ovnbridge.node.cluster import ClusterView
+from ovnbridge.node.compile import probes
+from ovnbridge.node.compile.probes import LISTENING, Target
+from ovnbridge.node.dataplane.machine import Machine
+from ovnbridge.node.linux import netns
+from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.ovs import LocalSwitch
+from ovnbridge.observe.log import logger
+
+log = logger(__name__)
+
+_ORIGINAL_DESTINATION: Final = 80
+_CONNECT_SECONDS: Final = 5.0
+_LOOK_SECONDS: Final = (0.2, 1.0)
+"""Between looks for open ports: while one is closed that is waited for, and otherwise."""
+_LISTENS: Final = "0A"
+
+
+class ProbeRelay:
+    """See the module's docstring."""
+
+    def __init__(
+        self, *, cluster: ClusterView, machine: Machine, switch: LocalSwitch, kernel: Kernel, port: int
+    ) -> None:
+        self._cluster = cluster
+        self._machine = machine
+        self._switch = switch
+        self._kernel = kernel
+        self._port = port
+
+    async def run(self) -> None:
+        """Serve until cancelled."""
+        if not self._port:
+            return
+        await self._cluster.listed.wait()
+        async with contextlib.AsyncExitStack() as stack:
+            for host in ("127.0.0.1", "::1"):
+                try:
+                    server = await asyncio.start_server(self._accepted, host, self._port)
+                except OSError as error:
+                    log.warning("probes not served", address=host, port=self._port, error=error)
+                else:
+                    await stack.enter_async_context(server)
+            await self._look_for_open_ports()
+
+    # ---- connections
+
+    async def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Join the prober with its pod; who cannot be reached is reported as a reset."""
+        accepted = writer.get_extra_info("socket")
+        try:
+            async with asyncio.timeout(_CONNECT_SECONDS):
+                address, port = _destination(accepted)
+                path = self._namespace(address)
+                inner = await self._kernel.run(netns.open_socket, path, address, socket.SOCK_STREAM)
+                await asyncio.get_running_loop().sock_connect(inner, (address, port))
+                from_pod, to_pod = await asyncio.open_connection(sock=inner)
+        except (OSError, TimeoutError, netns.NamespaceGone):
+            accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            writer.close()
+            return
+        await asyncio.gather(_copy(reader, to_pod), _copy(from_pod, writer))
+
+    def _namespace(self, address: str) -> str:
+        """Of the pod with this address that is probed. Raises ConnectionRefusedError when there is none."""
+        for key in self._cluster.pods:
+            if any(target.address == address for target in self._machine.ask(probes.targets, key)):
+                namespace = key.partition("/")[0]
+                for row in self._switch.interfaces():
+                    ids = row["external_ids"]
+                    if ids.get("pod_namespace") == namespace and address in ids.get("ip", "").split(","):
+                        return str(ids.get("pod_netns", ""))
+        raise ConnectionRefusedError(f"no pod with address {address} is probed")
+
+    # ---- open ports
+
+    async def _look_for_open_ports(self) -> None:
+        wake = asyncio.Event()
+        self._cluster.subscribe(lambda _plural, _key: wake.set())
+        while True:
+            wake.clear()
+            wanted = self._machine.ask(probes.waiting)
+            found = {target.key for target in wanted if await self._listens(target)}
+            if self._machine.world.replace(LISTENING, dict.fromkeys(found, True)):
+                self._machine.wake()
+            if wanted:
+                await asyncio.sleep(_LOOK_SECONDS[len(found) == len(wanted)])
+            else:
+                await wake.wait()
+
+    async def _listens(self, target: Target) -> bool:
+        try:
+            sockets = await self._kernel.run(_listening, self._namespace(target.address))
+        except (OSError, netns.NamespaceGone):
+            return False
+        return not sockets.isdisjoint({("", target.port), (target.address, target.port)})
+
+
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Everything, then the end."""
+    with contextlib.suppress(OSError):
+        while data := await reader.read(1 << 16):
+            writer.write(data)
+            await writer.drain()
+        writer.write_eof()
+        return
+    writer.close()
+
+
+def _destination(accepted: socket.socket) -> tuple[str, int]:
+    """Where the prober wanted to go, before our rules led it here."""
+    if accepted.family == socket.AF_INET6:
+        data = accepted.getsockopt(socket.IPPROTO_IPV6, _ORIGINAL_DESTINATION, 28)
+        return socket.inet_ntop(socket.AF_INET6, data[8:24]), struct.unpack_from("!H", data, 2)[0]
+    data = accepted.getsockopt(socket.SOL_IP, _ORIGINAL_DESTINATION, 16)
+    return socket.inet_ntoa(data[4:8]), struct.unpack_from("!H", data, 2)[0]
+
+
+def _listening(path: str) -> set[tuple[str, int]]:
+    """Address ("" for all) and port of each socket that listens in a namespace. Raises NamespaceGone, OSError."""
+    found = set()
+    with netns.entered(path):
+        texts = [Path(f"/proc/thread-self/net/{name}").read_text() for name in ("tcp", "tcp6")]
+    for line in (line for text in texts for line in text.splitlines()[1:]):
+        fields = line.split()
+        if fields[3] == _LISTENS:
+            raw, _, port = fields[1].partition(":")
+            words = struct.unpack(f">{len(raw) // 8}I", bytes.fromhex(raw))
+            address = ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
+            found.add(("" if address.is_unspecified else str(address), int(port, 16)))
+    return found

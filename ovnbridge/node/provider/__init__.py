@@ -1,0 +1,1 @@
+"""Provider networks: the bridge and the physical interface of each."""

@@ -1,0 +1,80 @@
+"""Parses a pod's rate and netem annotations for one interface (spec node B11). Pure.
+
+`shaping/pods` asks for it. Values are kept as text under the annotation's short name: so they are noted on the
+interface, and so a value that cannot be read leaves the one of before in force.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from ovnbridge.model.mirror import tunnel
+from ovnbridge.model.names import annotation
+from ovnbridge.model.shared_rate import MEGABIT
+from ovnbridge.node.compile.limits import own_rate
+from ovnbridge.node.linux.tc import Disturbance, Rate, Shape
+
+_LARGEST: Final[Mapping[str, int]] = {
+    "ingress_rate": 34_000,
+    "egress_rate": 34_000,
+    "ingress_burst": 34_000,
+    "egress_burst": 34_000,
+    "latency": 60_000,
+    "jitter": 60_000,
+    "limit": 1_000_000,
+    "loss": 100,
+}
+_UNITS: Final = {"latency": "milliseconds", "jitter": "milliseconds", "limit": "packets", "loss": "per cent"}
+_MIRROR: Final = "mirror"
+_ENDINGS: Final = tuple(annotation(name, "") for name in (*_LARGEST, _MIRROR))
+
+
+def asked(notes: Mapping[str, str]) -> dict[str, str]:
+    """The annotations that are about traffic, of all interfaces."""
+    return {key: text for key, text in notes.items() if key.endswith(_ENDINGS)}
+
+
+def values(notes: Mapping[str, str], provider: str, before: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
+    """Settings of an interface by name, and what is wrong with annotations; there, the setting of `before` stays."""
+    found, problems = {}, []
+    for name, most in _LARGEST.items():
+        key = annotation(name, provider)
+        text = notes.get(key, "").strip()
+        if text and not _readable(name, text, most):
+            kind = "a number" if name == "loss" else "a whole number"
+            stays = f"{before[name]} stays in force" if name in before else "it has no effect"
+            unit = _UNITS.get(name, "Mbit/s" if name.endswith("rate") else "Mbit")
+            write = f"write {kind} of {unit} from 0 to {most}"
+            problems.append(f"annotation {key} is {text!r}: {write}; until then {stays}")
+            text = before.get(name, "")
+        if text and float(text):
+            found[name] = text
+    mirror = notes.get(annotation(_MIRROR, provider), "")
+    if mirror not in ("", "true", "false") and tunnel(mirror) is None:
+        problems.append(f"annotation {annotation(_MIRROR, provider)} is {mirror!r}: write true, or gre://ADDRESS/KEY")
+    return found, problems
+
+
+def _readable(name: str, text: str, most: int) -> bool:
+    digits = text.replace(".", "", 1) if name == "loss" else text
+    return digits.isascii() and digits.isdigit() and float(text) <= most
+
+
+def shape(settings: Mapping[str, str], caps: Mapping[str, int]) -> Shape:
+    """The settings as rates and times; `caps` are bytes a second by direction, where less is to pass."""
+
+    def rate(direction: str) -> Rate | None:
+        limit, cap = own_rate(settings, direction), caps.get(direction, 0)
+        if cap and (not limit or cap < limit):
+            return Rate(cap)
+        return Rate(limit, int(settings.get(f"{direction}_burst", 0)) * MEGABIT) if limit else None
+
+    disturbance = Disturbance(
+        latency=int(settings.get("latency", 0)) / 1000,
+        jitter=int(settings.get("jitter", 0)) / 1000,
+        loss=float(settings.get("loss", 0)) / 100,
+        limit=int(settings.get("limit", 0)),
+    )
+    disturbs = disturbance.latency or disturbance.jitter or disturbance.loss
+    return Shape(rate("ingress"), rate("egress"), disturbance if disturbs else None)

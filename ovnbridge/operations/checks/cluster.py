@@ -1,0 +1,319 @@
+"""The doctor's cluster-wide checks: each takes the facts and yields its findings. Pure.
+
+Those of addresses are in `doctor_pods`, what only a node can see is in `doctor_node`; `CHECKS` at the end is the
+complete list.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile.lease import vip_subnet
+from ovnbridge.compile.options import external_id, ours
+from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.model import address
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import VERSION_MISMATCH, abridged, annotation, node_port_name
+from ovnbridge.model.ovn import Key
+from ovnbridge.operations.checks import limits as doctor_limits
+from ovnbridge.operations.checks import matches as doctor_matches
+from ovnbridge.operations.checks import observed as doctor_observed
+from ovnbridge.operations.checks.conflicts import conflicts
+from ovnbridge.operations.checks.pods import (
+    addresses_that_differ,
+    connected,
+    double_addresses,
+    hosts,
+    lease_name,
+    leases_without_owner,
+    pods_without_network,
+    ports_without_pod,
+    prefixes_of_before,
+)
+from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
+from ovnbridge.operations.formatting import complaints, failing, key_text
+
+_FULL: Final = 0.9
+"""Share of used addresses from which on a subnet is nearly full."""
+
+
+def foreign_rows(facts: Facts) -> Iterator[Finding]:
+    """Rows, and entries of rows, that no object asks for and that stay. Pods may depend on any of them, so no text here
+    may read as if they could be deleted."""
+    gone = {(p.where, p.key) for p in facts.planned}
+    for table, rows in sorted(facts.rows.items()):
+        if table == "NB_Global":
+            continue
+        groups: dict[str, list[str]] = defaultdict(list)
+        for key, row in rows.items():
+            if (table, key) not in facts.wanted and (table, key_text(key)) not in gone:
+                groups[_whose(facts, table, key, ActualRow("", row, None))].append(key_text(key))
+        for whose, found in sorted(groups.items()):
+            check, words, action = _FOREIGN[whose]
+            yield Finding(check, "note", tuple(f"{table} {n}" for n in sorted(found)), f"{len(found)} {words}", action)
+    for table, count in sorted(facts.unread.items()):
+        words, action = _FOREIGN["unbuilt"][1:]
+        yield Finding("foreign-rows", "note", (table,), f"{count} {words}", action)
+    for found_in in facts.entries:
+        where = f"{found_in.table} {key_text(found_in.key)}"
+        message = f"{len(found_in.names)} {found_in.column} that ovnbridge does not manage: {abridged(found_in.names)}"
+        yield Finding("foreign-entries", "note", (where,), message, _LEAVE)
+
+
+def _whose(facts: Facts, table: str, key: Key, row: ActualRow) -> str:
+    pod = facts.all("Pod").get(external_id(row, "pod")) if table == "Logical_Switch_Port" else None
+    if (table, key) in facts.held or (pod is not None and alive(pod)):
+        return "held"
+    return "unbuilt" if ours(row) else "others"
+
+
+_LEAVE: Final = "leave it: traffic may depend on it, and ovnbridge never touches it"
+_FOREIGN: Final[Mapping[str, tuple[Check, str, str]]] = {
+    "held": (
+        "held-rows",
+        "kept as before, for objects that cannot be carried out as they are",
+        "do not delete them: running pods use them; correct the objects that the other findings name",
+    ),
+    "unbuilt": ("foreign-rows", "of Kube-OVN's, for features that ovnbridge does not manage", _LEAVE),
+    "others": ("foreign-rows", "of another program", _LEAVE),
+}
+
+
+def drift(facts: Facts) -> Iterator[Finding]:
+    """Rows and objects that are not as they should be: what `plan` shows."""
+    for planned in facts.planned:
+        message = _DRIFTS.get(planned.verb, "is not as it should be")
+        message += f": {planned.detail}" if planned.detail else ""
+        where = (planned.where, planned.key)
+        yield facts.remedied("drift", "warning", (" ".join(where),), message, where)
+
+
+_DRIFTS: Final = {"insert": "is missing", "create": "is missing", "delete": "should not be there"}
+
+
+def chassis_and_nodes(facts: Facts) -> Iterator[Finding]:
+    """Chassis of OVN SB without a node of that name, and nodes without a chassis."""
+    if facts.southbound is None:
+        return
+    known = _nodes_of_chassis(facts)
+    for name, host in sorted(facts.southbound.chassis.items()):
+        if name not in known:
+            message = f"no node is called {host}" if host else "it names no host, and no node names it"
+            where = ("Chassis", name)
+            found = facts.remedied("chassis-without-node", "warning", (" ".join(where),), message, where)
+            action = f"only when that machine is gone for good: ovn-sbctl chassis-del {name}"
+            yield found if found.about else msgspec.structs.replace(found, action=action)
+    for node in sorted(set(facts.all("Node")) - set(known.values())):
+        message = "ovn-controller of this node has not registered"
+        action = "run `ovnbridge doctor --node` there"
+        yield Finding("node-without-chassis", "error", (f"Node {node}",), message, action)
+
+
+def version_mismatches(facts: Facts) -> Iterator[Finding]:
+    """Nodes whose ovn-controller processes no change, because its version is not northd's."""
+    for name, node in sorted(facts.all("Node").items()):
+        if mismatch := node.metadata.annotation(VERSION_MISMATCH):
+            message = f"{mismatch}: new pods and changes of Services and policies may wait there"
+            action = "finish the rollout of ovn-central, ovs-ovn and ovn-controller with one image"
+            yield Finding("ovn-version-mismatch", "error", (f"Node {name}",), message, action)
+
+
+def _nodes_of_chassis(facts: Facts) -> Mapping[str, str]:
+    """Nodes by the names of their chassis: what the node's annotation says, else the node with the host's name."""
+    nodes = facts.all("Node")
+    said = {
+        chassis: name for name, node in nodes.items() if (chassis := node.metadata.annotation(annotation("chassis")))
+    }
+    hosts = facts.southbound.chassis if facts.southbound is not None else {}
+    return {name: said.get(name, host) for name, host in hosts.items() if name in said or host in nodes}
+
+
+def unbound_ports(facts: Facts) -> Iterator[Finding]:
+    """Running pods whose port is on no chassis, on another node's, or not up."""
+    if facts.southbound is None:
+        return
+    nodes = _nodes_of_chassis(facts)
+    for key, pod in connected(facts):
+        name = lease_name(facts, pod)
+        binding = facts.southbound.bindings.get(name)
+        if pod.status.phase != "Running" or binding is None:
+            continue
+        objects = (f"Pod {key}", f"Port_Binding {name}")
+        action = f"run `ovnbridge doctor --node` on {pod.spec.node_name}"
+        host = nodes.get(binding.chassis, "")
+        if not binding.chassis:
+            yield Finding("unbound-port", "error", objects, "the pod runs, its port is on no chassis", action)
+        elif host != pod.spec.node_name:
+            message = (
+                f"the pod is on node {pod.spec.node_name}, its port on chassis {binding.chassis} ({host or 'no node'})"
+            )
+            stale = f"the agent of node {host} has not let go of it: run `ovnbridge doctor --node` there"
+            yield Finding("port-on-wrong-chassis", "error", objects, message, stale if host else action)
+        elif not binding.up:
+            yield Finding("port-down", "error", objects, "the port is bound but not up", action)
+
+
+def subnets_nearly_full(facts: Facts) -> Iterator[Finding]:
+    """Subnets with at least nine tenths of a family's addresses in use."""
+    for name, usage in sorted(facts.usage.items()):
+        subnet = facts.all("Subnet").get(name)
+        v4, v6 = address.split(subnet.spec.cidr_block) if subnet is not None else ("", "")
+        for family, cidr, left in (("IPv4", v4, usage.v4_available), ("IPv6", v6, usage.v6_available)):
+            whole = usage.using + left
+            if cidr and whole and usage.using >= _FULL * whole:
+                message = f"{usage.using} of {whole} {family} addresses of {cidr} are in use, {left} remain"
+                action = "widen spec.cidrBlock, or add a subnet"
+                yield Finding("subnet-nearly-full", "warning", (f"Subnet {name}",), message, action)
+
+
+def failing_conditions(facts: Facts) -> Iterator[Finding]:
+    """Objects that say themselves that they do not work."""
+    for kind, objects in sorted(facts.objects.items()):
+        for key, value in sorted(objects.items()):
+            for message in failing(value):
+                action = f"see `kubectl describe node {key}`" if kind == "Node" else CORRECT
+                yield Finding("failing-condition", "warning", (f"{kind} {key}",), message, action)
+
+
+def refusals(facts: Facts) -> Iterator[Finding]:
+    """Objects that the engine cannot carry out as they are: what its Warning events say and no condition of theirs,
+    for as long as it is so."""
+    for (kind, key), told in sorted(facts.warnings.items()):
+        known = complaints(facts.all(kind).get(key))
+        for text in (text for text in told if text not in known and not text.startswith(doctor_limits.REASONS)):
+            yield Finding("refused", "error", (f"{kind} {key}",), text, CORRECT)
+
+
+def nodes_without_join(facts: Facts) -> Iterator[Finding]:
+    """Nodes without an address in the join subnet, or whose annotation says another one than the lease."""
+    for name, node in sorted(facts.all("Node").items()):
+        if not isinstance(node, Node):
+            continue
+        lease = facts.all("IP").get(node_port_name(name))
+        said = node.metadata.annotation(annotation("ip_address"))
+        objects = (f"Node {name}", f"IP {node_port_name(name)}")
+        if lease is None:
+            message = "there is no lease for its ovn0"
+            yield facts.remedied("node-without-join", "error", objects, message, ("IP", node_port_name(name)))
+        elif [*hosts(said)] != [*hosts(lease.spec.v4_ip_address, lease.spec.v6_ip_address)]:
+            message = f"the annotation says {said or 'nothing'}, the lease {lease.spec.ip_address}"
+            yield facts.remedied("node-without-join", "error", objects, message, ("Node", name))
+
+
+def stuck_deletions(facts: Facts) -> Iterator[Finding]:
+    """Objects that are being deleted and wait for a finalizer, with what they wait for."""
+    for kind, objects in sorted(facts.objects.items()):
+        for key, value in sorted(objects.items()):
+            if kind == "Pod" or not value.metadata.deleting or not value.metadata.finalizers:
+                continue
+            users = _users(facts, kind, key)
+            waits = f"waits for {', '.join(users[:5])}" if users else "nothing uses it any more"
+            message = f"deletion was asked for at {value.metadata.deletion_timestamp}; {waits}"
+            found = facts.remedied("stuck-deletion", "warning", (f"{kind} {key}", *users[:5]), message, (kind, key))
+            if not found.about:
+                action = f"its finalizers are {', '.join(value.metadata.finalizers)}: whoever set them removes them"
+                action = _ENDS[kind] if users else action
+                found = msgspec.structs.replace(found, action=action)
+            yield found
+
+
+_ENDS: Final = {
+    "Subnet": (
+        "it goes when their pods have ended, and Vips and reservations are deleted; "
+        "never delete the IP of a running pod"
+    ),
+    "Vpc": "it goes when they are gone: delete them too",
+    "IP": "it goes when the pod has ended",
+}
+"""How a deletion comes to its end, for each kind that `_users` knows."""
+
+
+def _users(facts: Facts, kind: str, key: str) -> list[str]:
+    if kind == "Subnet":
+        leases = (f"IP {n}" for n, ip in facts.all("IP").items() if isinstance(ip, IP) and ip.spec.subnet == key)
+        return sorted((*leases, *(f"Vip {n}" for n, vip in facts.all("Vip").items() if vip_subnet(vip) == key)))
+    if kind == "Vpc":
+        return sorted(f"Subnet {n}" for n, subnet in facts.all("Subnet").items() if subnet.spec.vpc == key)
+    if kind == "IP":
+        holder = facts.all("IP")[key].spec
+        pod = f"{holder.namespace}/{holder.pod_name}"
+        return [f"Pod {pod}"] if pod in facts.all("Pod") else []
+    return []
+
+
+def databases(facts: Facts) -> Iterator[Finding]:
+    """Servers of NB and SB that cannot be reached, or are not part of a working raft cluster."""
+    for server in facts.databases:
+        where = (f"{server.name} {server.remote}",)
+        if not server.reached:
+            yield Finding("database-unreachable", "error", where, server.reason or "no answer", _START)
+        elif not server.connected:
+            message = "the server is not connected to its cluster (no leader, or it was removed)"
+            yield Finding("database-disconnected", "error", where, message, _status(server.name))
+    for name in sorted({s.name for s in facts.databases if s.clustered}):
+        members = [s for s in facts.databases if s.name == name and s.clustered and s.reached]
+        leaders = [s.remote for s in members if s.leader]
+        if len(members) > 1 and len(leaders) != 1:
+            message = f"{len(leaders)} of {len(members)} servers say that they lead"
+            servers = tuple(f"{name} {s.remote}" for s in members)
+            yield Finding("database-leader", "error", servers, message, _status(name))
+
+
+_START: Final = "start it (ovn-central), or correct the address; pods that run go on, nothing new is connected"
+
+
+def _status(name: str) -> str:
+    """How to see what a server of a raft cluster thinks of it."""
+    socket = "ovnnb_db" if name == "OVN_Northbound" else "ovnsb_db"
+    return f"on each server: ovn-appctl -t /run/ovn/{socket}.ctl cluster/status {name}"
+
+
+CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
+    double_addresses,
+    addresses_that_differ,
+    prefixes_of_before,
+    leases_without_owner,
+    pods_without_network,
+    ports_without_pod,
+    nodes_without_join,
+    chassis_and_nodes,
+    version_mismatches,
+    doctor_observed.observations,
+    doctor_observed.progress,
+    doctor_observed.pods_that_cannot_start,
+    doctor_observed.node_ports_down,
+    unbound_ports,
+    subnets_nearly_full,
+    doctor_limits.tunnel_keys_low,
+    doctor_limits.unsupported_settings,
+    doctor_matches.unresolved_matches,
+    failing_conditions,
+    stuck_deletions,
+    conflicts,
+    databases,
+    refusals,
+    drift,
+    foreign_rows,
+)
+
+
+def examine(facts: Facts) -> list[Finding]:
+    """All findings. What another finding tells already is not told again: why a pod has no lease as a refusal, and what
+    the engine will write as drift."""
+    found = [finding for check in CHECKS if check not in (refusals, drift) for finding in check(facts)]
+    told = {finding.objects[0] for finding in found if finding.check == "pod-without-lease"}
+    found += [finding for finding in refusals(facts) if finding.objects[0] not in told]
+    written = {finding.about for finding in found if finding.about}
+    return found + [finding for finding in drift(facts) if finding.objects[0] not in written]
+
+
+def examine_objects(facts: Facts) -> list[Finding]:
+    """The findings that need no database: what is wrong with the objects themselves."""
+    checks = (double_addresses, subnets_nearly_full, doctor_limits.unsupported_settings, failing_conditions, refusals)
+    return [finding for check in (*checks, stuck_deletions, conflicts) for finding in check(facts)]

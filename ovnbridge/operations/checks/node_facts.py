@@ -1,0 +1,143 @@
+"""What the doctor reads on a node: Open vSwitch, ovn-controller, the kernel and the agent. Nothing is changed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from ovnbridge.model.kube import Node
+from ovnbridge.model.ovn import Key
+from ovnbridge.node.compile.options import NodeOptions
+from ovnbridge.node.dataplane.inspection import differences
+from ovnbridge.node.dataplane.nftables import NftError
+from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
+from ovnbridge.node.linux import netns
+from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.snapshot import HostState
+from ovnbridge.node.linux.veth import read_link
+from ovnbridge.node.names import NODE_INTERFACE, pod_of
+from ovnbridge.node.plan import HostLink
+from ovnbridge.operations.checks.node import NodeFacts, Port
+from ovnbridge.operations.findings import Facts
+from ovnbridge.operations.plans.node import ask_agent, change_line, node_rows
+from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.sources.live import SECONDS, Unreadable, loaded
+from ovnbridge.ovsdb.client import Database
+
+_AGENT_SECONDS: Final = 2.0
+
+
+def ports_of(interfaces: Mapping[str, Mapping[str, Any]], exists: Callable[[str], bool]) -> Iterator[Port]:
+    """Pods' ports among the rows of the Interface table."""
+    for row in interfaces.values():
+        ids = row["external_ids"]
+        if owner := pod_of(ids):
+            path = ids.get("pod_netns", "")
+            yield Port(
+                name=row["name"],
+                iface_id=ids.get("iface-id", ""),
+                pod=owner,
+                netns=path,
+                netns_exists=not path or exists(path),
+                error=row.get("error") or "",
+                type=row.get("type") or "",
+            )
+
+
+async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> NodeFacts:
+    """What this machine looks like now."""
+    host = await asyncio.to_thread(host_kernel.read)
+    facts = NodeFacts(name=node.metadata.name, host=host, links=host.links)
+    if agent_port:
+        facts = msgspec.structs.replace(facts, agent=await _agent(agent_port))
+    database = Database(name="Open_vSwitch", remotes=[remote], columns=COLUMNS, leader_only=False)
+    try:
+        async with loaded(database, [remote]):
+            pass
+    except Unreadable as error:
+        return msgspec.structs.replace(facts, switch_problem=str(error))
+    ids: Mapping[str, str] = next((row["external_ids"] for row in database.rows["Open_vSwitch"].values()), {})
+    interfaces = database.rows["Interface"]
+    ports = tuple(ports_of(interfaces, netns.exists))
+    requests = {row["name"]: row.get("mtu_request") or 0 for row in interfaces.values()}
+    return msgspec.structs.replace(
+        facts,
+        ids=ids,
+        bridges=frozenset(row["name"] for row in database.rows["Bridge"].values()),
+        ports=ports,
+        attached=frozenset(requests),
+        kernel=await _kernel(cluster, _guessed_options(cluster, node, ids), database, agent_port),
+        mtu_request=requests.get(NODE_INTERFACE, 0),
+        links=await asyncio.to_thread(_with_links, host, ports),
+        controller=await _controller_status(),
+    )
+
+
+def _guessed_options(cluster: Facts, node: Node, ids: Mapping[str, str]) -> NodeOptions:
+    """The agent's flags, as far as the controller's flags and Open vSwitch tell them."""
+    given = cluster.options
+    return NodeOptions(
+        node_name=node.metadata.name,
+        cluster_router=given.cluster_router,
+        service_cidrs=given.service_cidrs,
+        primary=not given.non_primary_cni_mode,
+        encap_checksum=ids.get("ovn-encap-csum") != "false",
+    )
+
+
+async def _kernel(cluster: Facts, options: NodeOptions, database: Database, agent_port: int) -> tuple[str, ...]:
+    """What the agent would change in Open vSwitch and the kernel. It is asked; if it is away, its units run here."""
+    if agent_port:
+        with suppress(InputError):
+            rows = await node_rows(agent_port, seconds=SECONDS)
+            return tuple(_would(row.changes[-1], row.table, row.key) for row in rows if row.changes)
+    try:
+        changes = await differences(cluster.objects, options, database)
+    except (OSError, NftError) as error:
+        return (f"the kernel's rules cannot be read: {error}",)
+    return tuple(_would(type(change).__name__.lower(), change.table, change.key) for change in changes)
+
+
+def _would(verb: str, table: str, key: Key) -> str:
+    return f"the agent would {change_line(verb, table, key)}"
+
+
+def _with_links(host: HostState, ports: tuple[Port, ...]) -> dict[str, HostLink]:
+    """The links of a snapshot, those of pods' ports with all that is known of them."""
+    links = dict(host.links)
+    with Netlink() as sock:
+        for port in ports:
+            found = read_link(sock, port.name)
+            if found is not None:
+                links[port.name] = found
+            else:
+                links.pop(port.name, None)
+    return links
+
+
+async def _agent(port: int) -> str:
+    """Why the agent is not ready, "" when it is."""
+    try:
+        await ask_agent(port, "GET", "/readyz", _AGENT_SECONDS)
+    except InputError as error:
+        return str(error)
+    return ""
+
+
+async def _controller_status() -> str:
+    """The answer of `ovn-appctl -t ovn-controller connection-status`, "" when there is none."""
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *("ovn-appctl", f"--timeout={int(SECONDS)}", "-t", "ovn-controller", "connection-status"),
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
+        )
+    except FileNotFoundError:
+        return ""
+    said, _ = await process.communicate()
+    return said.decode(errors="replace").strip()

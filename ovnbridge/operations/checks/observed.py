@@ -1,0 +1,90 @@
+"""The doctor's checks of observed state: daemons, probes, progress of chassis, pods that do not start. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import abridged, node_port_name
+from ovnbridge.operations.checks.pods import connected, lease_name
+from ovnbridge.operations.findings import Check, Facts, Finding, Severity
+
+_WAITS: Final = "pods that run there keep their flows, but new pods and changes of Services and policies wait"
+_SUBJECTS: Final[Mapping[str, tuple[Check, Severity, str]]] = {
+    "ovn-controller": ("ovn-controller-disconnected", "error", f"read its log, `kubectl ko log ovs`; {_WAITS}"),
+    "ovs": ("ovs-down", "error", "read its log, `kubectl ko log ovs`"),
+    "agent": ("agent-not-ready", "error", "read the log of the node's pod kube-ovn-cni"),
+    "cluster": ("probe-failed", "warning", "`kubectl ko diagnose node {node}` probes again"),
+    "other": ("probe-failed", "note", "the cause may be outside the pod network"),
+}
+"""The finding for each subject of `observe.http.Observation`."""
+
+
+def starting(facts: Facts) -> Iterator[tuple[str, Pod]]:
+    """Pods that have a node, and no address yet."""
+    for key, pod in connected(facts):
+        if pod.spec.node_name and pod.status.phase == "Pending" and not pod.status.pod_ip and not pod.metadata.deleting:
+            yield key, pod
+
+
+def pods_that_cannot_start(facts: Facts) -> Iterator[Finding]:
+    """Pods for whose network the agent or the kubelet has waited in vain."""
+    for key, pod in starting(facts):
+        if warning := facts.pod_warnings.get(key):
+            message = f"it has no network on node {pod.spec.node_name}: {warning}"
+            action = f"see `kubectl describe pod -n {pod.metadata.namespace} {pod.metadata.name}`"
+            yield Finding("pod-not-started", "error", (f"Pod {key}",), message, action)
+
+
+def observations(facts: Facts) -> Iterator[Finding]:
+    """What agents and pingers see on their nodes, and which of them cannot be asked."""
+    for observer in facts.observers:
+        node = (f"Node {observer.node}",)
+        if observer.refused and observer.role == "agent":
+            message = f"nothing listens on {observer.address}: the agent does not run, and no pod can start there"
+            action = "read the log of the node's pod kube-ovn-cni; if the agent has another port, give --agent-port"
+            yield Finding("agent-not-ready", "error", node, message, action)
+        for subject in sorted({one.subject for one in observer.observations} & _SUBJECTS.keys()):
+            check, severity, action = _SUBJECTS[subject]
+            texts = [one.text for one in observer.observations if one.subject == subject]
+            yield Finding(check, severity, node, abridged(texts), action.format(node=observer.node))
+    for role in ("agent", "pinger"):
+        mine = (one for one in facts.observers if one.role == role)
+        if silent := [one for one in mine if one.unknown or (one.refused and role == "pinger")]:
+            message = f"their {role}s cannot be asked ({silent[0].address}: {silent[0].unknown or 'refused'})"
+            action = "run the command where this port is reachable; until then a dead daemon there goes unnoticed"
+            yield Finding("not-observed", "note", tuple(f"Node {one.node}" for one in silent), message, action)
+
+
+def node_ports_down(facts: Facts) -> Iterator[Finding]:
+    """Nodes whose `ovn0` is not bound, or not up."""
+    for name in sorted(facts.all("Node")) if facts.southbound is not None else ():
+        assert facts.southbound is not None
+        binding = facts.southbound.bindings.get(node_port_name(name))
+        if binding is not None and not binding.up and name in facts.southbound.chassis.values():
+            objects = (f"Node {name}", f"Port_Binding {node_port_name(name)}")
+            message = "the port of ovn0 is not up: the node does not reach pods"
+            yield Finding("port-down", "error", objects, message, f"run `ovnbridge doctor --node` on {name}")
+
+
+def progress(facts: Facts) -> Iterator[Finding]:
+    """ovn-northd and chassis that have not processed what the database before them holds."""
+    southbound = facts.southbound
+    if southbound is None:
+        return
+    wanted = max((row.get("nb_cfg") or 0 for row in facts.rows.get("NB_Global", {}).values()), default=0)
+    used = {*(lease_name(facts, pod) for _, pod in connected(facts)), *map(node_port_name, facts.all("Node"))}
+    ports = [name for name in used if name in facts.ports() and name not in southbound.bindings]
+    action = "if it lasts, read its log, `kubectl ko log ovn`: no change reaches the nodes"
+    if ports:
+        objects = tuple(f"Logical_Switch_Port {name}" for name in sorted(ports)[:5])
+        yield Finding("northd-behind", "error", objects, f"{len(ports)} ports of NB have no binding in SB", action)
+    elif southbound.sequence is not None and southbound.sequence < wanted:
+        message = f"NB has nb_cfg {wanted}, ovn-northd has brought {southbound.sequence} to SB"
+        yield Finding("northd-behind", "error", ("SB_Global",), message, action)
+    for chassis, done in sorted(southbound.progress.items()):
+        if chassis in southbound.chassis and done < (southbound.sequence or 0):
+            objects = (f"Node {southbound.chassis[chassis]}", f"Chassis {chassis}")
+            message = f"SB has nb_cfg {southbound.sequence}, this ovn-controller has processed {done}"
+            yield Finding("chassis-behind", "error", objects, message, f"if it lasts, read its log; {_WAITS}")

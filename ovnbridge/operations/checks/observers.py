@@ -1,0 +1,113 @@
+"""Collects what only a running cluster knows: what node agents and pingers observe now, and why pods do not start.
+
+`doctor_observed.py` turns it into findings.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+import aiohttp
+import msgspec
+import orjson
+
+from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.model.address import host_family, host_port
+from ovnbridge.model.names import annotation
+from ovnbridge.model.resource import EVENT, POD
+from ovnbridge.observe.http import Observation
+from ovnbridge.operations.checks.observed import starting
+from ovnbridge.operations.findings import Facts, Observer
+from ovnbridge.operations.sources.files import InputError
+
+_SECONDS: Final = 8.0
+"""Longer than an agent waits for its daemons."""
+_CONNECT_SECONDS: Final = 2.0
+_AT_ONCE: Final = 256
+_PINGER_PORT: Final = 8080
+_REASONS: Final = ("PodNetworkWaiting", "PodNetworkConfigureFailed", "FailedCreatePodSandBox")
+"""Events with which the agent and the kubelet say that a pod's network is not set up."""
+
+
+async def observed(facts: Facts, connection: Connection, namespace: str, agent_port: int) -> Facts:
+    """The facts with their `observers` and `pod_warnings`. With `agent_port` 0, no node is asked. Raises InputError."""
+    selector = {"labelSelector": "app in (kube-ovn-cni,kube-ovn-pinger)"}
+    try:
+        pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector))["items"]
+    except ApiError as error:
+        raise InputError(f"the Kubernetes API: {error.message}") from error
+    timeout = aiohttp.ClientTimeout(total=_SECONDS, sock_connect=_CONNECT_SECONDS)
+    room = asyncio.Semaphore(_AT_ONCE)
+    async with aiohttp.ClientSession(timeout=timeout, connector=aiohttp.TCPConnector(limit=0)) as session:
+
+        async def in_turn(observer: Observer) -> Observer:
+            async with room:
+                return await ask(session, observer)
+
+        observers = await asyncio.gather(*map(in_turn, _observers(facts, pods, agent_port) if agent_port else ()))
+    warnings = await _warnings(facts, connection)
+    return msgspec.structs.replace(facts, observers=tuple(observers), pod_warnings=warnings)
+
+
+def _observers(facts: Facts, pods: list[Mapping[str, Any]], agent_port: int) -> Iterator[Observer]:
+    ports = {}
+    for pod in pods:
+        node, status = pod["spec"].get("nodeName", ""), pod.get("status", {})
+        if pod["metadata"]["labels"]["app"] == "kube-ovn-cni":
+            ports[node] = _port(pod) or agent_port
+        elif status.get("phase") == "Running" and status.get("podIP") and not pod["metadata"].get("deletionTimestamp"):
+            yield Observer("pinger", node, host_port(status["podIP"], _port(pod) or _PINGER_PORT))
+    for name, node in sorted(facts.all("Node").items()):
+        own = (one.address for one in node.status.addresses or () if one.type == "InternalIP")
+        host = next(filter(host_family, own), "")
+        if host and node.metadata.annotation(annotation("chassis")):  # an agent has run there
+            yield Observer("agent", name, host_port(host, ports.get(name, agent_port)))
+
+
+def _port(pod: Mapping[str, Any]) -> int:
+    """The port at which the kubelet asks for a pod's readiness, or 0."""
+    probes = (container.get("readinessProbe", {}).get("httpGet", {}) for container in pod["spec"]["containers"])
+    return next((probe["port"] for probe in probes if isinstance(probe.get("port"), int)), 0)
+
+
+async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
+    """The observer with its answer, or with the reason why there is none."""
+    for scheme in ("http", "https"):
+        try:
+            # Nobody can verify a certificate that the process has made for itself; nothing secret is sent.
+            url = f"{scheme}://{observer.address}/observed"
+            async with session.get(url, ssl=False, allow_redirects=False) as reply:
+                reply.raise_for_status()
+                found = msgspec.json.decode(await reply.read(), type=tuple[Observation, ...])
+                return msgspec.structs.replace(observer, observations=found)
+        except aiohttp.ClientResponseError as error:
+            if error.status in (404, 405):
+                return msgspec.structs.replace(observer, unknown="it is of an earlier release")
+        except aiohttp.ClientConnectorError as error:
+            if error.errno == errno.ECONNREFUSED:
+                return msgspec.structs.replace(observer, refused=True)
+            break
+        except TimeoutError:
+            break
+        except (aiohttp.ClientError, msgspec.DecodeError):
+            continue  # it may speak TLS
+    return msgspec.structs.replace(observer, unknown="no answer")
+
+
+async def _warnings(facts: Facts, connection: Connection) -> dict[str, str]:
+    """By pod, the latest warning about the network of those that have not started."""
+    waiting = {pod.metadata.uid: key for key, pod in starting(facts)}
+    events: list[Mapping[str, Any]] = []
+    for reason in _REASONS if waiting else ():
+        try:
+            page = await connection.request("GET", EVENT.path(), params={"fieldSelector": f"reason={reason}"})
+        except ApiError as error:
+            raise InputError(f"events cannot be read: {error.message}") from error
+        events += [event for event in orjson.loads(page)["items"] if event["involvedObject"].get("uid") in waiting]
+    events.sort(key=lambda event: str(event.get("lastTimestamp") or event.get("eventTime") or ""))
+    return {
+        waiting[event["involvedObject"]["uid"]]: f"{event['reason']}: {event.get('message', '')}" for event in events
+    }

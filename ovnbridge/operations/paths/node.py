@@ -1,0 +1,192 @@
+"""What a node's kernel does with a packet: it translates Services, chooses a route and may change the source.
+
+This follows the rules of `node/compile`. kube-proxy translates in the same way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.model import address
+from ovnbridge.model.kube import Service, ServicePort
+from ovnbridge.model.names import abridged, node_port_name
+from ovnbridge.model.service import Backend, balancer_addresses, by_asked_node, cluster_addresses
+from ovnbridge.operations.paths.path import Flow, Path, Place
+from ovnbridge.operations.paths.topology import Topology
+
+Origin = Literal["process", "ovn", "wire"]
+_DATABASES: Final = frozenset({6641, 6642, 6643, 6644, 16642})
+"""TCP ports that `node/compile/databases.py` closes to pods."""
+
+
+class Forwarded(msgspec.Struct, frozen=True):
+    """A packet that leaves a node, on `ovn0` or on the physical network."""
+
+    path: Path
+    to: Literal["ovn", "wire"]
+
+
+class Kernel:
+    """One node."""
+
+    def __init__(self, topology: Topology, node: str) -> None:
+        self._topology, self._name = topology, node
+        self._end = topology.nodes[node]
+        self._port = topology.ports.get(node_port_name(node))
+
+    def handle(self, path: Path, origin: Origin) -> Iterator[Path | Forwarded]:
+        """The ends of a packet here, and the packets that go on: one for each backend that may get it."""
+        flow = path.flow
+        if (
+            origin == "ovn"
+            and flow.protocol == "tcp"
+            and flow.port in _DATABASES
+            and self._topology.node_at(flow.target)
+        ):
+            yield self._stop(path, "the ports of OVN's databases are closed to pods")
+        elif (found := self._service(flow)) is not None:
+            yield from self._balance(path, origin, *found)
+        elif reason := unserved(self._topology, flow):
+            yield path.via(Place("node", self._name)).stopped("unanswered", reason)
+        else:
+            yield self._route(path, origin)
+
+    def _stop(self, path: Path, reason: str) -> Path:
+        return path.via(Place("node", self._name)).stopped("dropped", f"on node {self._name}: {reason}")
+
+    # -- Services
+
+    def _service(self, flow: Flow) -> tuple[Service, ServicePort] | None:
+        for service in self._topology.services_at(flow.target):
+            for port in service.spec.ports or ():
+                if (port.protocol.lower(), port.port) == (flow.protocol, flow.port):
+                    return service, port
+        return node_port(self._topology, flow) if flow.target in self._end.addresses else None
+
+    def _balance(self, path: Path, origin: Origin, service: Service, port: ServicePort) -> Iterator[Path | Forwarded]:
+        flow, spec, name = path.flow, service.spec, f"Service {service.metadata.key}"
+        path = replace(path, service=service.metadata.key)
+        backends = self._topology.backends(service, port, flow.version)
+        if not backends:
+            yield path.via(Place("node", self._name)).stopped("unanswered", f"{name} has no ready endpoint")
+            return
+        ranges = spec.load_balancer_source_ranges if flow.target in balancer_addresses(service) else None
+        if ranges and not any(address.contains(cidr.strip(), flow.source) for cidr in ranges):
+            yield self._stop(path, f"{flow.source} is not in loadBalancerSourceRanges of {name}")
+            return
+        sender = self._topology.holder(flow.source, self._topology.default_vpc) if origin == "ovn" else None
+        own = origin == "process" or (sender is not None and sender.node == self._name)
+        inner = flow.target in cluster_addresses(service)
+        local = spec.internal_traffic_policy == "Local" if inner else spec.external_traffic_policy == "Local"
+        if local and (inner or not own):
+            backends = self._topology.backends(service, port, flow.version, self._name)
+        if not backends:
+            policy = "internalTrafficPolicy" if inner else "externalTrafficPolicy"
+            yield self._stop(path, f"{name} has {policy} Local, and no endpoint on this node")
+            return
+        # With the policy Local, clients outside keep their address, and so do this node's processes at its node ports.
+        outside = origin == "wire" and not self._topology.node_at(flow.source)
+        keeps = local and not inner and (outside or (origin == "process" and flow.target in self._end.addresses))
+        if own and origin == "ovn" and flow.target in self._end.addresses:
+            path = path.limited(
+                f"egress rules cannot tell a node port of the pod's own node {self._name} from a process on that node"
+            )
+        note = f"{name}: one of {backend_names(self._topology, backends, self._topology.default_vpc)}"
+        for backend in backends:
+            yield self._route(replace(path, flow=flow.to(backend)), origin, (note,), masquerade=not keeps)
+
+    # -- routes
+
+    def _route(
+        self, path: Path, origin: Origin, notes: tuple[str, ...] = (), *, masquerade: bool = False
+    ) -> Path | Forwarded:
+        flow, name = path.flow, self._name
+        if flow.target in self._end.addresses:
+            return path.via(Place("node", name, notes), text=f"to node {name}", receiver=f"node {name}")
+        to: Literal["ovn", "wire"] = "ovn" if self._over_ovn0(flow, origin) else "wire"
+        source = (
+            self._source_on_ovn0(flow, origin, masquerade) if to == "ovn" else self._source_outside(flow, masquerade)
+        )
+        if source != flow.source:
+            notes = (*notes, f"the source becomes {source}")
+            if to == "ovn" and origin != "process" and source != self._end.address(flow.version):
+                path = path.limited(
+                    f"node {name} forwards the connection with its join address {source} as source: "
+                    "ingress rules cannot tell who the client is"
+                )
+        return Forwarded(path.via(Place("node", name, notes), flow=replace(flow, source=source)), to)
+
+    def _over_ovn0(self, flow: Flow, origin: Origin) -> bool:
+        topology = self._topology
+        if self._port is None or not self._join(flow):
+            return False
+        if topology.on_link(self._port.switch, flow.target):
+            return True
+        if topology.node_at(flow.target):
+            found = node_port(topology, flow)
+            return origin == "process" and found is not None and by_asked_node(found[0])
+        subnet = self._subnet(flow.target)
+        if subnet is None or address.contains(subnet.cidr_block, self._end.address(flow.version)):
+            return False
+        return not subnet.vlan or subnet.logical_gateway or (subnet.u2o and not subnet.enable_lb)
+
+    def _source_on_ovn0(self, flow: Flow, origin: Origin, masquerade: bool) -> str:
+        assert self._port is not None
+        target = self._topology.holder(flow.target, self._topology.default_vpc)
+        here = target is not None and target.kind == "pod" and target.node == self._name
+        if here and (origin == "process" or flow.source == flow.target):
+            return self._end.address(flow.version)
+        direct = origin == "process" and self._topology.on_link(self._port.switch, flow.target)
+        return self._join(flow) if masquerade or direct else flow.source
+
+    def _source_outside(self, flow: Flow, masquerade: bool) -> str:
+        subnet = self._subnet(flow.source)
+        translated = subnet is not None and subnet.nat_outgoing and not self._topology.node_at(flow.target)
+        return self._end.address(flow.version) or flow.source if masquerade or translated else flow.source
+
+    def _join(self, flow: Flow) -> str:
+        own = self._port.addresses if self._port is not None else ()
+        return next((one for one in own if address.host_family(one) == flow.version), "")
+
+    def _subnet(self, host: str) -> SubnetView | None:
+        """The subnet of the default VPC that contains an address."""
+        topology = self._topology
+        views = (topology.subnet(name) for name in topology.reader.keys("Subnet"))
+        ours = (view for view in views if view is not None and view.is_ovn and view.vpc == topology.default_vpc)
+        return next((view for view in ours if address.contains(view.cidr_block, host)), None)
+
+
+def node_port(topology: Topology, flow: Flow) -> tuple[Service, ServicePort] | None:
+    """The Service that has the packet's port as a node port."""
+    for service in topology.services():
+        if any(address.host_family(one) == flow.version for one in cluster_addresses(service)):
+            for port in service.spec.ports or ():
+                if port.node_port and (port.protocol.lower(), port.node_port) == (flow.protocol, flow.port):
+                    return service, port
+    return None
+
+
+def unserved(topology: Topology, flow: Flow) -> str:
+    """Why nobody answers a packet for a Service that no load balancer has translated; "" when somebody may."""
+    for service in topology.services_at(flow.target):
+        name = f"Service {service.metadata.key}"
+        ports = {f"{port.protocol.lower()} {port.port}": port for port in service.spec.ports or ()}
+        asked = ports.get(f"{flow.protocol} {flow.port}")
+        if asked is not None and not topology.backends(service, asked, flow.version):
+            return f"{name} has no ready endpoint"
+        if flow.target in cluster_addresses(service):
+            if asked is None:
+                return f"{name} serves {', '.join(ports)} only"
+            return f"the sender's subnet has no load balancer for {name}, and no route to a node"
+    return f"no Service has the address {flow.target}" if topology.in_service_range(flow.target) else ""
+
+
+def backend_names(topology: Topology, backends: list[Backend], vpc: str) -> str:
+    """Pods by their names, other backends by their addresses."""
+    names = [str(topology.holder(one.address, vpc) or f"{one.address} port {one.port}") for one in backends]
+    return abridged(names, 8)

@@ -1,0 +1,237 @@
+"""Who may talk to whom, by the ACLs that the controller wants in OVN. For `ovnbridge policy`.
+
+A connection is asked about as OVN does: at the source's port before load balancing, there again behind it, and at the
+destination's port; each time tier by tier, the highest priority first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Set
+from ipaddress import ip_address
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile.policies.sets import named_ports
+from ovnbridge.compile.workloads.networks import pod_nets
+from ovnbridge.compile.workloads.sticky import alive, holder
+from ovnbridge.engine.desired import UnitKey
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.items import Row
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model.kube import Node, Pod
+from ovnbridge.model.names import node_port_name, port_name
+from ovnbridge.model.ovn import Ref
+from ovnbridge.operations.paths.evaluate import Packet, compiled
+
+
+class End(msgspec.Struct, frozen=True):
+    """One end of a connection. `port` and `switch` are "" for what is outside of OVN."""
+
+    name: str
+    addresses: tuple[str, ...]
+    port: str = ""
+    switch: str = ""
+    ports: tuple[tuple[str, int], ...] = ()
+    """Protocol and number of what its containers say that they serve."""
+    node: str = ""
+    """The node that it is, or that it runs on."""
+
+    def address(self, version: int) -> str:
+        """Its address of a family, or ""."""
+        return next((text for text in self.addresses if ip_address(text).version == version), "")
+
+
+class Verdict(msgspec.Struct, frozen=True):
+    """Whether a connection is possible, and which row says so; None when no row matches."""
+
+    allowed: bool
+    where: str = ""
+    row: Row | None = None
+    units: tuple[UnitKey, ...] = ()
+
+
+_STAGES: Final = (
+    ("from-lport", False, "leaving {0}"),
+    ("from-lport", True, "leaving {0}, behind load balancing"),
+    ("to-lport", False, "entering {1}"),
+)
+
+
+class Reach:
+    """Answers for one desired state; it must not change meanwhile."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._desired, self._world = engine.desired, engine.world
+        self._reader = Reader(engine)
+        self._ports: dict[str, Set[str]] = {}
+        self._addresses: dict[str, tuple[Set[int], list[tuple[int, int]]]] = {}
+        self._rows: dict[str, list[Row]] = {}
+        """ACLs by the port group or switch that has them."""
+        self._of_port: dict[str, list[str]] = {}
+        for table, key in self._desired.row_keys():
+            row = self._desired.row(table, key)
+            if table == "ACL" and row is not None and row.parent is not None:
+                self._rows.setdefault(str(row.parent.key), []).append(row)
+        for group in self._rows:
+            for port in self.ports(group):
+                self._of_port.setdefault(port, []).append(group)
+        self._everywhere: dict[str, list[Row]] = {}
+        """By switch, the ACLs of port groups that name no port: OVN applies them wherever the group has a port."""
+        self._tracking: set[str] = set()
+        for place, rows in self._rows.items():
+            ports = (self._desired.row("Logical_Switch_Port", port) for port in self.ports(place))
+            switches = {str(row.parent.key) for row in ports if row is not None and row.parent is not None}
+            general = [row for row in rows if "port == @" not in str(row.columns["match"])]
+            for switch in switches:
+                self._everywhere.setdefault(switch, []).extend(general)
+            if any(row.columns["action"] == "allow-related" for row in rows):
+                self._tracking |= {place, *switches}
+        self._stages: dict[tuple[str, str, str, bool], list[Row]] = {}
+
+    # -- policy_match.Sets
+
+    def ports(self, group: str) -> Set[str]:
+        """Names of a group's ports."""
+        found = self._ports.get(group)
+        if found is None:
+            members = self._desired.members("Port_Group", group).get("ports", ())
+            found = self._ports[group] = {str(m.key) for m in members if isinstance(m, Ref)}
+        return found
+
+    def contains(self, address_set: str, version: int, value: int) -> bool:
+        """Whether an address is in an address set."""
+        found = self._addresses.get(address_set)
+        if found is None:
+            found = self._addresses[address_set] = self._read(address_set, version)
+        single, ranges = found
+        return value in single or any(low <= value <= high for low, high in ranges)
+
+    def _read(self, name: str, version: int) -> tuple[Set[int], list[tuple[int, int]]]:
+        group = name.removesuffix(f"_ip{version}")
+        if group != name and self._desired.row("Port_Group", group) is not None:
+            own = (self.addresses_of(port) for port in self.ports(group))
+            return {int(a) for found in own for a in map(ip_address, found) if a.version == version}, []
+        row = self._desired.row("Address_Set", name)
+        texts = [str(member) for member in self._desired.members("Address_Set", name).get("addresses", ())]
+        given = row.columns.get("addresses") if row is not None else None
+        texts += [str(value) for value in given] if isinstance(given, frozenset) else []
+        single = {int(ip_address(text)) for text in texts if "/" not in text}
+        ranges = []
+        for text in texts:
+            address, slash, length = text.partition("/")
+            if slash:
+                low, bits = int(ip_address(address)), (32 if version == 4 else 128) - int(length)
+                ranges.append((low, low + (1 << bits) - 1))
+        return single, ranges
+
+    def addresses_of(self, port: str) -> tuple[str, ...]:
+        """Addresses of a switch port."""
+        row = self._desired.row("Logical_Switch_Port", port)
+        entries = row.columns.get("addresses") if row is not None else None
+        if not isinstance(entries, frozenset):
+            return ()
+        return tuple(word for entry in entries for word in str(entry).split()[1:])
+
+    # -- ends
+
+    def pods(self) -> Iterator[End]:
+        """All pods with a port."""
+        for key in sorted(self._world.keys("Pod")):
+            if (end := self.pod(key)) is not None:
+                yield end
+
+    def pod(self, key: str) -> End | None:
+        """A pod's first network in OVN, None when it has no port in OVN."""
+        pod = self._world.get("Pod", key)
+        if not isinstance(pod, Pod) or pod.spec.host_network or not alive(pod):
+            return None
+        name, nets = holder(self._reader, pod)[0], pod_nets(self._reader, pod)[0]
+        ports = (port_name(name, pod.metadata.namespace, net.provider) for net in nets)
+        row = next(filter(None, (self._desired.row("Logical_Switch_Port", port) for port in ports)), None)
+        if row is None or row.parent is None:
+            return None
+        port = str(row.key)
+        serves = [(p.protocol.lower(), p.container_port) for c in pod.spec.containers or () for p in c.ports or ()]
+        return End(key, self.addresses_of(port), port, str(row.parent.key), tuple(serves), pod.spec.node_name)
+
+    def node(self, name: str) -> End | None:
+        """A node, as its pods see it."""
+        if not isinstance(self._world.get("Node", name), Node):
+            return None
+        return End(name, self.addresses_of(node_port_name(name)))
+
+    def port_number(self, target: End, protocol: str, name: str) -> int | None:
+        """The number of a pod's named port."""
+        pod = self._world.get("Pod", target.name)
+        return named_ports(pod.spec).get(f"{protocol.upper()}/{name}") if isinstance(pod, Pod) else None
+
+    # -- verdicts
+
+    def verdict(self, source: End, target: End, protocol: str, port: int) -> Verdict:
+        """Whether a connection is possible; in every family that both ends have, the first one that is not counts."""
+        found: Verdict | None = None
+        for version in (4, 6):
+            ends = source.address(version), target.address(version)
+            if all(ends):
+                found = self._of_family(source, target, version, protocol, port)
+                if not found.allowed:
+                    return found
+        return found or Verdict(False, "they have no addresses of one family")
+
+    def _of_family(self, source: End, target: End, version: int, protocol: str, port: int) -> Verdict:
+        if source.port and source.port == target.port:
+            return Verdict(True, "a pod reaches itself")
+        packet = Packet(
+            inport=source.port,
+            outport=target.port,
+            version=version,
+            source=int(ip_address(source.address(version))),
+            target=int(ip_address(target.address(version))),
+            protocol=protocol,
+            port=port,
+        )
+        last = Verdict(True)
+        for direction, behind, where in _STAGES:
+            end = source if direction == "from-lport" else target
+            row = self.deciding(packet, end.switch, end.port, direction, behind=behind) if end.port else None
+            if row is not None:
+                units = tuple(self._desired.units_of_row("ACL", row.key))
+                allowed = str(row.columns["action"]).startswith("allow")
+                last = Verdict(allowed, where.format(source.name, target.name), row, units)
+                if not allowed:
+                    return last
+        return last
+
+    def tracks(self, switch: str) -> bool:
+        """Whether an ACL turns connection tracking on for a switch."""
+        return switch in self._tracking
+
+    def deciding(self, packet: Packet, switch: str, port: str, direction: str, *, behind: bool) -> Row | None:
+        """The ACL that decides at a port, before or `behind` load balancing; None when none matches."""
+        passed = -1
+        for row in self._stage(switch, port, direction, behind):
+            tier = int(str(row.columns["tier"]))
+            if tier > passed and compiled(str(row.columns["match"]))(packet, self):
+                if row.columns["action"] != "pass":
+                    return row
+                passed = tier
+        return None
+
+    def _stage(self, switch: str, port: str, direction: str, behind: bool) -> list[Row]:
+        """The rows of one stage for a port, in the order in which they are asked."""
+        key = (port, switch, direction, behind)
+        found = self._stages.get(key)
+        if found is None:
+            places = [switch, *self._of_port.get(port, ())]
+            rows = [*(row for place in places for row in self._rows.get(place, ())), *self._everywhere.get(switch, ())]
+            unique = {row.key: row for row in rows}.values()
+            found = [row for row in unique if row.columns["direction"] == direction and _behind(row) == behind]
+            found.sort(key=lambda row: (row.columns["tier"], -int(str(row.columns["priority"]))))
+            self._stages[key] = found
+        return found
+
+
+def _behind(row: Row) -> bool:
+    options = row.columns.get("options")
+    return isinstance(options, Mapping) and options.get("apply-after-lb") == "true"

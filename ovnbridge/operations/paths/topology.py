@@ -1,0 +1,267 @@
+"""Look-ups for `trace` and `policy`: ports, routers, nodes and Services, by name and by address.
+
+An address means something only within a switch or a VPC, so each look-up by address says where it looks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, Literal
+
+import msgspec
+
+from ovnbridge.compile.nodes.chassis import chassis_of
+from ovnbridge.compile.options import options, service_cidrs
+from ovnbridge.compile.services.permissions import permitted_service
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.controller import ControllerState
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.kube import EndpointSlice, Node, Pod, Service, ServicePort
+from ovnbridge.model.names import node_port_name
+from ovnbridge.model.ovn import Key, Ref
+from ovnbridge.model.service import (
+    OTHER_PROXY,
+    Backend,
+    chosen,
+    cluster_addresses,
+    outer_addresses,
+    service_of,
+    slice_ports,
+)
+from ovnbridge.operations.paths.reachability import End, Reach
+
+_NODE_ADDRESSES: Final = ("InternalIP", "ExternalIP")
+
+
+class Port(msgspec.Struct, frozen=True):
+    """A port of a switch. `owner` names the pod or node; `node` is where it is bound, "" when that is not known."""
+
+    name: str
+    switch: str
+    kind: Literal["pod", "node", "localnet", "router", "port"]
+    owner: str = ""
+    node: str = ""
+    mac: str = ""
+    addresses: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return "the physical network" if self.kind == "localnet" else f"{self.kind} {self.owner or self.name}"
+
+
+class RouterPort(msgspec.Struct, frozen=True):
+    """A port of a router. It leads to the switch port `uplink`, or to the router port `peer`."""
+
+    name: str
+    router: str
+    mac: str
+    networks: tuple[str, ...]
+    table: str = ""
+    peer: str = ""
+    uplink: Port | None = None
+
+    def has(self, host: str) -> bool:
+        """Whether an address is the port's own."""
+        return any(network.partition("/")[0] == host for network in self.networks)
+
+    def reaches(self, host: str) -> bool:
+        """Whether an address is in one of the port's networks."""
+        return any(address.contains(network, host) for network in self.networks)
+
+
+class Topology:
+    """Indexes of one state, which must not change meanwhile."""
+
+    def __init__(self, state: ControllerState) -> None:
+        self.state = state
+        self.reach = Reach(state.engine)
+        self.reader = Reader(state.engine)
+        self.default_vpc = options(self.reader).cluster_router
+        self.pods = {end.name: end for end in self.reach.pods()}
+        self.nodes = {name: self._node(name) for name in sorted(state.world.keys("Node"))}
+        self.ports: dict[str, Port] = {}
+        self.router_ports: dict[str, RouterPort] = {}
+        self.localnets: dict[str, Port] = {}
+        """By switch."""
+        self._gateways: dict[str, list[RouterPort]] = {}
+        self._by_address: dict[str, list[Port]] = {}
+        self._slices: dict[str, list[EndpointSlice]] = {}
+        self._index_router_ports(self._index_ports())
+        for found in self.reader.all(EndpointSlice):
+            for key in service_of(found):
+                self._slices.setdefault(key, []).append(found)
+
+    def rows(self, table: str) -> Iterator[tuple[Key, Mapping[str, Any], str]]:
+        """Key, columns and parent of the rows that are wanted, and of those that stay in NB without being wanted."""
+        desired, replica = self.state.engine.desired, self.state.replica
+        for key in [key for name, key in desired.row_keys() if name == table]:
+            if (row := desired.row(table, key)) is not None:
+                yield key, row.columns, str(row.parent.key) if row.parent else ""
+        for key in replica.keys(table):
+            actual = replica.find(table, key)
+            if actual is not None and desired.row(table, key) is None and self.stays(table, key):
+                yield key, actual.columns, str(replica.key_of(*actual.parent) or "") if actual.parent else ""
+
+    def stays(self, table: str, key: Key) -> bool:
+        """Whether the controller leaves a row of NB as it is."""
+        return not self.state.compare(table, key, None)
+
+    def _index_ports(self) -> dict[str, Port]:
+        """Index the switch ports. Returns those that lead to a router, by the router's port."""
+        owners = {end.port: end for end in self.pods.values()}
+        nodes = {node_port_name(name): name for name in self.nodes}
+        uplinks = {}
+        for key, columns, switch in self.rows("Logical_Switch_Port"):
+            name = str(key)
+            entries = [words for entry in sorted(columns.get("addresses") or ()) if len(words := entry.split()) > 1]
+            mac, hosts = entries[0][0] if entries else "", tuple(host for words in entries for host in words[1:])
+            pod = owners[name].name if name in owners else (columns.get("external_ids") or {}).get("pod", "")
+            if columns.get("type") == "localnet":
+                port = self.localnets[switch] = Port(name, switch, "localnet")
+            elif columns.get("type") == "router":
+                port = uplinks[(columns.get("options") or {}).get("router-port", "")] = Port(name, switch, "router")
+            elif name in nodes:
+                port = Port(name, switch, "node", nodes[name], nodes[name], mac, hosts)
+            else:
+                node = self.pods[pod].node if pod in self.pods else ""
+                port = Port(name, switch, "pod" if pod else "port", pod, node, mac, hosts)
+            self.ports[name] = port
+            for host in port.addresses:
+                self._by_address.setdefault(host, []).append(port)
+        return uplinks
+
+    def _index_router_ports(self, uplinks: Mapping[str, Port]) -> None:
+        for key, columns, router in self.rows("Logical_Router_Port"):
+            name, table = str(key), (columns.get("options") or {}).get("route_table", "")
+            networks, peer = tuple(sorted(columns.get("networks") or ())), columns.get("peer") or ""
+            port = RouterPort(name, router, columns["mac"], networks, table, peer, uplinks.get(name))
+            self.router_ports[name] = port
+            if port.uplink is not None:
+                self._gateways.setdefault(port.uplink.switch, []).append(port)
+
+    # -- subnets
+
+    def subnet(self, switch: str) -> SubnetView | None:
+        """The subnet of a switch."""
+        return self.reader.query(subnet_view, switch)
+
+    def vpc(self, switch: str) -> str:
+        """The VPC of a switch; the default one for ""."""
+        subnet = self.subnet(switch) if switch else None
+        return subnet.vpc if subnet is not None else self.default_vpc
+
+    def on_link(self, switch: str, host: str) -> bool:
+        """Whether an address is in the CIDR of a switch's subnet."""
+        subnet = self.subnet(switch)
+        return subnet is not None and address.contains(subnet.cidr_block, host)
+
+    def gateway(self, switch: str) -> RouterPort | None:
+        """The port of its own VPC's router on a switch."""
+        vpc = self.vpc(switch)
+        return next((port for port in self._gateways.get(switch, ()) if port.router == vpc), None)
+
+    def neighbour(self, switch: str, host: str) -> Port | RouterPort | None:
+        """Who has an address on a switch."""
+        found = next((port for port in self.holders(host) if port.switch == switch), None)
+        return found or next((port for port in self._gateways.get(switch, ()) if port.has(host)), None)
+
+    def holders(self, host: str) -> list[Port]:
+        """The switch ports that have an address, in all VPCs."""
+        return self._by_address.get(host, [])
+
+    def holder(self, host: str, vpc: str) -> Port | None:
+        """The switch port that has an address in one VPC."""
+        return next((port for port in self.holders(host) if self.vpc(port.switch) == vpc), None)
+
+    # -- nodes
+
+    def _node(self, name: str) -> End:
+        node = self.reader.get(Node, name)
+        said = (node.status.addresses or ()) if node is not None else ()
+        own = [one.address for kind in _NODE_ADDRESSES for one in said if one.type == kind]
+        own += self.reach.addresses_of(node_port_name(name))
+        return End(name, tuple(filter(address.host_family, dict.fromkeys(own))), node=name)
+
+    def node_at(self, host: str) -> str:
+        """The node that has an address, or ""."""
+        return next((name for name, end in self.nodes.items() if host in end.addresses), "")
+
+    def host_pod(self, key: str) -> End | None:
+        """A pod on the host network, with its node's addresses."""
+        pod = self.reader.get(Pod, key)
+        if pod is None or not pod.spec.host_network or pod.spec.node_name not in self.nodes:
+            return None
+        return msgspec.structs.replace(self.nodes[pod.spec.node_name], name=key)
+
+    # -- Services
+
+    def services(self) -> Iterator[Service]:
+        """The Services that OVN and the nodes serve."""
+        found = (permitted_service(self.reader, key) for key in self.reader.keys("Service"))
+        return (service for service in found if service is not None and not service.metadata.label(OTHER_PROXY))
+
+    def services_at(self, host: str) -> list[Service]:
+        """The Services that have an address. Several may share an external one."""
+        return [one for one in self.services() if host in (*cluster_addresses(one), *outer_addresses(one))]
+
+    def service_named(self, key: str, protocol: str, port: int | str) -> Service | None:
+        """The Service that a name means. A pod of that name comes first, unless only the Service has the port."""
+        service, pod = permitted_service(self.reader, key), self.reader.get(Pod, key)
+        if service is None or pod is None:
+            return service
+        own = (one for container in pod.spec.containers or () for one in container.ports or ())
+        if any(one.protocol.lower() == protocol and port in (one.container_port, one.name) for one in own):
+            return None
+        ports = service.spec.ports or ()
+        return (
+            service if any(one.protocol.lower() == protocol and port in (one.port, one.name) for one in ports) else None
+        )
+
+    def in_service_range(self, host: str) -> bool:
+        """Whether an address is in a range of cluster IPs."""
+        return any(address.contains(cidr, host) for cidr in self.reader.query(service_cidrs))
+
+    def has_slices(self, service: Service) -> bool:
+        """Whether a Service has EndpointSlices. In manifests it has none."""
+        return service.metadata.key in self._slices
+
+    def backends(self, service: Service, port: ServicePort, version: int, node: str = "") -> list[Backend]:
+        """The endpoints that get new connections: all, or those on one node."""
+        ports = [one for found in self._slices.get(service.metadata.key, ()) for one in slice_ports(found, node)]
+        return sorted(chosen(ports, version, port.name, port.protocol))
+
+    def balanced(self, table: str, name: str, node: str, protocol: str, vip: Backend) -> list[Backend] | None:
+        """The backends that a switch or router has for a VIP on one node; None when it does not have the VIP."""
+        for balancer in self.balancers(table, name):
+            row = self.state.engine.desired.row("Load_Balancer", balancer)
+            entry = self._entry("Load_Balancer", balancer, "vips", str(vip))
+            if row is None or entry is None or row.columns.get("protocol") != protocol:
+                continue
+            if entry.startswith("^"):
+                chassis = self.reader.query(chassis_of, node) if node else ""
+                entry = self._entry("Chassis_Template_Var", chassis, "variables", entry[1:]) or ""
+            # A node without endpoints has a loopback address as its backend.
+            return [one for one in parse_backends(entry) if one.address not in ("127.0.0.1", "::1")]
+        return None
+
+    def balancers(self, table: str, name: str) -> list[str]:
+        """The load balancers of a switch or router that have VIPs."""
+        desired = self.state.engine.desired
+        row = desired.row(table, name)
+        given = row.columns.get("load_balancer") if row is not None else None
+        refs = [
+            *(given if isinstance(given, frozenset) else ()),
+            *desired.members(table, name).get("load_balancer", ()),
+        ]
+        names = sorted(str(ref.key) for ref in refs if isinstance(ref, Ref))
+        return [one for one in names if desired.members("Load_Balancer", one).get("vips")]
+
+    def _entry(self, table: str, key: str, column: str, name: str) -> str | None:
+        entries = self.state.engine.desired.members(table, key).get(column)
+        return entries.first(name) if entries is not None else None
+
+
+def parse_backends(text: str) -> list[Backend]:
+    """The backends in `10.0.0.1:80,[fd00::1]:80`."""
+    parts = (part.strip().rpartition(":") for part in text.split(","))
+    return [Backend(host.strip("[]"), int(port)) for host, _, port in parts if port.isdecimal()]

@@ -1,0 +1,167 @@
+"""Follows a connection through OVN, the nodes and the physical network. `trace` and `policy` share this."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from ovnbridge.model.names import node_port_name
+from ovnbridge.model.service import ANNOUNCED_BY, outer_addresses
+from ovnbridge.operations.paths.node import Forwarded, Kernel, Origin, node_port, unserved
+from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Network, Path, Place
+from ovnbridge.operations.paths.reachability import End
+from ovnbridge.operations.paths.topology import Port, Topology
+
+_MOST_PLACES: Final = 32
+_WIRE: Final = Place("physical network")
+
+
+class Walker:
+    """Finds the paths of connections in one topology."""
+
+    def __init__(self, topology: Topology, network: Network) -> None:
+        self._topology, self._network = topology, network
+
+    def paths(self, source: End, target: End, flow: Flow) -> list[Path]:
+        """All ways that the first packet may take. One that ends at another pod than `target` does not arrive."""
+        start, ports = Path(flow=flow), self._topology.ports
+        if source.port and flow.source == flow.target and target.port in ("", source.port):
+            own = ports[source.port]
+            return [replace(start, text=f"to {own}", receiver=str(own), because=(ITSELF,))]
+        if source.port:
+            found = self._in_ovn(start, ports[source.port])
+        elif source.node:
+            found = self._at_node(start, source.node, "process")
+        else:
+            found = self._from_outside(start, target)
+        return [self._checked(path, source, target) for path in found]
+
+    def _checked(self, path: Path, source: End, target: End) -> Path:
+        """Names are unique and addresses are not: the packet must reach the pod that was named."""
+        wanted = self._topology.ports.get(target.port)
+        if wanted is None or path.receiver == str(wanted):
+            return path
+        here, there = self._topology.vpc(source.switch), self._topology.vpc(wanted.switch)
+        if not path.arrives or (here == there and path.service):
+            return path
+        text = f"{wanted} is in vpc {there}; from vpc {here}, packets for {path.flow.target} go {path.text}"
+        return path.stopped("unanswered", text)
+
+    def _in_ovn(self, before: Path, entry: Port) -> Iterator[Path]:
+        if len(before.places) > _MOST_PLACES:
+            yield before.stopped("dropped", "in a routing loop")
+            return
+        for leg in self._network.carry(entry, before.flow):
+            path = before.via(*leg.places, flow=leg.flow, because=leg.because or before.because)
+            if (leg.flow.target, leg.flow.port) != (before.flow.target, before.flow.port):
+                path = replace(path, service=service_name(self._topology, before.flow) or path.service)
+            if leg.port is None:
+                yield self._ended(path, leg, translated=leg.flow != before.flow)
+            elif (lost := self._lost_answer(entry, leg)) is not None:
+                text = f"{leg.port} gets the packet, but its answer is dropped {lost.text}"
+                because = tuple(f"the answer is dropped: {line}" for line in lost.because) or (text,)
+                yield replace(path, verdict="unanswered", text=text, because=because)
+            elif leg.port.kind == "node":
+                yield from self._at_node(path, leg.port.owner, "ovn")
+            elif leg.port.kind == "localnet":
+                yield from self._on_wire(path, "to the physical network", leg.port.switch)
+            else:
+                yield replace(path, text=f"to {leg.port}", receiver=str(leg.port))
+
+    def _ended(self, path: Path, leg: Leg, *, translated: bool) -> Path:
+        """The path of a packet that does not leave OVN. A Service without a backend explains more than a route."""
+        routed = leg.verdict == "delivered" or not leg.because
+        if routed and not translated and (reason := unserved(self._topology, leg.flow)):
+            return path.stopped("unanswered", reason)
+        if leg.verdict != "delivered" and not leg.because:
+            return path.stopped(leg.verdict, leg.text)
+        return replace(path, verdict=leg.verdict, text=leg.text)
+
+    def _lost_answer(self, entry: Port, leg: Leg) -> Leg | None:
+        """The leg of the answer, if OVN drops it. Routers and stateless ACLs decide about each direction by itself."""
+        if leg.port is None or leg.port == entry or leg.port.kind == "localnet" or entry.kind in ("localnet", "router"):
+            return None
+        answers = self._network.carry(leg.port, leg.flow.answer())
+        return next((answer for answer in answers if answer.verdict != "delivered"), None)
+
+    def _at_node(self, before: Path, node: str, origin: Origin) -> Iterator[Path]:
+        for found in Kernel(self._topology, node).handle(before, origin):
+            if not isinstance(found, Forwarded):
+                yield found
+            elif found.to == "ovn":
+                yield from self._in_ovn(found.path, self._topology.ports[node_port_name(node)])
+            elif origin == "process":
+                yield from self._on_wire(found.path, f"to the physical network, by the routes of node {node}")
+            else:
+                yield from self._on_wire(found.path, f"to node {node}, which sends it on")
+
+    def _on_wire(self, before: Path, text: str, switch: str = "") -> Iterator[Path]:
+        """A packet on the physical network, which it reached from a node or from an underlay `switch`."""
+        topology, target = self._topology, before.flow.target
+        underlay = next((port for port in topology.holders(target) if port.switch in topology.localnets), None)
+        overlay = topology.holder(target, topology.default_vpc)
+        path = before.via(_WIRE)
+        if len(path.places) > _MOST_PLACES:
+            yield before.stopped("dropped", "in a routing loop")
+        elif underlay is not None:
+            path = path.limited(f"the physical network must route {path.flow.source} to subnet {underlay.switch}")
+            yield from self._in_ovn(path, topology.localnets[underlay.switch])
+        elif overlay is not None:
+            reason = f"it leaves to the physical network, and {overlay} is in the overlay subnet {overlay.switch}"
+            hint = f"; u2oInterconnection of subnet {switch} connects the two" if switch else ""
+            path = path.limited(f"the physical network is taken to have no route to subnet {overlay.switch}")
+            yield path.stopped("unanswered", reason + hint)
+        elif node := topology.node_at(target):
+            if switch:
+                path = path.limited(f"the physical network must route subnet {switch} to node {node}")
+            yield from self._at_node(path, node, "wire")
+        elif before.service and (tenants := topology.holders(target)):
+            vpcs = " or ".join(sorted({topology.vpc(port.switch) for port in tenants}))
+            yield before.stopped("unanswered", f"the pods of Service {before.service} are in vpc {vpcs}, out of reach")
+        elif reason := unserved(topology, path.flow):
+            yield before.stopped("unanswered", reason)
+        elif name := service_name(topology, path.flow):
+            yield replace(before, text=text).limited(
+                f"the physical network must bring {target} of Service {name} to a node"
+            )
+        else:
+            yield replace(before, text=text)
+
+    def _from_outside(self, start: Path, target: End) -> Iterator[Path]:
+        topology, flow = self._topology, start.flow
+        if target.port:
+            gateway = topology.gateway(target.switch)
+            entry = topology.localnets.get(target.switch) or (gateway.uplink if gateway is not None else None)
+            if entry is not None:
+                path = start.limited(f"{flow.source} needs a route to subnet {target.switch}")
+                yield from self._in_ovn(path, entry)
+                return
+        nodes = self._receivers(flow)
+        for node in nodes:
+            yield from self._at_node(start, node, "wire")
+        if not nodes:
+            yield from self._on_wire(start, "to the physical network")
+
+    def _receivers(self, flow: Flow) -> list[str]:
+        """The nodes at which a client outside reaches a Service: one with a backend, and one without if that works."""
+        topology = self._topology
+        for service in topology.services_at(flow.target):
+            if (node := service.metadata.annotation(ANNOUNCED_BY)) in topology.nodes:
+                return [node]
+            ports = service.spec.ports or ()
+            serving = [n for n in topology.nodes if any(topology.backends(service, p, flow.version, n) for p in ports)]
+            others = [node for node in topology.nodes if node not in serving]
+            local = service.spec.external_traffic_policy == "Local" and flow.target in outer_addresses(service)
+            return serving[:1] + ([] if local and serving else others[:1])
+        return []
+
+
+def service_name(topology: Topology, flow: Flow) -> str:
+    """The Service that a packet is sent to, or ""."""
+    for service in topology.services_at(flow.target):
+        if any((port.protocol.lower(), port.port) == (flow.protocol, flow.port) for port in service.spec.ports or ()):
+            return service.metadata.key
+    found = node_port(topology, flow) if topology.node_at(flow.target) else None
+    return found[0].metadata.key if found is not None else ""

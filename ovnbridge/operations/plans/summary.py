@@ -1,0 +1,98 @@
+"""The summary that `explain` prints first: a pod's address and subnet, and what blocks the object.
+
+`explain` puts this before the units and rows that say how it comes about. Read from a state that was run dry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from ovnbridge.compile.workloads.networks import allocated_providers, default_provider, pod_note
+from ovnbridge.controller import ControllerState
+from ovnbridge.engine.items import Claim, Event
+from ovnbridge.ipam import AddressRequest
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import annotation
+from ovnbridge.operations.formatting import failing
+
+
+def answer(state: ControllerState, kind: str, key: str) -> dict[str, Any]:
+    """The answer for one object; its problems are always in it."""
+    value = state.world.get(kind, key)
+    if value is None:
+        return {"problems": [f"there is no {kind} {key}; it would be created"]}
+    if isinstance(value, Pod):
+        return _pod(state, key, value)
+    known: dict[str, Any] = {}
+    if isinstance(value, Subnet):
+        known = _subnet(state, key, value)
+    elif isinstance(value, IP):
+        owner = "/".join(filter(None, (value.spec.namespace, value.spec.pod_name)))
+        known = {"address": value.spec.ip_address, "subnet": value.spec.subnet, "held_for": owner}
+    return {**known, "problems": [*_refused(state, kind, key), *failing(value)]}
+
+
+def _pod(state: ControllerState, key: str, pod: Pod) -> dict[str, Any]:
+    if pod.spec.host_network:
+        return {"address": "its node's: it has hostNetwork", "node": pod.spec.node_name, "problems": []}
+    notes = pod.metadata.all_annotations()
+    claims = [item.request for item in _items(state, key) if isinstance(item, Claim)]
+    wanted = [name for claim in claims if isinstance(claim, AddressRequest) for name in claim.subnets]
+    subnet = pod_note(pod, "logical_switch") or ", ".join(dict.fromkeys(wanted))
+    address = pod_note(pod, "ip_address")
+    if pod_note(pod, "allocated") != "true":  # what its owner wrote is a wish
+        address = f"none yet; it asks for {address}" if address else ""
+    found = {
+        "address": address or "none yet",
+        "subnet": subnet or "none",
+        "vpc": pod_note(pod, "logical_router"),
+        "node": pod.spec.node_name or "none yet",
+        "further_networks": _further(notes, default_provider(pod)),
+        "problems": list(_obstacles(state, key, pod, wanted)),
+    }
+    return {name: value for name, value in found.items() if value or name == "problems"}
+
+
+def _further(notes: Mapping[str, str], first: str) -> dict[str, str]:
+    """Addresses in other networks than the first, by provider."""
+    others = (provider for provider in allocated_providers(notes) if provider != first)
+    return {provider: notes.get(annotation("ip_address", provider), "") for provider in others}
+
+
+def _obstacles(state: ControllerState, key: str, pod: Pod, subnets: list[str]) -> Iterator[str]:
+    """Why a pod has no network yet, each reason with the subnet's own when that is to blame."""
+    yield from _refused(state, "Pod", key)
+    for name in dict.fromkeys(subnets):
+        yield from (f"subnet {name}: {words}" for words in failing(state.world.get("Subnet", name)))
+    if not pod.spec.node_name:
+        yield "no node yet: the scheduler has not placed it (`kubectl describe pod` says why)"
+    elif pod_note(pod, "allocated") == "true" and pod.status.phase == "Pending":
+        yield (
+            f"the address is there, the containers do not run: see `kubectl describe pod`, and "
+            f"`ovnbridge doctor --node` on {pod.spec.node_name}"
+        )
+
+
+def _refused(state: ControllerState, kind: str, key: str) -> Iterator[str]:
+    """What the units have against an object."""
+    for item in state.engine.desired.items(kind, key):
+        if isinstance(item, Event) and item.type == "Warning":
+            yield f"{item.reason}: {item.message}"
+
+
+def _items(state: ControllerState, key: str) -> Iterator[Any]:
+    for unit in state.engine.units_for("Pod", key):
+        yield from state.engine.desired.snapshot_of(unit)
+
+
+def _subnet(state: ControllerState, key: str, subnet: Subnet) -> dict[str, Any]:
+    usage = state.world.get("SubnetUsage", key)
+    counts = {}
+    if usage is not None:
+        families = zip(("IPv4", "IPv6"), (usage.v4_available, usage.v6_available), strict=True)
+        free = ", ".join(f"{left} {family}" for family, left in families if left)
+        counts = {"addresses": f"{usage.using} in use, {free or 'none'} free"}
+    return {"cidr": subnet.spec.cidr_block, "vpc": subnet.spec.vpc, "gateway": subnet.spec.gateway, **counts}

@@ -1,0 +1,1 @@
+"""`policy check`, `matrix` and `diff`."""

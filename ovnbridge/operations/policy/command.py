@@ -1,0 +1,203 @@
+"""`ovnbridge policy`: who may talk to whom, why, and what a manifest would change.
+
+It reads a running cluster or YAML files, compiles as the controller does, and follows connections through the rows that
+come out (`policy_network.py`). It writes nothing.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import msgspec
+
+from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.controller import ControllerState
+from ovnbridge.engine.items import Event
+from ovnbridge.engine.reader import Reader
+from ovnbridge.features import FEATURES
+from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import abridged
+from ovnbridge.operations.paths.reachability import Reach
+from ovnbridge.operations.policy.check import Checker, check
+from ovnbridge.operations.policy.endpoints import Target
+from ovnbridge.operations.sources import manifests
+from ovnbridge.operations.sources.files import InputError, Json, read_manifests
+from ovnbridge.output import NEGATIVE, Result, Runner, remark
+
+State: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, ControllerState]]
+Flow: TypeAlias = tuple[str, str, str]
+"""From, to, port as `tcp/80`."""
+
+
+class Cell(msgspec.Struct, frozen=True, rename={"source": "from", "target": "to"}):
+    """One connection of `policy matrix`."""
+
+    source: str
+    target: str
+    port: str
+    allowed: bool
+
+
+class Changed(msgspec.Struct, frozen=True, rename={"source": "from", "target": "to"}):
+    """One connection of `policy diff`."""
+
+    source: str
+    target: str
+    port: str
+    opens: bool
+
+
+def add_command(
+    subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
+    add_inputs: Callable[[argparse.ArgumentParser], None],
+    runner: Runner,
+    compiled: State,
+) -> None:
+    """Add `policy check`, `policy matrix` and `policy diff`."""
+    parser = subparsers.add_parser("policy", help="who may talk to whom, and which policy says so")
+    commands = parser.add_subparsers(dest="policy_command", metavar="COMMAND", required=True)
+    one = commands.add_parser("check", help="one connection; exit status 2 when it is denied")
+    one.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")
+    one.add_argument("target", metavar="TO", help="the same, or a Service or its address")
+    one.add_argument("port", metavar="PORT", help="80, http, udp/53 or icmp")
+    one.add_argument("-n", "--namespace", default="", help="of names that have none (default)")
+    matrix = commands.add_parser("matrix", help="all pods with one another, at the ports that their containers name")
+    change = commands.add_parser(
+        "diff", help="connections that would open or close if a manifest were applied, or deleted"
+    )
+    change.add_argument("manifest", type=Path, metavar="FILE")
+    change.add_argument("--delete", action="store_true", help="if the manifest's objects were deleted")
+    for command in (matrix, change):
+        command.add_argument("-n", "--namespace", default="", help="only connections from or to its pods")
+        command.add_argument("--port", default="", help="ask about this port of all pods instead")
+
+    def of(work: Callable[[argparse.Namespace, ControllerState], Result[Any]]) -> Callable[..., int]:
+        async def run(values: argparse.Namespace) -> Result[Any]:
+            return work(values, await compiled(values))
+
+        return runner(run)
+
+    for command, work in ((one, _check), (matrix, _matrix), (change, _diff)):
+        add_inputs(command)
+        command.set_defaults(run=of(work))
+
+
+def with_workloads(objects: Iterable[Json]) -> Iterator[Json]:
+    """Objects, and one pod for each workload: manifests rarely have pods."""
+    for found in objects:
+        yield found
+        if (pod := manifests.pod_of(found)) is not None:
+            yield pod
+
+
+def _check(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
+    return check(Checker(state, values.namespace), values.source, values.target, values.port)
+
+
+def _flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
+    """Verdicts about all pairs of pods."""
+    checker = Checker(state, values.namespace)
+    pods = list(checker.topology.pods.values())
+    found: dict[Flow, bool] = {}
+    for target in pods:
+        ports = checker.ends.ports(target, values.port) if values.port else target.ports or (("icmp", 0),)
+        for source in pods:
+            mine = any(end.name.startswith(f"{values.namespace}/") for end in (source, target))
+            if source is target or (values.namespace and not mine):
+                continue
+            for protocol, port in ports:
+                flow = (source.name, target.name, f"{protocol}/{port}" if port else protocol)
+                found[flow] = all(path.arrives for path in checker.paths(source, Target(target, protocol, port)))
+    return found
+
+
+def _some_flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
+    """The same, after naming the pods that are left out. Raises InputError when no connection is left."""
+    reach, every = Reach(state.engine), Reader(state.engine).all(Pod)
+    pods = {pod.metadata.key: pod for pod in every if alive(pod) and values.namespace in ("", pod.metadata.namespace)}
+    if hosts := [key for key, pod in pods.items() if pod.spec.host_network]:
+        remark(f"ignored: pods on the host network, which policies do not select: {abridged(hosts, 10)}")
+    for key in pods:
+        if key not in hosts and reach.pod(key) is None:
+            events = (item for item in state.engine.desired.items("Pod", key) if isinstance(item, Event))
+            why = "; ".join(event.message for event in events if event.type == "Warning")
+            remark(f"ignored: pod {key}, which gets no port in OVN" + (f": {why}" if why else ""))
+    if flows := _flows(values, state):
+        return flows
+    names, where = [end.name for end in reach.pods()], f" in namespace {values.namespace}" if values.namespace else ""
+    if len(names) < 2 or not pods.keys() & names:
+        found = abridged(names) or "none"
+        raise InputError(
+            f"no connection to ask about{where}: it takes two pods or workloads with a port (found: {found})"
+        )
+    raise InputError(f"no container{where} has a port called {values.port}: give --port a number")
+
+
+def _matrix(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
+    return Result([Cell(*flow, allowed) for flow, allowed in _some_flows(values, state).items()], _table)
+
+
+def _table(found: Sequence[Cell]) -> Iterator[str]:
+    """A line for each source, a column for each target: `.` all its ports, `X` none, else those that are open."""
+    sources, targets = sorted({cell.source for cell in found}), sorted({cell.target for cell in found})
+    cells: dict[tuple[str, str], list[Cell]] = {}
+    for cell in found:
+        cells.setdefault((cell.source, cell.target), []).append(cell)
+    rows = [["from \\ to", *targets]]
+    for source in sources:
+        rows.append([source, *(_cell(cells.get((source, target), [])) for target in targets)])
+    widths = [max(map(len, column)) for column in zip(*rows)]
+    for row in rows:
+        yield "  ".join(text.ljust(width) for text, width in zip(row, widths)).rstrip()
+
+
+def _cell(ports: Sequence[Cell]) -> str:
+    opened = [cell.port for cell in ports if cell.allowed]
+    if not ports:
+        return "-"
+    return "." if len(opened) == len(ports) else ",".join(opened) or "X"
+
+
+def _diff(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
+    before = _some_flows(values, state)
+    kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
+    changes = list(_applicable(read_manifests(values.manifest), state, values.namespace or "default"))
+    if not changes:
+        raise InputError(f"{values.manifest}: nothing in it is about the network")
+    for found in changes:
+        kind = kinds[found["kind"]]
+        if kind.resource.namespaced:
+            found["metadata"].setdefault("namespace", values.namespace or "default")
+        try:
+            value = convert(found, kind.type)
+        except msgspec.ValidationError as error:
+            name = found["metadata"]["name"]
+            raise InputError(f"{values.manifest}: {kind.resource.kind} {name}: {error}") from error
+        state.source.apply(kind.resource, value.metadata.key, None if values.delete else value)
+    state.reactor.settle()
+    after = sorted(_flows(values, state).items())
+    changed = [Changed(*flow, allowed) for flow, allowed in after if before.get(flow, allowed) != allowed]
+    return Result(changed, _changes, NEGATIVE if changed else 0)
+
+
+def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str) -> Iterator[Json]:
+    """The objects of a manifest that change the state. A workload changes the pod that stands for it."""
+    for found in (one for one in objects if "metadata" in one):
+        name, pod = found["metadata"]["name"], manifests.pod_of(found, namespace)
+        if pod is not None and state.world.get("Pod", f"{pod['metadata']['namespace']}/{name}") is not None:
+            yield pod
+        elif pod is not None:
+            remark(f"ignored: {found['kind']} {name}: only connections between the present pods are compared")
+        elif manifests.is_read(found):
+            yield found
+        else:
+            remark(f"ignored: {manifests.kind_text(found)} {name}: ovnbridge does not read this kind")
+
+
+def _changes(changed: Sequence[Changed]) -> list[str]:
+    lines = [f"{'opens ' if one.opens else 'closes'} {one.source} → {one.target} {one.port}" for one in changed]
+    return lines or ["no connection opens or closes"]

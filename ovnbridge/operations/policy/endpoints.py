@@ -1,0 +1,167 @@
+"""Resolves the endpoints given to `ovnbridge policy check`: pods, workloads, Services, nodes, addresses.
+
+Policies see a connection to a Service behind load balancing: what is asked about is each pod that answers for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.controller import ControllerState
+from ovnbridge.model.address import canonical, host_family
+from ovnbridge.model.kube import Pod, Service, ServicePort
+from ovnbridge.model.service import cluster_addresses, outer_addresses
+from ovnbridge.operations.paths.reachability import End, Reach
+from ovnbridge.operations.paths.topology import Topology
+from ovnbridge.operations.sources.files import InputError
+
+_PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
+
+
+class Target(msgspec.Struct, frozen=True):
+    """Where a connection ends. `service`: by which Service it gets there."""
+
+    end: End
+    protocol: str
+    port: int
+    service: str = ""
+
+
+class Ends:
+    """Finds ends in one state; names without a namespace are looked for in `namespace`."""
+
+    def __init__(self, state: ControllerState, reach: Reach, namespace: str, topology: Topology | None = None) -> None:
+        self._world = state.world
+        self._reach = reach
+        self._namespace = namespace or "default"
+        self._topology = topology or Topology(state)
+
+    def end(self, text: str) -> End:
+        """A pod, any pod of a workload, a node or an address. Raises InputError."""
+        topology = self._topology
+        if _is_address(text):
+            return self._at(canonical(text))
+        node = topology.nodes.get(text.removeprefix("node//"))
+        found = topology.pods.get(self._key(text)) or node or self._pod(text)
+        if found is None:
+            raise InputError(
+                f"{text} is no pod with a port in OVN, workload or Service ([namespace/]name), no node and no address"
+            )
+        return found
+
+    def _at(self, host: str) -> End:
+        """Who sends with an address. The default VPC comes first."""
+        topology = self._topology
+        pods = [port for port in topology.holders(host) if port.kind == "pod"]
+        pods = [port for port in pods if topology.vpc(port.switch) == topology.default_vpc] or pods
+        if len(pods) > 1:
+            raise InputError(f"{host} is the address of {' and of '.join(map(str, pods))}: name one of them")
+        if pods:
+            return End(pods[0].owner, (host,), pods[0].name, pods[0].switch, node=pods[0].node)
+        return End(host, (host,), node=topology.node_at(host))
+
+    def targets(self, text: str, port: str, source: End | None = None) -> list[Target]:
+        """Where connections to a port of something go. An address means what it means in the VPC of `source`.
+
+        A Service in manifests has no address or no EndpointSlices: it stands for the pods that it selects.
+        Raises InputError.
+        """
+        protocol, number = _port(port)
+        if service := self._service(text, protocol, number if number is not None else _name(port), source):
+            return service
+        end = self._seen(canonical(text), source) if _is_address(text) else self.end(text)
+        ports = self.ports(end, port)
+        if not ports:
+            raise InputError(f"{port}: no container of {end.name} has a {protocol} port of this name")
+        return [Target(end, *ports[0])]
+
+    def _seen(self, host: str, source: End | None) -> End:
+        port = self._topology.holder(host, self._topology.vpc(source.switch if source is not None else ""))
+        if port is None or port.kind != "pod":
+            return End(host, (host,))
+        return End(port.owner, (host,), port.name, port.switch, node=port.node)
+
+    def ports(self, end: End, text: str) -> list[tuple[str, int]]:
+        """Protocol and number of a port of this number or name; none when nothing there has the name. Raises
+        InputError."""
+        protocol, number = _port(text)
+        if number is None:
+            number = self._reach.port_number(end, protocol, _name(text))
+        return [(protocol, number)] if number is not None else []
+
+    def _key(self, text: str) -> str:
+        return text if "/" in text else f"{self._namespace}/{text}"
+
+    def _pod(self, text: str) -> End | None:
+        wanted, topology = self._key(text), self._topology
+        keys = (key for key in sorted(self._world.keys("Pod")) if key == wanted or wanted in _workloads(key))
+        return next(filter(None, (topology.pods.get(key) or topology.host_pod(key) for key in keys)), None)
+
+    # -- Services
+
+    def _service(self, text: str, protocol: str, port: int | str, source: End | None) -> list[Target]:
+        """The targets for a port of a Service; none when it is no Service, or a pod of that name serves the port."""
+        host, topology = canonical(text) if _is_address(text) else "", self._topology
+        named = topology.service_named(self._key(text), protocol, port)
+        services = topology.services_at(host) if host else [named] if named is not None else []
+        for service in services:
+            key, ports = service.metadata.key, service.spec.ports or ()
+            wanted = [p for p in ports if p.protocol.lower() == protocol and port in (p.port, p.name)]
+            if not wanted:
+                continue
+            outside = source is not None and not source.port and not source.node
+            addresses = (
+                (host,) if host else (*(outer_addresses(service) if outside else ()), *cluster_addresses(service))
+            )
+            if addresses and topology.has_slices(service):
+                return [Target(End(f"Service {key}", addresses), protocol, wanted[0].port, key)]
+            if found := list(self._behind(service, wanted[0], source)):
+                return found
+            raise InputError(f"nobody answers for Service {key}, port {protocol}/{wanted[0].port}")
+        if services and host in cluster_addresses(services[0]):
+            raise InputError(f"{text} is Service {services[0].metadata.key}, which has no port {protocol}/{port}")
+        return []
+
+    def _behind(self, service: Service, port: ServicePort, source: End | None) -> Iterator[Target]:
+        key, protocol, wanted = service.metadata.key, port.protocol.lower(), service.spec.selector
+        if not wanted:
+            for family in (4, 6):
+                for address, number in self._topology.backends(service, port, family):
+                    yield Target(self._seen(address, source), protocol, number, key)
+            return
+        for end in self._topology.pods.values():
+            pod = self._world.get("Pod", end.name)
+            assert isinstance(pod, Pod)
+            mine = pod.metadata.namespace == service.metadata.namespace
+            if mine and wanted.items() <= pod.metadata.all_labels().items():
+                given = port.target_port or port.port
+                at = given if isinstance(given, int) else self._reach.port_number(end, protocol, given)
+                if at is not None:
+                    yield Target(end, protocol, at, key)
+
+
+def _is_address(text: str) -> bool:
+    return host_family(text) is not None
+
+
+def _workloads(pod: str) -> tuple[str, ...]:
+    """Names that the workload of a pod may have: web-5d5f-x7x9x is of Deployment web, db-0 of StatefulSet db."""
+    return pod.rpartition("-")[0], pod.rpartition("-")[0].rpartition("-")[0]
+
+
+def _name(port: str) -> str:
+    return port.lower().rpartition("/")[2]
+
+
+def _port(text: str) -> tuple[str, int | None]:
+    """Protocol and number, which is None for a name. Raises InputError."""
+    protocol, slash, port = text.lower().rpartition("/")
+    if port == "icmp" and not slash:
+        return "icmp", 0
+    protocol = protocol or "tcp"
+    if protocol not in _PROTOCOLS or not port or (port.isdecimal() and not 0 < int(port) < 65536):
+        raise InputError(f"{text}: a port is a number from 1 to 65535 or a name, as 80, http, udp/53, or icmp")
+    return protocol, int(port) if port.isdecimal() else None

@@ -1,0 +1,233 @@
+"""OVN's switches and routers, evaluated on the rows that the controller wants. `ovnbridge policy` needs no OVN."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from ipaddress import ip_network
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from ovnbridge.compile.policies.network_policy import deciding_rule
+from ovnbridge.engine.desired import UnitKey
+from ovnbridge.engine.items import Row
+from ovnbridge.model import address
+from ovnbridge.model.ovn import Key
+from ovnbridge.model.service import Backend
+from ovnbridge.operations.paths.evaluate import Packet, compiled
+from ovnbridge.operations.paths.path import ITSELF, Flow, Leg
+from ovnbridge.operations.paths.topology import Port, RouterPort, Topology
+
+_MOST_HOPS: Final = 16
+_KINDS: Final = {"switch": "Subnet", "security-group": "SecurityGroup"}
+
+
+class WantedNetwork:
+    """A `path.Network`. Its methods raise `policy_match.Unreadable`."""
+
+    def __init__(self, topology: Topology) -> None:
+        self._topology, self._reach = topology, topology.reach
+        self._reasons: dict[Key, tuple[str, ...]] = {}
+        self._routes: dict[str, list[Mapping[str, Any]]] = {}
+        self._policies: dict[str, list[Mapping[str, Any]]] = {}
+        self._ports: dict[str, list[RouterPort]] = {}
+        for _, columns, router in topology.rows("Logical_Router_Static_Route"):
+            self._routes.setdefault(router, []).append(columns)
+        for _, columns, router in sorted(topology.rows("Logical_Router_Policy"), key=lambda row: -row[1]["priority"]):
+            self._policies.setdefault(router, []).append(columns)
+        for port in topology.router_ports.values():
+            self._ports.setdefault(port.router, []).append(port)
+
+    def carry(self, entry: Port, flow: Flow) -> list[Leg]:
+        """What becomes of a packet that enters at a port."""
+        topology = self._topology
+        hop = topology.neighbour(entry.switch, flow.target)
+        if hop is None and not topology.on_link(entry.switch, flow.target):
+            hop = topology.gateway(entry.switch)
+        return list(self._switch(Leg(flow=flow), entry, entry, hop, flow.target, _MOST_HOPS))
+
+    # -- switches
+
+    def _switch(
+        self, leg: Leg, sender: Port, entry: Port, hop: Port | RouterPort | None, host: str, ttl: int
+    ) -> Iterator[Leg]:
+        """`hop` has the destination MAC address; it is None when nobody in OVN has the address `host`."""
+        leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}")
+        if leg.verdict != "delivered":
+            yield leg
+            return
+        balanced = self._balanced(leg, "Logical_Switch", entry.switch, sender) if entry.kind != "router" else [leg]
+        for one in balanced:
+            if one.flow != leg.flow and one.flow.target in entry.addresses and entry.kind == "pod":
+                yield replace(one, port=entry, because=(ITSELF,))
+            elif one.verdict == "delivered":
+                yield from self._switched(one, sender, entry, hop, host, ttl)
+            else:
+                yield one
+
+    def _switched(
+        self, leg: Leg, sender: Port, entry: Port, hop: Port | RouterPort | None, host: str, ttl: int
+    ) -> Iterator[Leg]:
+        leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}, behind load balancing", behind=True)
+        out = hop.uplink if isinstance(hop, RouterPort) else hop or self._topology.localnets.get(entry.switch)
+        if leg.verdict != "delivered":
+            yield leg
+        elif out is None:
+            yield replace(leg, verdict="unanswered", text=nobody(host, entry.switch), because=())
+        else:
+            leg = self._filtered(leg, entry, out, "to-lport", "entering {}")
+            if leg.verdict != "delivered":
+                yield leg
+            elif isinstance(hop, RouterPort):
+                yield from self._router(leg, sender, hop, ttl)
+            else:
+                yield replace(leg, port=out)
+
+    def _balanced(self, leg: Leg, table: str, name: str, sender: Port) -> list[Leg]:
+        flow = leg.flow
+        vip = Backend(flow.target, flow.port)
+        backends = None if flow.reply else self._topology.balanced(table, name, sender.node, flow.protocol, vip)
+        if backends is None:
+            return [leg]
+        if not backends:
+            return [
+                replace(leg, verdict="unanswered", text=no_backend(vip, sender), because=(no_backend(vip, sender),))
+            ]
+        return [replace(leg, flow=flow.to(backend)) for backend in backends]
+
+    def _filtered(self, leg: Leg, entry: Port, at: Port, direction: str, where: str, *, behind: bool = False) -> Leg:
+        """The leg after the ACLs of one stage."""
+        if leg.flow.reply and self._tracked(entry, at):
+            return leg
+        packet = _packet(leg.flow, entry.name, at.name if direction == "to-lport" else "")
+        row = self._reach.deciding(packet, at.switch, at.name, direction, behind=behind)
+        if row is None:
+            return leg
+        if at.kind == "pod":
+            place = where.format(at.owner)
+        else:
+            place = f"{'entering' if direction == 'from-lport' else 'leaving'} subnet {at.switch}"
+        because = tuple(f"{place}: {reason}" for reason in self._reasons_of(row))
+        if str(row.columns["action"]).startswith("allow"):
+            return replace(leg, because=because if at.kind == "pod" else leg.because or because)
+        return replace(leg, verdict="dropped", text=f"in {at.switch}", because=because)
+
+    def _tracked(self, entry: Port, at: Port) -> bool:
+        """Whether ACLs at a port see an answer as part of its connection, and so let it pass.
+
+        OVN does not track connections at ports to routers. Towards one, a switch with stateful ACLs keeps the state
+        that the packet got where it entered.
+        """
+        if at.kind == "router":
+            return entry.kind != "router" and self._reach.tracks(at.switch)
+        return self._reach.tracks(at.switch) or bool(self._topology.balancers("Logical_Switch", at.switch))
+
+    def _reasons_of(self, row: Row) -> tuple[str, ...]:
+        if row.key not in self._reasons:
+            units = self._topology.state.engine.desired.units_of_row("ACL", row.key)
+            self._reasons[row.key] = tuple(self._reason(unit, row) for unit in units)
+        return self._reasons[row.key]
+
+    def _reason(self, unit: UnitKey, row: Row) -> str:
+        """Which object wants an ACL, and by which of its rules."""
+        if unit.unit == "node-access":
+            return "a pod and its own node always reach each other"
+        if unit.unit == "network-policy":
+            rule = deciding_rule(self._topology.reader, unit.key, row)
+            tries = row.columns["log"] and str(row.columns["name"]).startswith("dry-run ")
+            return f"NetworkPolicy {unit.key}, {'a dry run that would deny it: ' if tries else ''}{rule}"
+        if (kind := unit.unit.removeprefix("policy-")) != unit.unit:
+            _, way, rule = str(row.columns["name"]).split("/", 2)
+            return f"{kind} {unit.key}, {way} rule {rule}"
+        return f"{_KINDS.get(unit.unit, unit.unit)} {unit.key}"
+
+    # -- routers
+
+    def _router(self, before: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
+        for leg in self._balanced(before, "Logical_Router", entry.router, sender):
+            if leg.verdict != "delivered":
+                yield leg
+            elif not ttl:
+                yield _lost(leg, entry, "routing loop")
+            elif not any(port.has(leg.flow.target) for port in self._ports[entry.router]):
+                yield from self._routed(leg, sender, entry, ttl - 1)
+            elif leg.flow.protocol == "icmp":
+                yield replace(leg, text=f"to the router of vpc {entry.router}")
+            else:
+                yield _lost(leg, entry, "the router answers only pings at its own addresses")
+
+    def _routed(self, leg: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
+        topology, flow = self._topology, leg.flow
+        host = self._next_hop(entry, flow)
+        if not host:
+            yield _lost(leg, entry, f"no route to {flow.target}")
+            return
+        packet = _packet(flow, entry.name, "")
+        policies = self._policies.get(entry.router, ())
+        policy = next((one for one in policies if compiled(one["match"])(packet, self._reach)), None)
+        if policy is not None and policy["action"] == "drop":
+            text = f"Vpc {entry.router}, policy route {policy['priority']} drops {policy['match']}"
+            yield replace(leg, verdict="dropped", text=f"in {entry.router}", because=(text,))
+            return
+        if policy is not None and policy["action"] == "reroute":
+            host = min(policy["nexthops"], default=host)
+        out = next((port for port in self._ports[entry.router] if port.reaches(host)), None)
+        if (
+            out is not None
+            and out.has(host)
+            and entry.router == topology.default_vpc
+            and sender.node not in topology.nodes
+        ):
+            yield replace(leg, text="to its node, which sends it on")  # in manifests, pods have no nodes
+        elif out is not None and out.uplink is not None and not out.has(host):
+            yield from self._switch(leg, sender, out.uplink, topology.neighbour(out.uplink.switch, host), host, ttl)
+        elif out is not None and out.peer in topology.router_ports:
+            yield from self._router(leg, sender, topology.router_ports[out.peer], ttl)
+        else:
+            yield _lost(leg, entry, f"nobody has the next hop {host}")
+
+    def _next_hop(self, entry: RouterPort, flow: Flow) -> str:
+        """By the longest prefix. Among equal ones a port's network comes first, then a route by destination."""
+        networks = (network for port in self._ports[entry.router] for network in port.networks)
+        found = [(_length(network), 2, flow.target) for network in networks if address.contains(network, flow.target)]
+        for route in self._routes.get(entry.router, ()):
+            by_target = route.get("policy") != "src-ip"
+            host, prefix = flow.target if by_target else flow.source, route["ip_prefix"]
+            if (route.get("route_table") or "") == entry.table and address.contains(
+                str(ip_network(prefix, False)), host
+            ):
+                found.append((_length(prefix), int(by_target), route["nexthop"]))
+        hop = max(found, default=(0, 0, ""))[2]
+        return hop if address.host_family(hop) else ""
+
+
+def nobody(host: str, switch: str) -> str:
+    """Says that no port has an address."""
+    return f"nobody has the address {host} of subnet {switch}"
+
+
+def no_backend(vip: Backend, sender: Port) -> str:
+    """Says that a load balancer has no backend for a sender."""
+    return f"the Service at {vip} has no ready endpoint for clients on node {sender.node or '(unknown)'}"
+
+
+def _lost(leg: Leg, entry: RouterPort, reason: str) -> Leg:
+    return replace(leg, verdict="dropped", text=f"in {entry.router}: {reason}", because=())
+
+
+def _length(prefix: str) -> int:
+    return ip_network(prefix, strict=False).prefixlen
+
+
+def _packet(flow: Flow, inport: str, outport: str) -> Packet:
+    return Packet(
+        inport=inport,
+        outport=outport,
+        version=flow.version,
+        source=address.number_of(flow.source),
+        target=address.number_of(flow.target),
+        protocol=flow.protocol,
+        port=flow.port,
+        source_port=flow.source_port,
+        reply=flow.reply,
+    )

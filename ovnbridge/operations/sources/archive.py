@@ -1,0 +1,95 @@
+"""What is in the archive of `ovnbridge sysdump`: `sysdump.py` fills it, `--from-dir` reads it, packed or not.
+
+Secrets stay out by naming what may go in: of each kind the fields that its features read, and of containers what says
+nothing of their environment, their command lines and their probes.
+"""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import tarfile
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from ovnbridge.engine.feature import Kind
+from ovnbridge.operations.sources.files import InputError
+
+OBJECTS: Final = "objects"
+NB: Final = "nb.db"
+SB: Final = "sb.db"
+FLAGS: Final = "controller-flags"
+MISSING: Final = "MISSING.txt"
+
+_CONTAINERS: Final = frozenset({"containers", "initContainers", "ephemeralContainers"})
+_OF_CONTAINER: Final = frozenset({"name", "image", "ports", "resources", "restartPolicy"})
+_COPY: Final = "kubectl.kubernetes.io/last-applied-configuration"
+"""Annotation in which kubectl keeps the whole object as it was applied, environment included."""
+
+
+def scrubbed(kind: Kind, entry: Mapping[str, Any]) -> dict[str, Any]:
+    """An object as far as features of this kind read it, without what may be secret."""
+    fields = {field.encode_name for field in msgspec.structs.fields(kind.type)}
+    metadata = {name: value for name, value in entry["metadata"].items() if name != "managedFields"}
+    if annotations := metadata.get("annotations"):
+        metadata["annotations"] = {name: text for name, text in annotations.items() if name != _COPY}
+    kept = {name: _without_environment(value) for name, value in entry.items() if name in fields}
+    return {**kept, "metadata": metadata}
+
+
+def _without_environment(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_without_environment(one) for one in value]
+    if not isinstance(value, dict):
+        return value
+    return {
+        name: [{key: part[key] for key in part if key in _OF_CONTAINER} for part in inner]
+        if name in _CONTAINERS and isinstance(inner, list)
+        else _without_environment(inner)
+        for name, inner in value.items()
+    }
+
+
+@contextmanager
+def opened(values: argparse.Namespace) -> Iterator[None]:
+    """Let `--from-dir` name an archive or its unpacked directory: databases and flags are found in it meanwhile.
+
+    What is given on the command line counts more. Raises InputError.
+    """
+    given: Path | None = getattr(values, "from_dir", None)
+    with tempfile.TemporaryDirectory(prefix="ovnbridge-") as place:
+        if given is not None and given.is_file() and tarfile.is_tarfile(given):
+            given = _unpacked(given, Path(place))
+        if given is not None and (given / OBJECTS).is_dir() and (given / FLAGS).is_file():
+            values.from_dir = given / OBJECTS
+            for name, file in (("nb", given / NB), ("sb", given / SB)):
+                if not getattr(values, name) and file.is_file():
+                    setattr(values, name, str(file))
+            values.rest = [*shlex.split((given / FLAGS).read_text()), *values.rest]
+        yield
+
+
+def _unpacked(archive: Path, place: Path) -> Path:
+    """The one directory in an archive, unpacked below `place`: plain files only, whoever made it."""
+    try:
+        with tarfile.open(archive) as packed:
+            for member in packed:
+                content = packed.extractfile(member) if member.isfile() else None
+                if content is None:
+                    continue
+                path = (place / member.name).resolve()
+                if not path.is_relative_to(place.resolve()):
+                    raise InputError(f"{archive}: {member.name} would be written elsewhere")
+                path.parent.mkdir(parents=True, exist_ok=True)
+                with path.open("wb") as file:
+                    while part := content.read(1 << 20):
+                        file.write(part)
+    except (tarfile.TarError, OSError, EOFError) as error:
+        raise InputError(f"{archive}: {error}") from error
+    inside = list(place.iterdir())
+    return inside[0] if len(inside) == 1 and inside[0].is_dir() else place

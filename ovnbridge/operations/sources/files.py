@@ -1,0 +1,325 @@
+"""State for a dry run from files: dumped objects, an NB and an SB database. `live.py` reads a running cluster."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import msgspec
+import yaml
+
+from ovnbridge.compile.lease import STICKY
+from ovnbridge.compile.options import UNKNOWN_KINDS
+from ovnbridge.compile.switches.dhcp import dhcp_key, row_key
+from ovnbridge.compile.switches.status import DHCP_ROWS
+from ovnbridge.compile.workloads.networks import NETWORKS
+from ovnbridge.compile.workloads.sticky import STATEFUL_SET, VIRTUAL_MACHINE
+from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
+from ovnbridge.features import FEATURES
+from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
+from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
+from ovnbridge.operations.sources import manifests
+from ovnbridge.ovsdb.dumps import documents
+from ovnbridge.ovsdb.file import NB_SCHEMA, SB_SCHEMA, FileDatabase
+from ovnbridge.settings import FLAGS_VARIABLE
+
+Json: TypeAlias = dict[str, Any]
+_BY_KIND = {kind.resource.kind: (kind.resource, kind.type) for kind in FEATURES.kinds}
+_BY_PLURAL = {kind.resource.plural: kind.resource.kind for kind in FEATURES.kinds}
+_SUFFIXES = frozenset({".yaml", ".yml", ".json"})
+_KIND = re.compile(r'\bkind"?: *"?(\w+)')
+
+
+FLAGS_TOO = (
+    "The controller's flags (--default-cidr=…, --enable-lb=false, …) count here too: those that it has must be given, "
+    f"or stand in the environment variable {FLAGS_VARIABLE}."
+)
+GIVE_SB = "give --sb"
+"""Why OVN SB is not examined when nothing says where it is."""
+
+
+class InputError(Exception):
+    """An input cannot be read; the text says which and why."""
+
+
+class Malformed(msgspec.Struct, frozen=True):
+    """An object that cannot be decoded: its kind and name, and why."""
+
+    subject: str
+    message: str
+
+    def __str__(self) -> str:
+        return f"{self.subject}: {self.message}"
+
+
+class Notes(msgspec.Struct):
+    """What is to be said about an input that was read."""
+
+    problems: list[Malformed] = []
+    """Objects that cannot be decoded: what is planned without them cannot be trusted."""
+    warnings: list[str] = []
+    """What was left out because it is no Kubernetes object."""
+    unread: dict[str, int] = {}
+    """How many rows the NB tables have that the controller never looks at, those with none left out."""
+    unseen: str = ""
+    """Why OVN SB is not examined, "" when it is."""
+    manifests: bool = False
+    """Whether the objects are an application's manifests, and no cluster's."""
+
+
+def why(error: Exception) -> str:
+    """One line that says why a file cannot be read; its name is told by whoever asks."""
+    if isinstance(error, OSError) and error.strerror:
+        return error.strerror
+    if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
+        mark = error.problem_mark
+        return f"line {mark.line + 1}, column {mark.column + 1}: {error.problem}"
+    return " ".join(str(error).split())
+
+
+class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
+    """YAML as Kubernetes reads it: a timestamp is text."""
+
+
+_Loader.yaml_implicit_resolvers = {
+    first: [(tag, expression) for tag, expression in resolvers if tag != "tag:yaml.org,2002:timestamp"]
+    for first, resolvers in _Loader.yaml_implicit_resolvers.items()
+}
+
+
+def read_objects(
+    directory: Path,
+    warn: Callable[[str], None],
+    *,
+    leave: Sequence[Path] = (),
+    broken: Callable[[Path, str], None] | None = None,
+) -> Iterator[Json]:
+    """All Kubernetes objects in one YAML or JSON file, or in those of a directory and the directories below it.
+
+    Files hold one or many documents: objects, lists of them (`List`, `PodList`, …, plain arrays), or maps from plural
+    to objects. Of an empty list `{"kind": "…List"}` comes. `warn` is told of whatever else there is; files of `leave`
+    are not read. `broken` is told of files that cannot be parsed; without it they are an error. Raises InputError.
+    """
+    if not directory.exists():
+        raise InputError(f"{directory}: no such directory")
+    files = sorted(_files(directory, warn)) if directory.is_dir() else [directory]
+    if not files:
+        raise InputError(f"{directory}: no YAML or JSON files")
+    for path in files:
+        if any(path.samefile(left) for left in leave):
+            continue
+        if path.stem.lower() == "kustomization":
+            warn(f"{path}: it is not applied; for its effect, read what `kubectl kustomize` prints")
+            continue
+        try:
+            found = list(_documents(path))
+        except (yaml.YAMLError, OSError, ValueError) as error:
+            if broken is None:
+                raise InputError(f"{path}: {why(error)}") from error
+            broken(path, why(error))
+            continue
+        for number, document in enumerate(found):
+            place = f"{path}, document {number + 1}" if len(found) > 1 else str(path)
+            yield from _objects(document, place, warn)
+
+
+def _files(directory: Path, warn: Callable[[str], None]) -> Iterator[Path]:
+    for place, folders, names in os.walk(directory, onerror=lambda error: warn(f"{error.filename}: {why(error)}")):
+        for name in sorted(folders):
+            if name.startswith(".") or name == "node_modules" or Path(place, name).is_symlink():
+                folders.remove(name)
+                if name != ".git":
+                    warn(f"{Path(place, name)}: hidden directories, linked ones and node_modules are not searched")
+        paths = (Path(place, name) for name in names)
+        yield from (path for path in paths if path.suffix.lower() in _SUFFIXES and path.is_file())
+
+
+def _unparsed(path: Path, reason: str) -> str:
+    """Why a file among manifests is left out. Raises InputError when it seems to define what counts."""
+    try:
+        text = path.read_text(errors="replace")
+    except OSError as error:
+        raise InputError(f"{path}: {why(error)}") from error
+    if "{{" in text:
+        return f"{path}: a template; for its objects, read what `helm template` prints"
+    if {*_KIND.findall(text)} & {*_BY_KIND, "DaemonSet", "Job", "CronJob"}:
+        raise InputError(f"{path}: {reason}")
+    return f"{path}: {reason}"
+
+
+def _documents(path: Path) -> Iterator[Any]:
+    data = path.read_bytes()
+    if path.suffix.lower() == ".json":
+        try:
+            yield from documents(data)
+        except json.JSONDecodeError:
+            pass  # YAML under another name, or broken: YAML's message says where
+        else:
+            return
+    yield from yaml.load_all(data, Loader=_Loader)
+
+
+def _objects(document: Any, place: str, warn: Callable[[str], None], kind: str = "") -> Iterator[Json]:
+    if document is None:
+        return  # an empty YAML document
+    if isinstance(document, list):
+        for entry in document:
+            yield from _objects(entry, place, warn, kind)
+    elif not isinstance(document, dict):
+        warn(f"{place}: no Kubernetes object: {str(document)[:60]!r}")
+    elif isinstance(document.get("items"), list):
+        if not document["items"]:
+            yield {"kind": document.get("kind")}
+        yield from _objects(
+            document["items"], place, warn, str(document.get("kind") or "").removesuffix("List") or kind
+        )
+    elif isinstance(document.get("metadata"), dict) and document["metadata"].get("name"):
+        if document.get("kind") or kind:
+            yield document if document.get("kind") else {"kind": kind, **document}
+        else:
+            warn(f"{place}: an object without kind: {document['metadata']['name']}")
+    elif document and "kind" not in document and all(isinstance(v, list | dict) for v in document.values()):
+        if not any(str(plural) in _BY_PLURAL for plural in document):
+            warn = _once(warn)  # something else entirely, such as a readable NB database
+        for plural, entries in document.items():
+            named = _BY_PLURAL.get(str(plural), f"({plural})")
+            if not entries:
+                yield {"kind": f"{named}List"}
+            yield from _objects(entries, f"{place}, {plural}", _once(warn), named)
+    else:
+        warn(f"{place}: no Kubernetes object (it has no metadata.name)")
+
+
+def _once(warn: Callable[[str], None]) -> Callable[[str], None]:
+    """Say of a list what is wrong with the first of its entries only."""
+    told: list[str] = []
+
+    def first(text: str) -> None:
+        if not told:
+            told.append(text)
+            warn(text)
+
+    return first
+
+
+def read_manifests(path: Path) -> list[Json]:
+    """The objects in one file. Raises InputError."""
+    warnings: list[str] = []
+    try:
+        found = [o for document in _documents(path) for o in _objects(document, str(path), warnings.append)]
+    except (yaml.YAMLError, OSError, ValueError) as error:
+        raise InputError(f"{path}: {why(error)}") from error
+    if warnings or not found:
+        raise InputError("; ".join(warnings) or f"{path}: no Kubernetes objects")
+    return found
+
+
+def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malformed]:
+    """Put objects of the kinds that the controller reads into the World. Returns what could not be decoded.
+
+    Of an object that is there twice, the one that a server has stored (it has a uid) counts, not the manifest.
+    """
+    tables: dict[str, dict[str, Any]] = {kind: {} for kind in _BY_KIND}
+    problems: list[Malformed] = []
+    unknown = set(_BY_KIND)  # a dump may lack any kind: only an empty list says that there are none
+    for found in objects:
+        unknown.discard(str(found.get("kind")).removesuffix("List"))
+        entry = _BY_KIND.get(str(found.get("kind")))
+        if entry is None or "metadata" not in found:
+            continue
+        resource, kind = entry
+        group = str(found.get("apiVersion") or resource.api_version).rpartition("/")[0]
+        if group != resource.group:
+            continue  # another product's Subnet, Vpc, …
+        try:
+            value = convert(found, kind)
+        except msgspec.ValidationError as error:
+            problems.append(Malformed(f"{resource.kind} {found['metadata']['name']}", str(error)))
+            continue
+        known = tables[resource.kind].get(value.metadata.key)
+        if known is None or value.metadata.uid or not known.metadata.uid:
+            tables[resource.kind][value.metadata.key] = value
+    for name, values in tables.items():
+        state.source.replace(_BY_KIND[name][0], None if name in unknown else values)
+    return problems
+
+
+async def from_files(
+    directory: Path,
+    nb: Path | None,
+    sb: Path | None = None,
+    sb_columns: Mapping[str, Sequence[str]] = SB_COLUMNS,
+    also: Callable[[Iterable[Json]], Iterable[Json]] = iter,
+    namespace: str = "default",
+) -> tuple[ControllerState, Notes]:
+    """State from dumped objects and databases in any form (`ovsdb/file.py`). Raises InputError.
+
+    Without `nb` the database is empty. Manifests are completed as if they were applied in `namespace`. `also` may add
+    objects to those that were read.
+    """
+    database = await _database(nb, NB_COLUMNS, NB_SCHEMA) if nb is not None else FileDatabase.empty(NB_COLUMNS)
+    southbound = await _database(sb, sb_columns, SB_SCHEMA) if sb is not None else None
+    notes = Notes(unread=database.unread, unseen=GIVE_SB if southbound is None else "")
+    broken: dict[Path, str] = {}
+    leave = [path for path in (nb, sb) if path is not None]
+    objects = list(read_objects(directory, notes.warnings.append, leave=leave, broken=broken.__setitem__))
+    notes.manifests = not manifests.is_dump(objects)
+    for path, reason in broken.items():
+        if not objects or (nb is not None and not notes.manifests):  # a dump with a gap would plan deletions
+            raise InputError(f"{path}: {reason}" if objects else _unparsed(path, reason))
+        notes.warnings.append(_unparsed(path, reason))
+    if notes.manifests or nb is None:
+        objects = manifests.applied(objects, namespace, notes.warnings.append)
+    state = ControllerState(database, southbound)
+    database.publish()
+    if southbound is not None:
+        southbound.publish()
+    notes.problems = feed_objects(state, also(objects))
+    if not database.says_uuids:
+        _take_uuids(state)
+    notes.warnings += () if notes.manifests else held(state)
+    if not any(state.world.size(kind) for kind in _BY_KIND):
+        ignored = "".join(f"; ignored: {warning}" for warning in notes.warnings[:5])
+        kinds = ", ".join(_BY_KIND)
+        raise InputError(f"{directory}: no objects of the kinds that the controller reads ({kinds}){ignored}")
+    return state, notes
+
+
+async def _database(path: Path, columns: Mapping[str, Sequence[str]], stand_in: Path) -> FileDatabase:
+    try:
+        return await FileDatabase.read(path, columns, stand_in)
+    except (OSError, ValueError) as error:
+        raise InputError(f"{path}: {why(error)}") from error
+
+
+def held(state: ControllerState) -> Iterator[str]:
+    """What stays as it is because nobody knows which objects there are."""
+    world = state.world
+    kept = {world.get(STICKY, owner) for owner in world.keys(STICKY)}
+    networks = any(pod.metadata.annotation(NETWORKS) for key in world.keys("Pod") if (pod := world.get("Pod", key)))
+    balanced = any(world.size(kind) for kind in (SERVICE.kind, ENDPOINT_SLICE.kind))
+    for kinds, needed, what in (
+        ((STATEFUL_SET,), STATEFUL_SET in kept, "the addresses of their pods stay"),
+        ((VIRTUAL_MACHINE, f"{VIRTUAL_MACHINE}Instance"), VIRTUAL_MACHINE in kept, "their addresses stay"),
+        (("NetworkAttachmentDefinition",), networks, "networks that pods are attached to stay"),
+        ((SERVICE.kind, ENDPOINT_SLICE.kind), balanced, "the VIPs of load balancers stay"),
+    ):
+        missing = [kind for kind in kinds if world.get(UNKNOWN_KINDS, kind)]
+        if needed and missing:
+            yield f"that there are no {', '.join(missing)} objects: {what}"
+
+
+def _take_uuids(state: ControllerState) -> None:
+    """Believe the UUIDs that subnets' statuses name, of rows that exist."""
+    for name in list(state.world.keys("Subnet")):
+        subnet = state.world.get("Subnet", name)
+        status = subnet.status if isinstance(subnet, Subnet) else SubnetStatus()
+        for version, uuid in ((4, status.dhcp_v4_options_uuid), (6, status.dhcp_v6_options_uuid)):
+            row = dhcp_key(row_key(name, f"IPv{version}"))
+            if uuid and state.world.get(DHCP_ROWS, row) is not None:
+                state.world.put(DHCP_ROWS, row, uuid)

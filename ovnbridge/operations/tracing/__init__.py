@@ -1,0 +1,1 @@
+"""`trace`: follows a packet with OVN's `ovn-trace`."""

@@ -1,0 +1,150 @@
+"""`ovnbridge trace`: what becomes of a packet, hop by hop. Its arguments are those of Kube-OVN's `kubectl ko trace`."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from ovnbridge.controller import ControllerState
+from ovnbridge.operations.paths.path import Path, Verdict, path_lines, verdict_line
+from ovnbridge.operations.paths.reachability import End
+from ovnbridge.operations.paths.walk import Walker
+from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.tracing.endpoints import first_flow, first_port, receiver, sender
+from ovnbridge.operations.tracing.ovn_trace import Packet
+from ovnbridge.operations.tracing.trace import Tracer
+from ovnbridge.output import NEGATIVE, Result
+
+FORMS: Final = "[MAC] [icmp | tcp PORT | udp PORT | sctp PORT | arp [request | reply]]"
+_MAC: Final = re.compile(r"[0-9a-f]{1,2}(:[0-9a-f]{1,2}){5}")
+
+
+class Request(msgspec.Struct, frozen=True):
+    """What to trace. `mac` is "" when the sender finds the next hop's by itself."""
+
+    source: str
+    target: str
+    mac: str = ""
+    protocol: str = "icmp"
+    port: int = 0
+    reply: bool = False
+
+
+class Injection(msgspec.Struct, frozen=True):
+    """Where the packet enters Open vSwitch: the node, the `iface-id` of the interface, and the flow to trace there."""
+
+    node: str
+    port: str
+    flow: str
+
+
+class Report(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The result. There is a path for each backend of a Service; those that fail come first."""
+
+    source: str
+    target: str
+    arrives: bool
+    verdict: Verdict
+    paths: tuple[Path, ...]
+    limits: tuple[str, ...]
+    ovn_trace: tuple[str, ...] | None = None
+    openflow: Injection | None = None
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add what `trace` takes besides its inputs."""
+    parser.add_argument("source", metavar="FROM", help="[NAMESPACE/]POD or node//NODE")
+    parser.add_argument("target", metavar="TO", help="the same, an address, or [NAMESPACE/]SERVICE")
+    parser.add_argument("words", nargs="*", metavar="PACKET", help=f"{FORMS}; icmp if not given")
+    parser.add_argument("--ovn-trace", action="store_true", help="ovn-trace's own text as well")
+    parser.add_argument(
+        "--openflow", action="store_true", help="also the node, port and flow for `ovs-appctl ofproto/trace`"
+    )
+
+
+def parse(source: str, target: str, words: Sequence[str]) -> Request:
+    """The request in a command line. Raises InputError."""
+    rest = [word.lower() for word in words if word]
+    mac = ":".join(part.zfill(2) for part in rest.pop(0).split(":")) if rest and _MAC.fullmatch(rest[0]) else ""
+    match rest:
+        case [] | ["icmp"]:
+            return Request(source, target, mac)
+        case ["tcp" | "udp" | "sctp" as protocol]:
+            raise InputError(f"{protocol} needs a port, as in `{protocol} 80`")
+        case ["tcp" | "udp" | "sctp" as protocol, port]:
+            if not (port.isascii() and port.isdecimal() and 0 < int(port) < 65536):
+                raise InputError(f"{port}: a port is a number from 1 to 65535")
+            return Request(source, target, mac, protocol, int(port))
+        case ["arp"] | ["arp", "request"]:
+            return Request(source, target, mac, "arp")
+        case ["arp", "reply"]:
+            if not mac:
+                raise InputError(f"an ARP reply needs the MAC address of its receiver: {target} MAC arp reply")
+            return Request(source, target, mac, "arp", reply=True)
+    raise InputError(f"{' '.join(words)}: after FROM and TO comes {FORMS}")
+
+
+def trace(
+    state: ControllerState,
+    request: Request,
+    run: Callable[[Packet], str],
+    *,
+    texts: bool = False,
+    openflow: bool = False,
+) -> Result[Report]:
+    """Follow a packet; `run` returns the text of ovn-trace. Raises InputError."""
+    tracer = Tracer(state, run, request.mac)
+    topology = tracer.topology
+    source, target = (
+        sender(topology, request.source),
+        receiver(topology, request.target, request.protocol, request.port),
+    )
+    name = f"pod {source.name}" if source.port else f"node {source.node}"
+    if not source.port and (
+        request.mac or request.protocol == "arp"
+    ):  # a frame on ovn0, whatever the node's routes say
+        entry = first_port(topology, source)
+        source = End(source.name, entry.addresses if request.protocol == "arp" else source.addresses, entry.name)
+    flow = replace(first_flow(source, target, request.protocol, request.port), reply=request.reply)
+    if request.protocol == "arp":
+        paths = [tracer.arp(first_port(topology, source), flow)]
+    else:
+        paths = sorted(Walker(topology, tracer).paths(source, target, flow), key=lambda path: path.arrives)
+    report = Report(
+        source=name,
+        target=target.name,
+        arrives=paths[0].arrives,
+        verdict=paths[0].verdict,
+        paths=tuple(paths),
+        limits=tuple(dict.fromkeys((*(limit for path in paths for limit in path.limits), *tracer.limits))),
+        ovn_trace=tuple(tracer.texts) if texts else None,
+        openflow=_injection(tracer) if openflow else None,
+    )
+    return Result(report, lines, 0 if report.arrives else NEGATIVE)
+
+
+def _injection(tracer: Tracer) -> Injection | None:
+    if not tracer.packets:
+        return None
+    port = tracer.topology.ports[tracer.packets[0].port]
+    return Injection(port.node, port.name, tracer.packets[0].openflow()) if port.node else None
+
+
+def lines(report: Report) -> Iterator[str]:
+    """The verdict and the hops of the first path, then the verdicts of the others."""
+    first, *others = report.paths
+    yield from path_lines(report.source, first)
+    if others:
+        reached = sum(path.arrives for path in report.paths)
+        yield f"{reached} of {len(report.paths)} backends can be reached; the others:"
+        yield from (f"  {verdict_line(path)}" for path in others)
+    yield from (f"note: {limit}" for limit in report.limits)
+    for text in report.ovn_trace or ():
+        yield from ("", *text.splitlines())
+    if report.openflow is not None:
+        yield f"openflow {report.openflow.node} {report.openflow.port} {report.openflow.flow}"

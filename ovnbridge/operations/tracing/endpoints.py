@@ -1,0 +1,64 @@
+"""Resolves the sender and the receiver that are given to `ovnbridge trace`."""
+
+from __future__ import annotations
+
+from ovnbridge.model import address
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import node_port_name
+from ovnbridge.model.service import cluster_addresses
+from ovnbridge.operations.paths.path import Flow
+from ovnbridge.operations.paths.reachability import End
+from ovnbridge.operations.paths.topology import Port, Topology
+from ovnbridge.operations.sources.files import InputError
+
+
+def sender(topology: Topology, text: str) -> End:
+    """`[namespace/]pod` or `node//name`. A pod on the host network stands for its node. Raises InputError."""
+    if text.startswith("node//"):
+        if (node := topology.nodes.get(text.removeprefix("node//"))) is None:
+            raise InputError(f"{text}: there is no such node; `kubectl get nodes` lists them")
+        return node
+    key = _key(text)
+    found = topology.pods.get(key) or topology.host_pod(key)
+    if found is not None:
+        return found
+    if topology.reader.get(Pod, key) is not None:
+        raise InputError(f"pod {key} has no address: `ovnbridge explain pod {key}` says why")
+    raise InputError(f"there is no pod {key}: give NAMESPACE/POD, or node//NODE for a node")
+
+
+def receiver(topology: Topology, text: str, protocol: str, port: int) -> End:
+    """An address, a Service, or what `sender` takes. Raises InputError."""
+    if address.host_family(text) is not None:
+        return End(text, (address.canonical(text),))
+    service = topology.service_named(_key(text), protocol, port)
+    if service is None:
+        return sender(topology, text)
+    if not (addresses := tuple(cluster_addresses(service))):
+        raise InputError(f"Service {_key(text)} has no cluster IP: name one of its pods")
+    return End(f"Service {_key(text)}", addresses)
+
+
+def first_flow(source: End, target: End, protocol: str, port: int) -> Flow:
+    """The packet between two ends, in the first family that both have. Raises InputError."""
+    if protocol in ("tcp", "udp", "sctp") and not port:
+        raise InputError(f"{protocol} needs a port, as in `{protocol} 80`")
+    if protocol == "arp" and not target.address(4):
+        raise InputError(f"arp is for IPv4, and {target.name} is IPv6: use icmp")
+    for version in (4,) if protocol == "arp" else (4, 6):
+        if source.address(version) and target.address(version):
+            return Flow(source.address(version), target.address(version), protocol, port)
+    families = " or ".join(f"IPv{version}" for version in (4, 6) if target.address(version))
+    raise InputError(f"{source.name} has no {families} address" if families else f"{target.name} has no address")
+
+
+def first_port(topology: Topology, source: End) -> Port:
+    """The port at which a pod or node is attached to OVN. Raises InputError."""
+    found = topology.ports.get(source.port or node_port_name(source.node))
+    if found is None:
+        raise InputError(f"node {source.node} has no port in OVN: `ovnbridge explain node {source.node}` says why")
+    return found
+
+
+def _key(text: str) -> str:
+    return text if "/" in text else f"default/{text}"

@@ -1,0 +1,153 @@
+"""Runs `ovn-trace` for one packet, and reads its text as hops."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import subprocess
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.model import address
+from ovnbridge.operations.sources.files import InputError
+from ovnbridge.ovsdb.transport import TlsFiles
+
+BROADCAST: Final = "ff:ff:ff:ff:ff:ff"
+_SECONDS: Final = 60.0
+_LOOKUPS: Final = 16
+"""How many look-ups in the connection tracker get a state; ovn-trace takes further ones for established."""
+_HEAD: Final = re.compile(r'(ingress|egress)\(dp="([^"]+)", inport="([^"]+)"(?:, outport="([^"]+)")?\)')
+_STAGE: Final = re.compile(r"\s*\d+\. (\w+)(?: \([^)]*\))?: (.*), priority (\d+), uuid (\w+)")
+_OUTPUT: Final = re.compile(r'/\* output to "([^"]+)", type "([^"]*)" \*/')
+
+
+class Step(msgspec.Struct, frozen=True):
+    """A logical flow that matched: its stage in OVN, its match and priority, and its actions."""
+
+    stage: str
+    match: str
+    priority: int
+    actions: str
+
+
+class Hop(msgspec.Struct, frozen=True):
+    """A packet in one switch or router."""
+
+    datapath: str
+    inport: str
+    steps: tuple[Step, ...]
+    outputs: tuple[tuple[str, str], ...]
+    """(port, type) that it left by."""
+
+    @property
+    def dropped(self) -> bool:
+        """Whether it ended here."""
+        return not self.outputs
+
+
+class Packet(msgspec.Struct, frozen=True, kw_only=True):
+    """What is sent from a port of a switch. With `reply` it is an ARP reply, a SYN-ACK or an echo reply."""
+
+    switch: str
+    port: str
+    source_mac: str
+    source: str
+    target_mac: str
+    target: str
+    protocol: str
+    target_port: int = 0
+    source_port: int = 30000
+    reply: bool = False
+
+    def flow(self) -> str:
+        """The packet as an OVN microflow."""
+        version = address.host_family(self.target)
+        port = msgspec.json.encode(self.port).decode()
+        start = f"inport == {port} && eth.src == {self.source_mac} && eth.dst == {self.target_mac}"
+        if self.protocol == "arp":
+            sender = f"arp.op == {2 if self.reply else 1} && arp.sha == {self.source_mac} && arp.spa == {self.source}"
+            receiver = f"arp.tpa == {self.target}" + (f" && arp.tha == {self.target_mac}" if self.reply else "")
+            return f"{start} && {sender} && {receiver}"
+        if self.protocol == "icmp":
+            kind = f"icmp{version}.type == {((8, 0) if version == 4 else (128, 129))[self.reply]}"
+        else:
+            kind = f"{self.protocol}.src == {self.source_port} && {self.protocol}.dst == {self.target_port}"
+        if self.protocol == "tcp":
+            kind += f" && tcp.flags == {18 if self.reply else 2}"
+        ends = f"ip{version}.src == {self.source} && ip{version}.dst == {self.target}"
+        return f"{start} && ip.ttl == 64 && {ends} && {kind}"
+
+    def openflow(self) -> str:
+        """The packet for `ovs-appctl ofproto/trace`, without its `in_port`."""
+        frame = f"dl_src={self.source_mac},dl_dst={self.target_mac}"
+        if self.protocol == "arp":
+            asked = f"arp_op={2 if self.reply else 1},arp_sha={self.source_mac},arp_spa={self.source}"
+            return f"arp,{frame},{asked},arp_tpa={self.target}" + (f",arp_tha={self.target_mac}" if self.reply else "")
+        six = address.host_family(self.target) == 6
+        ends = f"ipv6_src={self.source},ipv6_dst={self.target}" if six else f"nw_src={self.source},nw_dst={self.target}"
+        if self.protocol == "icmp":
+            rest = "icmpv6_type=128" if six else "icmp_type=8"
+        else:
+            rest = f"{self.protocol}_src={self.source_port},{self.protocol}_dst={self.target_port}"
+        return f"{self.protocol}{'6' if six else ''},{frame},{ends},nw_ttl=64,{rest}"
+
+
+def read(text: str) -> list[Hop]:
+    """The hops in an answer of `ovn-trace --detailed`. Ingress and egress of one switch or router are one hop."""
+    hops: list[Hop] = []
+    for head, body in _sections(text):
+        direction, datapath, inport, _ = head.groups()
+        steps, outputs = tuple(_steps(body)), tuple(_OUTPUT.findall(body))
+        # After a flood to a router's port, the switch's remaining ports follow the router's hop.
+        at = next(
+            (n for n in reversed(range(len(hops))) if (hops[n].datapath, hops[n].inport) == (datapath, inport)), None
+        )
+        if direction == "egress" and at is not None:
+            hops[at] = Hop(datapath, inport, hops[at].steps + steps, hops[at].outputs + outputs)
+        else:
+            hops.append(Hop(datapath, inport, steps, outputs))
+    return hops
+
+
+def _sections(text: str) -> Iterator[tuple[re.Match[str], str]]:
+    heads = list(_HEAD.finditer(text))
+    for number, head in enumerate(heads):
+        end = heads[number + 1].start() if number + 1 < len(heads) else len(text)
+        yield head, text[head.end() : end]
+
+
+def _steps(body: str) -> Iterator[Step]:
+    found = list(_STAGE.finditer(body))
+    for number, stage in enumerate(found):
+        end = found[number + 1].start() if number + 1 < len(found) else len(body)
+        actions = " ".join(body[stage.end() : end].split())
+        yield Step(stage[1], stage[2], int(stage[3]), actions)
+
+
+def run(remotes: Iterable[str], tls: TlsFiles, packet: Packet) -> str:
+    """The text of ovn-trace. Raises InputError."""
+    remote = ",".join(remotes)
+    if not remote:
+        raise InputError("no OVN SB remotes: give --sb or set OVN_SB_ADDR")
+    states = ["--ct=est,rpl" if packet.reply else "--ct=new"] * _LOOKUPS
+    command = ("ovn-trace", f"--db={remote}", *tls.arguments(remote), "--no-leader-only", *states)
+    try:
+        done = subprocess.run(
+            (*command, packet.switch, packet.flow()), capture_output=True, timeout=_SECONDS, check=False
+        )
+    except FileNotFoundError as error:
+        raise InputError(
+            "ovn-trace is not installed here: run this in a pod of ovnbridge (kubectl ko trace)"
+        ) from error
+    except subprocess.TimeoutExpired:
+        raise InputError(f"ovn-trace got no answer from OVN SB in {_SECONDS:g} s: kubectl ko sb status") from None
+    if done.returncode:
+        raise InputError(f"ovn-trace: {done.stderr.decode(errors='replace').strip()}")
+    return done.stdout.decode(errors="replace")
+
+
+async def ask(remotes: Iterable[str], tls: TlsFiles, packet: Packet) -> str:
+    """`run`, for callers in an event loop."""
+    return await asyncio.to_thread(run, remotes, tls, packet)

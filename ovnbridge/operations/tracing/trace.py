@@ -1,0 +1,273 @@
+"""OVN's part of `ovnbridge trace`: asks `ovn-trace`, and names the Kubernetes object behind each hop."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from ovnbridge.controller import ControllerState
+from ovnbridge.model.names import abridged
+from ovnbridge.model.ovn import Key
+from ovnbridge.model.service import Backend
+from ovnbridge.operations.formatting import unit_text
+from ovnbridge.operations.paths.node import backend_names
+from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Path, Place, path_lines
+from ovnbridge.operations.paths.topology import Port, Topology, parse_backends
+from ovnbridge.operations.paths.walk import service_name
+from ovnbridge.operations.policy.network import no_backend, nobody
+from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.tracing.endpoints import first_flow, first_port, receiver, sender
+from ovnbridge.operations.tracing.ovn_trace import BROADCAST, Hop, Packet, Step, ask, read
+
+__all__ = ["Hop", "Packet", "Step", "Tracer", "ask", "read"]
+
+_BACKENDS: Final = re.compile(r"ct_lb\w*\(backends=([^;)]+)")
+_NEXT_HOP: Final = re.compile(r"\b(?:xx)?reg0 = ([0-9a-f]*[.:][0-9a-f.:]+|ip[46]\.dst);")
+_ASKS: Final = re.compile(r"\b(arp|nd_ns) ?\{")
+_REFUSES: Final = re.compile(r"\b(reject|tcp_reset|icmp4|icmp6|icmp4_error|icmp6_error|sctp_abort) ?\{")
+_BEFORE_BALANCING: Final = ("ls_in_acl", "ls_in_acl_eval", "ls_in_acl_action")
+_ACL_PRIORITY: Final = 1000
+"""What ovn-northd adds to the priority of an ACL."""
+_SOMEBODY: Final = "02:00:00:00:00:01"
+"""Stands for a MAC address on the physical network, which OVN does not know."""
+_MOST_BACKENDS: Final = 8
+"""Each one costs two runs of ovn-trace, and each run reads all of SB."""
+
+
+def _not_connected(packet: Packet) -> str:
+    raise InputError("this tracer has no way to run ovn-trace")
+
+
+class Tracer:
+    """A `path.Network`. `run` returns the text of ovn-trace; `mac` replaces the destination MAC of the first packet."""
+
+    def __init__(self, state: ControllerState, run: Callable[[Packet], str] = _not_connected, mac: str = "") -> None:
+        self.topology = Topology(state)
+        self.packets: list[Packet] = []
+        self.texts: list[str] = []
+        """What ovn-trace said of each of `packets`."""
+        self.limits: list[str] = []
+        self._state, self._run, self._mac = state, run, mac
+
+    def packet(self, source: str, target: str, protocol: str, port: int) -> Packet:
+        """The packet that `[namespace/]pod` or `node//name` sends into OVN. Raises InputError."""
+        start = sender(self.topology, source)
+        flow = first_flow(start, receiver(self.topology, target, protocol, port), protocol, port)
+        return self._packet(first_port(self.topology, start), flow)
+
+    def lines(self, packet: Packet, hops: Sequence[Hop]) -> tuple[list[str], bool]:
+        """The verdict of one run of ovn-trace, then each hop; and whether the packet leaves OVN."""
+        leg = self._leg(Flow(packet.source, packet.target, packet.protocol, packet.target_port), hops)
+        path = Path(flow=leg.flow, verdict=leg.verdict, text=leg.text or f"to {leg.port}", places=leg.places)
+        return list(path_lines(str(self.topology.ports.get(packet.port, packet.port)), path)), path.arrives
+
+    def _packet(self, entry: Port, flow: Flow) -> Packet:
+        topology = self.topology
+        hop = topology.neighbour(entry.switch, flow.target)
+        if hop is None and not (entry.switch in topology.localnets and topology.on_link(entry.switch, flow.target)):
+            hop = topology.gateway(entry.switch)
+        found = BROADCAST if flow.protocol == "arp" else hop.mac if hop is not None else _SOMEBODY
+        return Packet(
+            switch=entry.switch,
+            port=entry.name,
+            source_mac=entry.mac or _SOMEBODY,
+            source=flow.source,
+            target_mac=self._mac if self._mac and not self.packets else found,
+            target=flow.target,
+            protocol=flow.protocol,
+            target_port=flow.port,
+            source_port=flow.source_port,
+            reply=flow.reply,
+        )
+
+    def _hops(self, packet: Packet) -> list[Hop]:
+        self.packets.append(packet)
+        self.texts.append(self._run(packet))
+        return read(self.texts[-1])
+
+    def carry(self, entry: Port, flow: Flow) -> list[Leg]:
+        """What becomes of a packet that enters at a port. Raises InputError."""
+        packet = self._packet(entry, flow)
+        hops = self._hops(packet)
+        leg = self._leg(flow, hops)
+        if flow.reply:
+            return [self._untracked(packet, hops, leg)]
+        if _stopped_before_balancing(hops):
+            return [leg]
+        steps = (step for hop in hops for step in hop.steps)
+        picked = next((parse_backends(found[1]) for step in steps if (found := _BACKENDS.search(step.actions))), None)
+        vip = Backend(flow.target, flow.port)
+        # ovn-trace does not read Chassis_Template_Var, and so it skips load balancers with backends by node.
+        backends = picked or self.topology.balanced("Logical_Switch", entry.switch, entry.node, flow.protocol, vip)
+        if backends is None:
+            return [leg]
+        if not backends:
+            text = no_backend(vip, entry)
+            return [Leg(flow=flow, verdict="unanswered", text=text, places=leg.places[:1], because=(text,))]
+        if len(backends) > _MOST_BACKENDS:
+            self.limits.append(f"{_MOST_BACKENDS} of the {len(backends)} backends of {vip} were traced")
+        name = service_name(self.topology, flow)
+        names = backend_names(self.topology, backends, self.topology.vpc(entry.switch))
+        note = f"{f'Service {name}' if name else f'load balancer of {vip}'}: one of {names}"
+        first = leg if picked else None
+        legs = self._to_backends(entry, packet, flow, backends[:_MOST_BACKENDS], first, only=len(backends) == 1)
+        return [_noted(one, entry.switch, note) for one in legs]
+
+    def _untracked(self, packet: Packet, hops: Sequence[Hop], leg: Leg) -> Leg:
+        """The leg of an answer, if it also passes the ACLs of its last switch without a connection's state.
+
+        OVN clears the state where a packet comes from a router, and ovn-trace keeps it.
+        """
+        gateway = self.topology.gateway(leg.port.switch) if leg.port is not None and len(hops) > 1 else None
+        if leg.port is None or gateway is None or gateway.uplink is None:
+            return leg
+        if not any(key[:2] == (leg.port.switch, "from-lport") for key in self._state.replica.keys("ACL")):
+            return leg
+        routed = replace(packet, switch=leg.port.switch, port=gateway.uplink.name)
+        return self._leg(leg.flow, self._hops(replace(routed, source_mac=gateway.mac, target_mac=leg.port.mac)))
+
+    def _to_backends(
+        self, entry: Port, packet: Packet, flow: Flow, backends: Iterable[Backend], first: Leg | None, *, only: bool
+    ) -> Iterator[Leg]:
+        """ovn-trace picks a backend at random. A packet with the backend's address takes the same way as that one."""
+        for backend in backends:
+            if entry.kind == "pod" and backend.address in entry.addresses:  # ovn-trace does not simulate hairpins
+                yield Leg(flow=flow.to(backend), port=entry, because=(ITSELF,))
+            elif first is not None and only:
+                yield replace(first, flow=flow.to(backend))
+            else:
+                hops = self._hops(replace(packet, target=backend.address, target_port=backend.port))
+                if not _stopped_before_balancing(hops):
+                    yield self._leg(flow.to(backend), hops)
+                    continue
+                # That ACL sees the Service's address in real packets, and it has let that address pass.
+                self.limits.append(
+                    f"an ACL of subnet {entry.switch} keeps ovn-trace from following the way to {backend}"
+                )
+                found = self._leg(flow.to(backend), hops) if first is None else first
+                there = found.port.addresses if found.port is not None and found.port.kind == "pod" else ()
+                yield replace(found, flow=flow.to(Backend(next(iter(there), backend.address), backend.port)))
+
+    # -- hops
+
+    def _leg(self, flow: Flow, hops: Sequence[Hop]) -> Leg:
+        """Where the packet ends. ovn-trace goes on with what OVN sends in its place, which is left out here."""
+        if not hops:
+            text = "before it enters OVN, which does not know the sender's port: `ovnbridge doctor` says why"
+            return Leg(flow=flow, verdict="dropped", text=text)
+        leg, host = Leg(flow=flow), flow.target
+        for number, hop in enumerate(hops):
+            leg = replace(leg, places=(*leg.places, self._place(hop)))
+            for at, step in enumerate(hop.steps):
+                if found := _NEXT_HOP.search(step.actions):
+                    host = flow.target if found[1].endswith("dst") else found[1]
+                if step.stage == "lr_in_arp_request" and _ASKS.search(step.actions):
+                    return self._unresolved(leg, hops[number + 1 :], host)
+                if _REFUSES.search(step.actions):
+                    return self._dropped(leg, hop, hop.steps[: at + 1])
+                if step.stage == "lr_in_ip_input" and "<->" in step.actions:
+                    return replace(leg, text=f"to the router of vpc {hop.datapath}")
+            if hop.dropped:
+                return self._dropped(leg, hop, hop.steps)
+            ports = [self._port(name, hop.datapath) for name, kind in hop.outputs if kind not in ("patch", "l3gateway")]
+            if ports:
+                own = (port for port in ports if host in port.addresses)
+                return replace(leg, port=next(own, None) or min(ports, key=lambda port: port.kind != "localnet"))
+        return self._dropped(leg, hops[-1], hops[-1].steps)
+
+    def _unresolved(self, leg: Leg, rest: Sequence[Hop], host: str) -> Leg:
+        """A router asks for the MAC address of its next hop. Only the physical network may still answer."""
+        switch = rest[0].datapath if rest else ""
+        if switch in self.topology.localnets:
+            place = Place("subnet", switch, (f"the router asks the physical network for the MAC address of {host}",))
+            return replace(leg, port=self.topology.localnets[switch], places=(*leg.places, place))
+        return replace(
+            leg, verdict="unanswered", text=nobody(host, switch) if switch else f"nobody has the address {host}"
+        )
+
+    def _dropped(self, leg: Leg, hop: Hop, steps: Sequence[Step]) -> Leg:
+        # OVN with ACL tiers matches an ACL in one stage, and drops the packet in a later one.
+        ending = steps[-1].stage.removesuffix("_action") if steps else ""
+        stage = [step for step in steps if step.stage.removesuffix("_eval") in (ending, steps[-1].stage)]
+        rule = next(filter(None, (self._rule(hop, step) for step in reversed(stage))), "")
+        if rule.startswith("stopped"):
+            return replace(leg, verdict="dropped", text=f"in {hop.datapath}, {rule}", because=(rule,))
+        return replace(leg, verdict="dropped", text=f"in {hop.datapath}: {_own_reason(steps, leg.flow)}")
+
+    def _port(self, name: str, switch: str) -> Port:
+        return self.topology.ports.get(name) or Port(name, switch, "port")
+
+    def _place(self, hop: Hop) -> Place:
+        rules = tuple(dict.fromkeys(filter(None, (self._rule(hop, step) for step in hop.steps))))
+        return Place("vpc" if hop.steps and hop.steps[0].stage.startswith("lr_") else "subnet", hop.datapath, rules)
+
+    def _rule(self, hop: Hop, step: Step) -> str:
+        """What the ACL or router policy behind a logical flow does, and who wants it; "" for a flow of OVN's own."""
+        table = "ACL" if "_acl" in step.stage else "Logical_Router_Policy" if step.stage == "lr_in_policy" else ""
+        key = max(self._rows(table, hop.datapath, step), key=lambda key: len(str(key)), default=None) if table else None
+        row = self._state.replica.find(table, key) if key is not None else None
+        if key is None or row is None:
+            return ""
+        owner = self._state.engine.desired.row_owner(table, key)
+        whose = unit_text(owner) if owner is not None else "a rule that no object asks for"
+        action = row.columns["action"]
+        does = "stopped" if action in ("drop", "reject") else "allowed" if table == "ACL" else "sent on"
+        return f"{'passed on' if action == 'pass' else does} by {whose}: {row.columns['match']}"
+
+    def _rows(self, table: str, datapath: str, step: Step) -> Iterator[Key]:
+        """The rows that a logical flow may come from. Other switches and routers may have rows with the same match."""
+        direction = "from-lport" if step.stage.startswith("ls_in") else "to-lport"
+        replica = self._state.replica
+        if table != "ACL":
+            yield (datapath, step.priority, step.match)
+            return
+        for key in replica.keys(table):
+            same = (key[1], key[2]) == (direction, step.priority - _ACL_PRIORITY) and f"({key[3]})" in f"({step.match})"
+            if same and (key[0] == datapath or replica.find("Logical_Switch", str(key[0])) is None):
+                yield key
+
+    # -- ARP
+
+    def arp(self, entry: Port, flow: Flow) -> Path:
+        """What becomes of an ARP request or reply. Raises InputError."""
+        hops = self._hops(self._packet(entry, flow))
+        if not hops or hops[0].dropped:
+            leg = self._leg(flow, hops[:1])
+            return Path(flow=flow, verdict="dropped", text=leg.text, places=leg.places)
+        path, topology = Path(flow=flow, places=(self._place(hops[0]),)), self.topology
+        answering = next((hop for hop in hops for step in hop.steps if "arp.op = 2" in step.actions), None)
+        if answering is not None:
+            owner = topology.neighbour(entry.switch, flow.target)
+            whom = owner if isinstance(owner, Port) else f"the router of vpc {topology.vpc(entry.switch)}"
+            return replace(path, text=f"to OVN, which answers for {whom}")
+        ports = [self._port(name, entry.switch) for name, _ in hops[0].outputs]
+        owners = [port for port in ports if flow.target in port.addresses or port.kind == "localnet"]
+        if not owners and not flow.reply:
+            return path.stopped("unanswered", nobody(flow.target, entry.switch))
+        return replace(path, text=f"to {abridged([str(port) for port in owners or ports])}")
+
+
+def _stopped_before_balancing(hops: Sequence[Hop]) -> bool:
+    return not hops or (hops[0].dropped and (not hops[0].steps or hops[0].steps[-1].stage in _BEFORE_BALANCING))
+
+
+def _noted(leg: Leg, switch: str, note: str) -> Leg:
+    first, *rest = leg.places or (Place("subnet", switch),)
+    return replace(leg, places=(replace(first, notes=(note, *first.notes)), *rest))
+
+
+def _own_reason(steps: Sequence[Step], flow: Flow) -> str:
+    """Why one of OVN's own flows drops a packet."""
+    stage = steps[-1].stage if steps else ""
+    if "port_sec" in stage:
+        return "port security does not allow these addresses at the port"
+    if stage in ("ls_in_l2_lkup", "ls_in_l2_unknown"):
+        return "no port has the destination MAC address"
+    if stage.startswith("lr_in_ip_routing"):
+        return f"no route to {flow.target}"
+    if stage == "lr_in_ip_input":
+        return f"the router does not forward packets for {flow.target}"
+    return f"by OVN's stage {stage}: {steps[-1].match}" if steps else "no logical flow matches"
