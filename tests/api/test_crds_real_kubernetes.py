@@ -234,7 +234,7 @@ async def test_columns_of_kubectl_get(plane: RealControlPlane, info: KindInfo) -
 
 
 async def test_cells_of_a_plain_subnet(plane: RealControlPlane) -> None:
-    """Kube-OVN writes these fields back, so that no cell of the three is empty (reference/parity)."""
+    """Kube-OVN writes these fields back, so that no cell of the three is empty (tests/data/kube-ovn)."""
     await plane.kubectl("create", "-f", "-", stdin=json.dumps(least(KINDS["Subnet"], "plain")))
     for name in ("private", "natOutgoing", "default"):
         assert await plane.kubectl("get", "subnet", "plain", "-o", f"jsonpath={{.spec.{name}}}") == "false"

@@ -23,11 +23,12 @@ from crd_rules import CASES
 from ovnbridge.model.crd.codec import Decoder
 from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
+from tests.support.parity import RECORDINGS
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared"))
 REFERENCE = SHARED / "reference" / "kube-ovn-crds.yaml"
-PARITY = sorted((SHARED / "reference" / "parity").glob("*/k8s.json"))
+PARITY = sorted(RECORDINGS.glob("*/k8s.json"))
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
 

@@ -21,7 +21,7 @@ from test_kubectl_ko import IMAGE
 
 from tests.support import earlier_release
 from tests.support.chart import CHART, HELM
-from tests.support.parity import SHARED
+from tests.support.parity import RECORDINGS
 from tests.support.waiting import until
 
 pytestmark = [
@@ -31,7 +31,7 @@ pytestmark = [
     pytest.mark.timeout(1500),
     pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
 ]
-RECORDED = SHARED / "reference" / "parity" / "03-services"
+RECORDED = RECORDINGS / "03-services"
 SYSTEM = ("-n", "kube-system")
 EARLIER_IMAGE = "docker.io/ovnbridge/ovnbridge:0.1.0"
 SERVER = ["python3", "-m", "http.server", "8080"]
@@ -181,7 +181,6 @@ async def service_answers(lab):
     return await lab.kubectl("-n", "sv", "exec", "s1", "--", "python3", "-c", fetch) == "200\n"
 
 
-@pytest.mark.skipif(not RECORDED.is_dir(), reason="no recorded database of Kube-OVN")
 async def test_takeover_of_a_database_that_kube_ovn_wrote():
     earlier = await asyncio.to_thread(earlier_release.image)
     async with bare_nodes("takeover") as lab:

@@ -94,7 +94,7 @@ def _wire(table: str, name: str, value: Any) -> Any:
 
 
 def readable(tables: Content) -> dict[str, list[dict[str, Any]]]:
-    """The form of `reference/parity/*/nb.json`."""
+    """The form of `tests/data/kube-ovn/*/nb.json`."""
     names = {own: (table, _label(table, row)) for table, rows in tables.items() for own, row in rows.items()}
     found: dict[str, list[dict[str, Any]]] = {}
     for table, rows in tables.items():

@@ -1,4 +1,4 @@
-"""The oracle itself, against what the real Kube-OVN wrote (`reference/parity`): objects and rows."""
+"""The oracle itself, against what the real Kube-OVN wrote (`tests/data/kube-ovn`): objects and rows."""
 
 from __future__ import annotations
 
@@ -15,8 +15,6 @@ from tests.oracle.northbound import rows
 from tests.oracle.statement import statement
 from tests.oracle.world import OVN, PLURALS, Drawn, Json, Lease, World, name, spec, status
 from tests.pure.test_parity import PARITY, SCENARIOS
-
-pytestmark = pytest.mark.skipif(not PARITY.is_dir(), reason="no shared/reference/parity beside the checkout")
 
 
 def users(scenario: str, known: dict[str, list[Json]]) -> World:

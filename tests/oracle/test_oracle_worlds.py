@@ -70,7 +70,7 @@ def plan(objects: Json, nb: Path, flags: list[str], capsys: pytest.CaptureFixtur
 
 
 def written(tables: database.Content, directory: Path, *, readable: bool) -> Path:
-    """A database as a file: as ovsdb-server keeps it, or as `reference/parity/*/nb.json`."""
+    """A database as a file: as ovsdb-server keeps it, or as `tests/data/kube-ovn/*/nb.json`."""
     nb = directory / "nb"
     if readable:
         nb.write_text(json.dumps(database.readable(tables)))

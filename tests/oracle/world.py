@@ -101,7 +101,7 @@ class Drawn:
 
 @dataclass
 class World:
-    """Objects by plural, as in `reference/parity/*/k8s.json`."""
+    """Objects by plural, as in `tests/data/kube-ovn/*/k8s.json`."""
 
     flags: Flags = field(default_factory=Flags)
     objects: dict[str, list[Json]] = field(default_factory=lambda: {plural: [] for plural in PLURALS.values()})

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from pathlib import Path
 from typing import Any
 
@@ -11,9 +10,9 @@ import pytest
 
 from ovnbridge.cli import main
 from ovnbridge.operations.plans import corrections
+from tests.support.parity import RECORDINGS
 
-SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", Path(__file__).resolve().parents[3] / "shared"))
-UNDERLAY = SHARED / "reference" / "parity" / "07-underlay"
+UNDERLAY = RECORDINGS / "07-underlay"
 
 
 def plan(capsys: pytest.CaptureFixture[str], database: Path) -> dict[str, Any]:
@@ -22,7 +21,6 @@ def plan(capsys: pytest.CaptureFixture[str], database: Path) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.skipif(not UNDERLAY.is_dir(), reason="no shared/reference/parity beside the checkout")
 def test_a_recorded_takeover(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     report = plan(capsys, UNDERLAY / "nb.db")
     assert report["summary"]["corrected_once"] == {

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -23,11 +22,11 @@ from ovnbridge.model.crd.schema import object_schema
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.crd.vpc import Vpc, VpcSpec
 from ovnbridge.model.meta import ObjectMeta
+from tests.support.parity import RECORDINGS
 from tests.support.wire import to_object
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared"))
-PARITY = sorted((SHARED / "reference" / "parity").glob("*/k8s.json"))
+PARITY = sorted((RECORDINGS).glob("*/k8s.json"))
 
 ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
 
@@ -40,7 +39,7 @@ def parity_objects() -> list[Any]:
             for item in objects:
                 if item.get("apiVersion") == "kubeovn.io/v1":
                     found.append(pytest.param(item, id=f"{path.parent.name}-{plural}-{item['metadata']['name']}"))
-    return found or [pytest.param(None, marks=pytest.mark.skip(reason=f"no objects in {SHARED}: set OVNBRIDGE_SHARED"))]
+    return found
 
 
 def without_empties(value: Any) -> Any:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
@@ -20,9 +19,9 @@ from ovnbridge.ovsdb.file import read_file
 from ovnbridge.ovsdb.schema import DatabaseSchema
 from tests.support import memory
 from tests.support.memory import Memory, MemoryDatabase
+from tests.support.parity import RECORDINGS
 
 OURS = {"vendor": "kube-ovn"}
-SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", Path(__file__).resolve().parents[3] / "shared"))
 
 
 def owns(table: str, row: ActualRow) -> bool:
@@ -341,7 +340,7 @@ def test_same(desired: Any, actual: Any, equal: bool) -> None:
 @pytest.mark.parametrize("source", ["northbound", "parity", "southbound"])
 def test_the_schema_in_memory_is_the_real_one(source: str) -> None:
     path = Path(f"/usr/share/ovn/ovn-{'sb' if source == 'southbound' else 'nb'}.ovsschema")
-    parity = SHARED / "reference" / "parity" / "01-basics" / "nb.db"
+    parity = RECORDINGS / "01-basics" / "nb.db"
     if not (parity if source == "parity" else path).exists():
         pytest.skip("no such schema here")
     document: Mapping[str, Any] = read_file(parity)[0] if source == "parity" else json.loads(path.read_text())

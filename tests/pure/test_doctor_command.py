@@ -30,7 +30,6 @@ def checks(document: dict[str, Any], *, notes: bool = False) -> set[tuple[str, s
     }
 
 
-@pytest.mark.skipif(not PARITY.is_dir(), reason="no shared/reference/parity beside the checkout")
 class TestOffline:
     def inputs(self, scenario: str) -> list[str]:
         return ["--from-dir", str(PARITY / scenario), "--nb", str(PARITY / scenario / "nb.db")]
@@ -124,9 +123,7 @@ def test_southbound_rows() -> None:
 SB_SCHEMA = Path("/usr/share/ovn/ovn-sb.ovsschema")
 
 
-@pytest.mark.skipif(
-    not PARITY.is_dir() or not SB_SCHEMA.exists() or shutil.which("ovsdb-tool") is None, reason="needs OVN, parity"
-)
+@pytest.mark.skipif(not SB_SCHEMA.exists() or shutil.which("ovsdb-tool") is None, reason="needs OVN")
 def test_a_real_southbound_database(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A file that ovsdb-tool made: node1 and a stranger are registered, web1's port is bound nowhere."""
 

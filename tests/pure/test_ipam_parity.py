@@ -1,4 +1,5 @@
-"""Pods', Vips' and IPPools' rows and objects against what Kube-OVN wrote for the same objects (`reference/parity`)."""
+"""Pods', Vips' and IPPools' rows and objects against what Kube-OVN wrote for the same objects
+(`tests/data/kube-ovn`)."""
 
 from __future__ import annotations
 
@@ -11,7 +12,6 @@ import pytest
 from ovnbridge.cli import main
 from tests.support.parity import PARITY
 
-pytestmark = pytest.mark.skipif(not PARITY.is_dir(), reason="no shared/reference/parity beside the checkout")
 SCENARIOS = ["01-basics", "02-vpc", "06-addresses", "07-underlay"]
 
 

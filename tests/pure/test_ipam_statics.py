@@ -200,7 +200,7 @@ def test_all_external_ids() -> None:
 
 
 def test_a_north_gateway() -> None:
-    """reference/parity/06-addresses, q5: a policy of its own, and not in its subnet's group."""
+    """tests/data/kube-ovn/06-addresses, q5: a policy of its own, and not in its subnet's group."""
     cluster = ready(pod("a/q5", "n-2", ip_address="10.21.0.61", north_gateway="10.21.0.60"))
     key = ("ovn-cluster", 29250, "ip4.src == 10.21.0.61")
     subset(

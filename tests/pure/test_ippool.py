@@ -1,4 +1,4 @@
-"""IPPool objects (spec A.5, C.6, C.8, E.1, H.2); expected values typed from the spec and reference/parity/06."""
+"""IPPool objects (spec A.5, C.6, C.8, E.1, H.2); expected values typed from the spec and tests/data/kube-ovn/06."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def counts(cluster: Cluster, name: str, version: int = 4) -> tuple[int, str, int
 
 
 def test_the_reference_pool() -> None:
-    """reference/parity/06-addresses, pool1."""
+    """tests/data/kube-ovn/06-addresses, pool1."""
     cluster = ready(
         subnet("ad-1", cidrBlock="10.55.0.0/24", excludeIps=["10.55.0.1..10.55.0.20"]),
         ippool("pool1", "ad-1", "10.55.0.100..10.55.0.110", "10.55.0.200", enableAddressSet=True),

@@ -12,11 +12,10 @@ from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.paths.reachability import Reach
 from ovnbridge.operations.plans.report import PlanReport
 from ovnbridge.operations.sources.files import from_files
-from tests.support.parity import SHARED
+from tests.support.parity import RECORDINGS
 from tests.support.policy_judge import Judge
 
-PARITY = SHARED / "reference" / "parity"
-pytestmark = pytest.mark.skipif(not PARITY.is_dir(), reason="no shared/reference/parity beside the checkout")
+PARITY = RECORDINGS
 RULES = {"ACL", "Port_Group", "Address_Set", "Meter", "Meter_Band"}
 
 

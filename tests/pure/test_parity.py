@@ -1,4 +1,4 @@
-"""What Kube-OVN 1.17 really wrote (`shared/reference/parity`) against what we write for the same objects, from nothing.
+"""What Kube-OVN 1.17 really wrote (`tests/data/kube-ovn`) against what we write for the same objects, from nothing.
 
 Two ways: the objects as Kube-OVN left them and an empty database (recovery), and the users' objects alone, in the
 order in which they were applied (a new cluster). MAC addresses, and which node gets which join address, differ from
@@ -20,7 +20,6 @@ from ovnbridge.compile.options import TIMEOUT, Options
 from tests.support.cluster import _KINDS, Cluster, Json, merged
 from tests.support.parity import PARITY
 
-pytestmark = pytest.mark.skipif(not PARITY.is_dir(), reason="no shared/reference/parity beside the checkout")
 SCENARIOS = ("01-basics", "02-vpc", "03-services", "06-addresses", "07-underlay")
 AS_KUBE_OVN = Options(session_affinity=TIMEOUT)
 MAC = re.compile(r"\b(?:[0-9a-fA-F]{2}:){5}[0-9a-fA-F]{2}\b")

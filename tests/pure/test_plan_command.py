@@ -19,8 +19,6 @@ from ovnbridge.operations.plans.explain import explain_object, explain_row, obje
 from ovnbridge.operations.sources.files import from_files
 from tests.support.parity import PARITY
 
-pytestmark = pytest.mark.skipif(not PARITY.is_dir(), reason="no shared/reference/parity beside the checkout")
-
 
 def plan(directory: Path, nb: Path, *flags: str) -> list[str]:
     return ["plan", "--from-dir", str(directory), "--nb", str(nb), "--output", "json", *flags]

@@ -17,11 +17,10 @@ from ovnbridge.cli import main
 from ovnbridge.ovsdb.log import read_log
 from ovnbridge.roles.controller_flags import flags_of
 from tests.support.ovsdb import Server, create, nbctl, wait_until
-from tests.support.parity import PARITY, SHARED
+from tests.support.parity import PARITY, RECORDINGS
 
 SCENARIOS = sorted(p.name for p in PARITY.glob("*") if (p / "nb.db").is_file())
 BASICS = PARITY / "01-basics"
-pytestmark = pytest.mark.skipif(not SCENARIOS, reason="no shared/reference/parity beside the checkout")
 needs_ovsdb = pytest.mark.skipif(shutil.which("ovsdb-server") is None, reason="no ovsdb-server")
 
 
@@ -120,7 +119,7 @@ def test_a_dump_of_an_older_server_is_judged_by_its_columns(tmp_path: Path, plan
     finally:
         server.kill()
     (tmp_path / "nb.dump").write_bytes(done.stdout)
-    with_policies = SHARED / "reference" / "parity" / "01-basics"
+    with_policies = RECORDINGS / "01-basics"
     plan(with_policies, tmp_path / "nb.dump")
     (in_dump,) = [plan.report]
     plan(with_policies, server.file)

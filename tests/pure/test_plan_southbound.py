@@ -16,7 +16,6 @@ from tests.support.parity import PARITY
 
 BASICS = PARITY / "01-basics"
 """Nodes node1…3, whose annotations say chassis-node1…3."""
-pytestmark = pytest.mark.skipif(not BASICS.is_dir(), reason="no shared/reference/parity beside the checkout")
 
 MARK = {"vendor": "kube-ovn"}
 ROWS: dict[str, dict[str, Any]] = {

@@ -1,6 +1,6 @@
 """Subnet features, one table each: objects in, exact NB rows and status out, in the words of spec D.2 and its parts.
 
-Expected values are typed from the spec or from `reference/parity`, never from our output.
+Expected values are typed from the spec or from `tests/data/kube-ovn`, never from our output.
 """
 
 from __future__ import annotations
@@ -396,7 +396,7 @@ def test_a_bad_acl_changes_none(bad: Json) -> None:
 
 
 def test_dhcp_options_of_the_parity_scenario() -> None:
-    """The row of reference/parity/06-addresses."""
+    """The row of tests/data/kube-ovn/06-addresses."""
     text = "lease_time=3600,router=10.55.0.1,server_id=169.254.0.254,server_mac=00:00:00:2E:2F:B8"
     cluster = ready(subnet("ad-1", cidrBlock="10.55.0.0/24", enableDHCP=True, dhcpV4Options=text))
     row = cluster.row("DHCP_Options", ("ad-1", "IPv4", ""))

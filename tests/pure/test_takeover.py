@@ -1,7 +1,7 @@
 """Rows that Kube-OVN writes for features that are not compiled here stay as they are (spec part D, table by table).
 
-Each case adds to what Kube-OVN really wrote (`reference/parity/01-basics`) the rows, column values and objects of one
-feature, as the spec says that they look, and plans: nothing may be changed or removed, and new rows are foreign.
+Each case adds to what Kube-OVN really wrote (`tests/data/kube-ovn/01-basics`) the rows, column values and objects of
+one feature, as the spec says that they look, and plans: nothing may be changed or removed, and new rows are foreign.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from ovnbridge.cli import main
 from tests.support.parity import PARITY
 
 BASICS = PARITY / "01-basics"
-pytestmark = pytest.mark.skipif(not BASICS.is_dir(), reason="no shared/reference/parity beside the checkout")
 
 Rows = dict[str, list[dict[str, Any]]]
 VENDOR = {"vendor": "kube-ovn"}

@@ -1,6 +1,7 @@
 """What Kube-OVN 1.17 writes for pods, Vips and pools (spec B.2, C.8–C.10, D.3, D.13, E.1): a takeover plans nothing.
 
-What is there is spelled out from the spec; each case adds to what Kube-OVN really wrote (`reference/parity/01-basics`).
+What is there is spelled out from the spec; each case adds to what Kube-OVN really wrote
+(`tests/data/kube-ovn/01-basics`).
 """
 
 from __future__ import annotations
@@ -15,9 +16,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.cli import main
-from tests.pure.test_takeover import BASICS, Site
-
-pytestmark = pytest.mark.skipif(not BASICS.is_dir(), reason="no shared/reference/parity beside the checkout")
+from tests.pure.test_takeover import Site
 
 Json = dict[str, Any]
 FINALIZER = ["kubeovn.io/kube-ovn-controller"]

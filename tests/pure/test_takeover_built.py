@@ -2,7 +2,8 @@
 for them is empty.
 
 Rows and objects are typed from the spec (D.2 and its parts, D.4, D.5, E.1) and added to what Kube-OVN really wrote
-(`reference/parity/01-basics`); each case also shows that its rows are looked at: without one of them the plan has it.
+(`tests/data/kube-ovn/01-basics`); each case also shows that its rows are looked at: without one of them the plan has
+it.
 """
 
 from __future__ import annotations
@@ -18,9 +19,8 @@ import pytest
 from ovnbridge.cli import main
 from ovnbridge.operations.plans import corrections
 from tests.oracle import ecmp, node_acls
-from tests.pure.test_takeover import BASICS, Site
+from tests.pure.test_takeover import Site
 
-pytestmark = pytest.mark.skipif(not BASICS.is_dir(), reason="no shared/reference/parity beside the checkout")
 Json = dict[str, Any]
 DEFAULT = "ovn-cluster"
 KINDS = ("tcp", "tcp-session", "udp", "udp-session", "sctp", "sctp-session")

@@ -1,4 +1,4 @@
-"""Vip objects (spec A.6, C.8, D.3, D.13, F.5); expected values typed from the spec and reference/parity/06."""
+"""Vip objects (spec A.6, C.8, D.3, D.13, F.5); expected values typed from the spec and tests/data/kube-ovn/06."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def using(cluster: Cluster, name: str = "s1") -> int:
 
 
 def test_the_object_after_allocation() -> None:
-    """As in reference/parity/06-addresses: finalizer, labels, spec and status filled in, no condition."""
+    """As in tests/data/kube-ovn/06-addresses: finalizer, labels, spec and status filled in, no condition."""
     cluster = ready(vip("v", "s1", v4ip="10.21.0.50"))
     made = cluster.get("Vip", "v")
     assert made["metadata"]["finalizers"] == ["kubeovn.io/kube-ovn-controller"]
@@ -201,7 +201,7 @@ def test_virtual_parents() -> None:
 
 
 def test_no_namespace_no_pair() -> None:
-    """reference/parity/06-addresses, q2: a Vip without a namespace belongs to nobody's pods."""
+    """tests/data/kube-ovn/06-addresses, q2: a Vip without a namespace belongs to nobody's pods."""
     cluster = ready(vip("v", "s1", v4ip="10.21.0.50"), pod("a/q2", "n-2", aaps="v", port_security="true"))
     row = port(cluster, "q2.a")
     assert row is not None

@@ -1,4 +1,4 @@
-"""What Kube-OVN wrote (`shared/reference/parity`), without its policies: their rows are replaced when it is taken over.
+"""What Kube-OVN wrote (`tests/data/kube-ovn`), without its policies: their rows are replaced when it is taken over.
 
 `test_network_policy_takeover.py` says what becomes of them; tests of everything else expect that nothing is written.
 For the same reason no Service has `externalTrafficPolicy: Local`: Kube-OVN has no load balancer for node ports.
@@ -9,19 +9,16 @@ from __future__ import annotations
 import atexit
 import hashlib
 import json
-import os
 import re
 import shutil
 import tempfile
 from pathlib import Path
 
-SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", Path(__file__).resolve().parents[3] / "shared"))
+RECORDINGS = Path(__file__).parents[1] / "data" / "kube-ovn"
 
 
 def _without_policies(source: Path) -> Path:
     """The folder of all scenarios, each with `objects.yaml`, `k8s.json`, `nb.json` and `nb.db`."""
-    if not source.is_dir():
-        return source  # whoever asks is skipped
     target = Path(tempfile.mkdtemp(prefix="parity-"))
     atexit.register(shutil.rmtree, target, ignore_errors=True)
     for scenario in filter(Path.is_dir, source.iterdir()):
@@ -60,4 +57,4 @@ def _rewrite(database: Path) -> None:
     database.write_bytes(b"\n".join((header, schema, b"OVSDB JSON %d %s" % (len(text), digest), text)))
 
 
-PARITY = _without_policies(SHARED / "reference" / "parity")
+PARITY = _without_policies(RECORDINGS)
