@@ -11,7 +11,7 @@ import ipaddress
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple, TypeAlias
 
-from ovnbridge.compile import ecmp
+from ovnbridge.compile import ecmp, priorities
 from ovnbridge.compile.options import options
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
@@ -20,8 +20,6 @@ from ovnbridge.engine.items import Row
 from ovnbridge.model.address import family, host_family
 from ovnbridge.model.crd.vpc import Vpc
 
-_PRIORITY = 1
-"""Priority 0 is that of ovn-northd's own default flow."""
 _Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
@@ -67,7 +65,7 @@ def _convertible(vpc: Vpc) -> bool:
     return (
         not vpc.spec.enable_external
         and not any(route.route_table or (route.bfd_id and route.policy == "policySrc") for route in routes)
-        and not any(policy.action == "allow" or policy.priority <= _PRIORITY for policy in given)
+        and not any(policy.action == "allow" or policy.priority <= priorities.SOURCE_ROUTE for policy in given)
     )
 
 
@@ -96,9 +94,9 @@ def policies(reader: Reader, vpc: Vpc) -> Iterator[Row]:
         match = f"ip{source.version}.src == {{{sources}}} && ip{source.version}.dst == {{{destinations}}}"
         hops = routes.sources[source]
         if len(hops) > 1:
-            yield from ecmp.policies(router, _PRIORITY, match, hops)
+            yield from ecmp.policies(router, priorities.SOURCE_ROUTE, match, hops)
         else:
-            yield router_policy(router, _PRIORITY, match, "reroute", hops)
+            yield router_policy(router, priorities.SOURCE_ROUTE, match, "reroute", hops)
 
 
 def _without(whole: _Network, holes: Iterable[_Network]) -> str:

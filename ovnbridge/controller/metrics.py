@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TypeAlias
 
+from ovnbridge.compile import priorities
 from ovnbridge.compile.lease import eip_owner, vip_owner
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.subnets.spec import CENTRALIZED
@@ -71,7 +72,11 @@ def _gateways(state: ControllerState, subnet: Subnet) -> Iterator[_Sample]:
         return
     for version, cidr in zip((4, 6), address.split(spec.cidr_block)):
         match = f"ip{version}.src == {cidr}"
-        row = state.replica.find("Logical_Router_Policy", (opts.cluster_router, 29000, match)) if cidr else None
+        row = (
+            state.replica.find("Logical_Router_Policy", (opts.cluster_router, priorities.SUBNET_EGRESS, match))
+            if cidr
+            else None
+        )
         if row is not None and spec.vpc == opts.cluster_router:
             hops: Iterable[str] = row.columns.get("nexthops") or ()
             ecmp = str(spec.enable_ecmp).lower()

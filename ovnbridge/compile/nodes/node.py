@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile import priorities
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.lease import GRANT, address_columns, own_lease
 from ovnbridge.compile.options import Options, options
@@ -135,8 +136,8 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> Iterator[Item]:
-    """Traffic to a node's own address, and its pods' to a DNS server that runs on every node, leaves through that node
-    (priority 30000). As in Kube-OVN there is neither for a family of which the node has no address."""
+    """Traffic to a node's own address, and its pods' to a DNS server that runs on every node, leaves through that node.
+    As in Kube-OVN there is neither for a family of which the node has no address."""
     hops: dict[int, str] = dict(zip((4, 6), address.split(join)))
     group = node_group(name)
     wanted: dict[str, tuple[int, dict[str, str]]] = {}
@@ -152,7 +153,7 @@ def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> I
     for match, (family, ids) in wanted.items():
         if hops[family]:
             ids = {"node": name, "address-family": str(family), **ids}
-            yield router_policy(opts.cluster_router, 30000, match, "reroute", {hops[family]}, ids)
+            yield router_policy(opts.cluster_router, priorities.NODE, match, "reroute", {hops[family]}, ids)
 
 
 def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:

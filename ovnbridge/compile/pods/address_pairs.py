@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from ovnbridge.compile import priorities
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.nodes.node import node_view
@@ -30,8 +31,6 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import OVN_PROVIDER, annotated_providers, annotation, port_name
 
 _PAIRS: Final = annotation("aaps")
-_PRIORITY: Final = 28900
-"""Below the policies of subnets: whose own address it is comes first."""
 
 
 def further_addresses(
@@ -70,7 +69,7 @@ def _policies(reader: Reader, name: str) -> Iterator[Item]:
                     hops.setdefault(text, {})[hop] = None
     for text, towards in sorted(hops.items()):
         match = f"ip{address.host_family(text)}.src == {text}"
-        yield router_policy(view.vpc, _PRIORITY, match, "reroute", towards, {"subnet": name})
+        yield router_policy(view.vpc, priorities.ADDRESS_PAIR_EGRESS, match, "reroute", towards, {"subnet": name})
 
 
 def _used(reader: Reader, pod: Pod, view: SubnetView) -> Iterator[str]:

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
+from ovnbridge.compile import priorities
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.announcement import BGP, misunderstood
 from ovnbridge.compile.bounds import listed
@@ -66,8 +67,6 @@ from ovnbridge.model.ovn import Ref, Value
 from ovnbridge.model.resource import NAMESPACE, NETWORK_ATTACHMENT_DEFINITION, POD
 
 _DEFAULT_GROUP = "default-securitygroup"
-_WAY_OUT = 29250
-"""Priority of the policies of pods with a way out of their own (annotations eip, snat, north_gateway)."""
 _NEW = ("options:requested-chassis",)
 """Not added to the existing port of a running pod: a takeover would rewrite every pod's port."""
 _FORWARDING = ("addresses", "port_security")
@@ -302,15 +301,19 @@ def _way_out(me: _Pod, lease: IP, view: SubnetView, *, barred: bool) -> Iterator
     which are IPv4 only, are not compiled here."""
     gateway = _north_gateway(me)
     if _translated(me):
-        yield Hold(Ref("Logical_Router_Policy", (view.vpc, _WAY_OUT, f"ip4.src == {lease.spec.v4_ip_address}")))
+        yield Hold(
+            Ref("Logical_Router_Policy", (view.vpc, priorities.POD_EGRESS, f"ip4.src == {lease.spec.v4_ip_address}"))
+        )
         return
     version = address.host_family(gateway)
     if version is None or barred:  # which has been told with the other annotations
         for own in _addresses(lease).split(","):
-            yield Hold(Ref("Logical_Router_Policy", (view.vpc, _WAY_OUT, f"ip{address.family(own)}.src == {own}")))
+            yield Hold(
+                Ref("Logical_Router_Policy", (view.vpc, priorities.POD_EGRESS, f"ip{address.family(own)}.src == {own}"))
+            )
     elif own := lease.spec.v4_ip_address if version == 4 else lease.spec.v6_ip_address:
         match = f"ip{version}.src == {own}"
-        yield router_policy(view.vpc, _WAY_OUT, match, "reroute", {gateway}, {"subnet": view.name})
+        yield router_policy(view.vpc, priorities.POD_EGRESS, match, "reroute", {gateway}, {"subnet": view.name})
     else:
         name = annotation("north_gateway")
         message = f"annotation {name} is {gateway}, and the pod has no IPv{version} address"

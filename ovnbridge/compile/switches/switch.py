@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ovnbridge.compile import deletion
+from ovnbridge.compile import deletion, priorities
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
 from ovnbridge.compile.policies import subnet_acls as subnet_acl
@@ -139,7 +139,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
         return  # an underlay subnet of the default VPC is entered by its U2O policies
     for cidr, _ in view.pairs():
         match = f"ip{address.family(cidr)}.dst == {cidr}"
-        yield router_policy(view.vpc, 31000, match, "allow", ids={"subnet": view.name})
+        yield router_policy(view.vpc, priorities.SUBNET, match, "allow", ids={"subnet": view.name})
 
 
 def _advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:

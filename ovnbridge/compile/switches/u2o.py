@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ovnbridge.compile import priorities
 from ovnbridge.compile.addresses.claim import Claimed, claimed
 from ovnbridge.compile.lease import OWNER_NAMESPACE
 from ovnbridge.compile.nodes.node import NodeView, node_names, node_view
@@ -94,15 +95,15 @@ def _policies(view: SubnetView, opts: Options) -> Iterator[Item]:
         overlay = overlay_set(view.vpc, version)
         if default or view.overlay_only:
             nodes = f"ip{version}.dst == ${_exclude_set(view, version)} && {source}"
-            yield _policy(view, 31000, nodes, gateway, ids)
+            yield _policy(view, priorities.UNDERLAY_TO_NODE, nodes, gateway, ids)
         if view.overlay_only:
-            yield _policy(view, 30060, f"{source} && {target}", "", ids)
-            yield _policy(view, 30050, source, gateway, ids)
-            yield _policy(view, 29400, f"ip{version}.src == ${overlay} && {target}", "", ids)
+            yield _policy(view, priorities.UNDERLAY_INSIDE, f"{source} && {target}", "", ids)
+            yield _policy(view, priorities.UNDERLAY_TO_PHYSICAL, source, gateway, ids)
+            yield _policy(view, priorities.TO_UNDERLAY, f"ip{version}.src == ${overlay} && {target}", "", ids)
         else:
             if default:
-                yield _policy(view, 29400, target, "", ids)
-            yield _policy(view, 29000, source, gateway, ids)
+                yield _policy(view, priorities.TO_UNDERLAY, target, "", ids)
+            yield _policy(view, priorities.SUBNET_EGRESS, source, gateway, ids)
 
 
 def _policy(view: SubnetView, priority: int, match: str, hop: str, ids: dict[str, str]) -> Row:
@@ -119,7 +120,7 @@ def _without_load_balancer(reader: Reader, view: SubnetView, node: NodeView) -> 
         if version in families and hop:
             match = f"ip{version}.src == ${group}_ip{version} && ip{version}.dst == {service}"
             more = {"isU2ORoutePolicy": "true", "isU2ONoLBRoutePolicy": "true", "node": node.name, "svcCidr": service}
-            yield _policy(view, 29400, match, hop, {"subnet": view.name, **more})
+            yield _policy(view, priorities.UNDERLAY_TO_SERVICE, match, hop, {"subnet": view.name, **more})
 
 
 FEATURE = Feature(

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ovnbridge.compile import ecmp
+from ovnbridge.compile import ecmp, priorities
 from ovnbridge.compile.nodes.node import NodeView, node_names, node_view
 from ovnbridge.compile.options import PER_NODE, PER_SUBNET, external_id, options
 from ovnbridge.compile.ownership import marked_with, subnet_of
@@ -43,10 +43,6 @@ from ovnbridge.model.names import distributed_group, set_name, subnet_node_group
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NODE, SUBNET
 
-_WAY_OUT: Final = 29000
-"""Priority of the policies by which subnets leave."""
-_ONE_GATEWAY: Final = _WAY_OUT + 1
-"""Priority of the policies that keep each pod of an ECMP subnet on one gateway."""
 _NEXT_HOPS: Final = "GatewayNextHops"
 """World table: next hops that the policies of centralized subnets have in NB. Key: router and match."""
 
@@ -74,7 +70,7 @@ def _distributed(view: SubnetView, node: NodeView | None) -> Iterator[Item]:
         if hop:
             match = f"ip{version}.src == ${set_name(group)}_ip{version}"
             ids = {"subnet": view.name, "node": node.name}
-            yield router_policy(view.vpc, _WAY_OUT, match, "reroute", {hop}, ids)
+            yield router_policy(view.vpc, priorities.SUBNET_EGRESS, match, "reroute", {hop}, ids)
 
 
 def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
@@ -91,7 +87,7 @@ def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
     for version, hop in zip((4, 6), split(node.join)):
         if hop:
             match = f"ip{version}.src == ${group}_ip{version}"
-            yield router_policy(opts.cluster_router, _WAY_OUT, match, "reroute", {hop}, {"node": name})
+            yield router_policy(opts.cluster_router, priorities.SUBNET_EGRESS, match, "reroute", {hop}, {"node": name})
 
 
 def _centralized(reader: Reader, view: SubnetView) -> Iterator[Item]:
@@ -107,11 +103,15 @@ def _centralized(reader: Reader, view: SubnetView) -> Iterator[Item]:
         # With no node ready, the last working ones stay. NB remembers them, also over a restart.
         last = reader.get(_NEXT_HOPS, f"{view.vpc} {match}") if view.enable_ecmp and not active else None
         hops = {node: hop for node, hop in hops.items() if hop in (last or ())} or hops
-        row = router_policy(view.vpc, _WAY_OUT, match, "reroute", hops.values(), {"subnet": view.name, **hops})
+        row = router_policy(
+            view.vpc, priorities.SUBNET_EGRESS, match, "reroute", hops.values(), {"subnet": view.name, **hops}
+        )
         # What was read is not written back: that would undo a transaction that is still on its way.
         yield replace(row, initial=("nexthops", "external_ids")) if last == row.columns["nexthops"] else row
         if len(hops) > 1:
-            yield from ecmp.policies(view.vpc, _ONE_GATEWAY, match, hops.values(), {"subnet": view.name}, cidr)
+            yield from ecmp.policies(
+                view.vpc, priorities.ECMP_EGRESS, match, hops.values(), {"subnet": view.name}, cidr
+            )
 
 
 def _standing(reader: Reader, name: str) -> tuple[str, ...]:
@@ -122,7 +122,9 @@ def _standing(reader: Reader, name: str) -> tuple[str, ...]:
 
 
 def _next_hops(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
-    if row.get("priority") != _WAY_OUT or "/" not in row["match"]:  # the many policies of nodes match no CIDR
+    if (
+        row.get("priority") != priorities.SUBNET_EGRESS or "/" not in row["match"]
+    ):  # the many policies of nodes match no CIDR
         return "", None
     return f"{key[0]} {row['match']}", frozenset(row.get("nexthops") or ())
 
@@ -137,7 +139,7 @@ def _group_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
 
 
 def _policy_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
-    shared = row.columns.get("priority") == _WAY_OUT and not subnet_of(row)
+    shared = row.columns.get("priority") == priorities.SUBNET_EGRESS and not subnet_of(row)
     return (_node_scope(external_id(row, "node")),) if shared else ()
 
 

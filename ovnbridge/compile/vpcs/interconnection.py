@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile import priorities
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import external_id, options, ours, router_mac
@@ -35,8 +36,6 @@ _SWITCH: Final = "TransitSwitch"
 """World table: transit switches that ovn-ic has made here."""
 _ROUTE: Final = "LearnedRoute"
 """World table: `LearnedRoute` by UUID."""
-_PRIORITY: Final = 29500
-"""Of policies that let packets to other clusters pass by the ways out."""
 _PORTS: Final = "interconnection/ports"
 _LEARNED: Final = "interconnection/learned"
 """Scopes of what is made here, and of what ovn-ic makes: that is left to it, and goes when the cluster leaves."""
@@ -128,7 +127,9 @@ def _policy(reader: Reader, uuid: str) -> Iterator[Item]:
         match = (
             f"ip{family(route.prefix)}.dst == {normalise(route.prefix)}"  # ovn-ic writes a port's address with length
         )
-        yield router_policy(options(reader).cluster_router, _PRIORITY, match, "allow", (), {"origin": route.origin})
+        yield router_policy(
+            options(reader).cluster_router, priorities.INTERCONNECTION, match, "allow", (), {"origin": route.origin}
+        )
 
 
 def _transit_switch(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:
@@ -148,7 +149,7 @@ def _own_port(row: ActualRow) -> bool:
 
 
 def _own_policy(row: ActualRow) -> bool:
-    return ours(row) and row.columns.get("priority") == _PRIORITY
+    return ours(row) and row.columns.get("priority") == priorities.INTERCONNECTION
 
 
 def _of_program(row: ActualRow) -> bool:

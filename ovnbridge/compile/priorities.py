@@ -1,0 +1,36 @@
+"""The priorities of the router policies that the controller writes, highest first.
+
+The router applies the matching policy with the highest priority. Kube-OVN uses the same numbers for the policies that
+it has too, so a takeover keeps its rows. `policies/tiers.py` has the priorities of ACLs.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+SUBNET: Final = 31000
+"""Packets to a subnet of the VPC follow the routing table."""
+UNDERLAY_TO_NODE: Final = 31000
+"""Packets from a `u2oInterconnection` subnet to a node go to the physical gateway."""
+UNDERLAY_INSIDE: Final = 30060
+"""With `overlayOnlyRouting`, packets inside the underlay subnet follow the routing table."""
+UNDERLAY_TO_PHYSICAL: Final = 30050
+"""With `overlayOnlyRouting`, the subnet's other packets go to the physical gateway."""
+NODE: Final = 30000
+"""Packets to a node's address, or to its local DNS cache, go to that node's join port."""
+INTERCONNECTION: Final = 29500
+"""Packets to another cluster follow the learned routes, not the egress policies."""
+TO_UNDERLAY: Final = 29400
+"""Packets to a `u2oInterconnection` subnet follow the routing table."""
+UNDERLAY_TO_SERVICE: Final = 29400
+"""Packets from an underlay subnet without load balancers to a Service go to the pod's node."""
+POD_EGRESS: Final = 29250
+"""Egress of a pod with the annotation `eip`, `snat` or `north_gateway`."""
+ECMP_EGRESS: Final = 29001
+"""Keeps each pod of an ECMP subnet on one gateway."""
+SUBNET_EGRESS: Final = 29000
+"""Egress of a subnet, to a node or to the physical gateway."""
+ADDRESS_PAIR_EGRESS: Final = 28900
+"""Egress from a Vip that pods share. A pod that has the address as its own comes first."""
+SOURCE_ROUTE: Final = 1
+"""A `policySrc` route of a Vpc. Priority 0 is that of ovn-northd's own default flow."""
