@@ -56,7 +56,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     for name in sorted(points):
         points[name].load()(commands)
     values, rest = parser.parse_known_args(arguments)
-    if rest and values.command not in {"plan", "explain", "doctor", "policy", "status", "trace", "sysdump"}:
+    if rest and not getattr(values, "takes_rest", False):
         parser.error(f"unrecognized arguments: {' '.join(rest)}")
     values.rest = rest
     if not hasattr(values, "run"):

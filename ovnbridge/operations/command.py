@@ -50,7 +50,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     """Add all commands of this package."""
     plan = subparsers.add_parser(
         "plan",
-        help="what the controller, or with --node a node's agent, would write; exit status 2 when that is not nothing",
+        help="show pending changes of the controller, or with --node of an agent; exit status 2 if there are any",
         description=FLAGS_TOO,
     )
     _add_inputs(plan)
@@ -88,6 +88,8 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     doctor.add_command(subparsers, _add_inputs, _runner, _state)
     policy_command.add_command(subparsers, _add_inputs, _runner, _compiled)
     sysdump.add_command(subparsers, _runner, _sources)
+    for name in ("plan", "explain", "status", "trace", "doctor", "policy", "sysdump"):
+        subparsers.choices[name].set_defaults(takes_rest=True)  # the controller's flags
     uninstall.add_command(subparsers)
 
 

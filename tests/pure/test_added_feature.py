@@ -13,16 +13,8 @@ import pytest
 MODULE = '''
 """Lamps: for each Lamp a port group with its colour."""
 
-from ovnbridge.engine.admission import DELETE, Check, Denial
-from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
-from ovnbridge.ipam import Lease
-from ovnbridge.compile.options import external_id, ours
-from ovnbridge.compile.rows import port_group
-from ovnbridge.engine.items import Fault, warning
-from ovnbridge.engine.reader import Unit
-from ovnbridge.model.kube import Struct
-from ovnbridge.model.meta import ObjectMeta
-from ovnbridge.model.resource import Resource
+from ovnbridge.api import DELETE, Check, Denial, Fault, Feature, Kind, Lease, LeaseRecord, ObjectMeta, Resource
+from ovnbridge.api import Struct, Unit, external_id, ours, rows, warning
 
 
 class LampSpec(Struct, frozen=True, kw_only=True):
@@ -42,7 +34,7 @@ def lamp(reader, key):
     if not found.spec.colour:
         yield warning("Lamp", key, "LampIsDark", Fault("spec.colour", "say which: red, green or blue"))
         return
-    yield port_group(f"lamp.{found.metadata.name}", {"lamp": found.spec.colour})
+    yield rows.port_group(f"lamp.{found.metadata.name}", {"lamp": found.spec.colour})
 
 
 def check(reader, request):

@@ -1,0 +1,46 @@
+"""What another package imports to add a feature, a role or a command. `docs/extending.md` has an example of each.
+
+These names keep their meaning when the modules behind them move.
+"""
+
+from __future__ import annotations
+
+from ovnbridge.compile import priorities, rows
+from ovnbridge.compile.addresses.claim import claimed
+from ovnbridge.compile.options import Options, external_id, options, ours
+from ovnbridge.compile.ownership import marked_with
+from ovnbridge.engine.admission import DELETE, Check, Denial
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.feature import Fact, Feature, Kind, LeaseRecord
+from ovnbridge.engine.items import (
+    Annotations,
+    Event,
+    Fault,
+    Finalizer,
+    Hold,
+    Item,
+    Labels,
+    Member,
+    Object,
+    Row,
+    Status,
+    warning,
+)
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.ipam import AddressRequest, Lease
+from ovnbridge.model.kube import Struct
+from ovnbridge.model.meta import ObjectMeta
+from ovnbridge.model.ovn import Ref
+from ovnbridge.model.resource import Resource
+from ovnbridge.output import Result, add_option, show
+from ovnbridge.roles import Role, Shared
+from ovnbridge.settings import Flag
+
+__all__ = [
+    "DELETE", "ActualRow", "AddressRequest", "Annotations", "Catalogue", "Check", "Denial", "Event", "Fact", "Fault",
+    "Feature", "Finalizer", "Flag", "Hold", "Index", "Item", "Kind", "Labels", "Lease", "LeaseRecord", "Member",
+    "Object", "ObjectMeta", "Options", "Reader", "Ref", "Resource", "Result", "Role", "Row", "Shared", "Status",
+    "Struct", "Unit", "add_option", "claimed", "external_id", "marked_with", "options", "ours", "priorities", "rows",
+    "show", "warning",
+]  # fmt: skip
