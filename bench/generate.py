@@ -262,7 +262,7 @@ def _status(index: int) -> Object:
 
 
 def ip_body(cluster: Cluster, index: int, text: str, hardware: str) -> Object:
-    """An IP object as it is posted (spec C.10)."""
+    """An IP object as it is posted."""
     where = node_name(cluster, cluster.draw("node", index))
     return {
         "apiVersion": "kubeovn.io/v1",

@@ -2,7 +2,7 @@
 
 A role declares its flags as data (`Flag`), `parse` reads them: `--name=value`, `--name value`, booleans as
 `--name`/`--name=false`, durations as `30s`/`1h2m`. klog's flags are accepted; those that mean nothing here are ignored.
-Environment variables that replace a flag's default are declared on the flag. Spec: control-plane E.7, node B1.
+Environment variables that replace a flag's default are declared on the flag.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
 """The BGP speaker: what is announced (`announce`, pure), and FRR's bgpd that announces it (`frr`, `configuration`).
 
-Wired by `roles/speaker.py`. Spec: node part C.
+Wired by `roles/speaker.py`.
 """

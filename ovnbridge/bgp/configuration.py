@@ -1,4 +1,4 @@
-"""The speaker's settings as lines of FRR's configuration language. Pure (spec node C1, C3, C4)."""
+"""The speaker's settings as lines of FRR's configuration language. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kube-OVN's speaker metrics (spec node C5), read from FRR at each scrape."""
+"""Kube-OVN's speaker metrics, read from FRR at each scrape."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chooses the next hop announced to a neighbour, from this host's route to that neighbour (spec node C3)."""
+"""Chooses the next hop announced to a neighbour, from this host's route to that neighbour."""
 
 from __future__ import annotations
 

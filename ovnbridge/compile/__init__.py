@@ -1,7 +1,7 @@
 """World → desired items: one module per kind of thing. Pure (no asyncio, no I/O, no clock, no randomness).
 
 A feature is one module that exports `FEATURE` (`engine/feature.py`) and one line in `BUILT_IN`; `ovnbridge.features`
-adds those of other packages. Names and formats: spec control-plane parts B, D and I.
+adds those of other packages.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Parses the annotation `ovn.kubernetes.io/bgp` (spec node C2), and warns on objects where it is invalid.
+"""Parses the annotation `ovn.kubernetes.io/bgp`, and warns on objects where it is invalid.
 
 The speakers announce (`ovnbridge/bgp`), one on each of some nodes; the controller tells an object's owner, once.
 """

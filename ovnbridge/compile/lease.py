@@ -28,9 +28,9 @@ from ovnbridge.model.names import (
 GRANT: Final = "Grant"
 """World table: the answer to a claim whose object is there already, until the object says it. Key: owner."""
 STICKY: Final = "Sticky"
-"""World table: `podType` of the leases that may outlive their pod (spec C.9). Key: owner."""
+"""World table: `podType` of the leases that may outlive their pod. Key: owner."""
 RESERVATION: Final = "Reservation"
-"""World table: IP objects that were made by hand and are still to be answered (spec C.10). Key: owner."""
+"""World table: IP objects that were made by hand and are still to be answered. Key: owner."""
 EDITED: Final = "Edited"
 """World table: the `IPSpec` of a lease that somebody has edited, as it was and is going to be. Key: owner."""
 POOL_USAGE: Final = "PoolUsage"
@@ -40,7 +40,7 @@ COUNTED: Final = "CountedRange"
 _EXTERNAL_NETWORK: Final = "ovn-vpc-external-network"
 """Where the addresses of NAT gateways come from when nothing is said."""
 OWNER_NAMESPACE: Final = "default"
-"""Namespace that the IP objects of a subnet's own addresses name (spec D.2)."""
+"""Namespace that the IP objects of a subnet's own addresses name."""
 POOL_SCOPE: Final = "ippool/"
 """Prefix of the names of IPPools among the address ranges (`engine.items.Pool`), where subnets have none."""
 
@@ -61,7 +61,7 @@ def iptables_eip_owner(name: str) -> str:
 
 
 def iptables_eip_lease(eip: IptablesEIP) -> Lease | None:
-    """The lease that an IptablesEIP records (spec D.15): Kube-OVN fills its spec in, then labels it."""
+    """The lease that an IptablesEIP records: Kube-OVN fills its spec in, then labels it."""
     spec, label = eip.spec, eip.metadata.label(LABEL_SUBNET)
     v4 = eip.status.ip or (spec.v4_ip if label else "")
     if not v4:
@@ -82,7 +82,7 @@ def eip_lease(eip: OvnEip) -> Lease | None:
 
 
 def vip_subnet(vip: Vip) -> str:
-    """The subnet of a Vip's addresses: the one that its label names, once it has any (spec D.13: it does not move)."""
+    """The subnet of a Vip's addresses: the one that its label names, once it has any (it does not move)."""
     label = vip.metadata.label(LABEL_SUBNET)
     return vip.spec.subnet if label in ("", label_value(vip.spec.subnet)) else label
 
@@ -130,7 +130,7 @@ def others_lease(reader: Reader, owner: str, namespace: str, name: str) -> str:
 
 
 def unedited(ip: IP, before: object) -> IP:
-    """The lease without what somebody has edited: its addresses do not change (spec C.10); `before` is from EDITED."""
+    """The lease without what somebody has edited: its addresses do not change; `before` is from EDITED."""
     return msgspec.structs.replace(ip, spec=before) if isinstance(before, IPSpec) else ip
 
 
@@ -149,7 +149,7 @@ def occupies(ip: IP) -> bool:
     """Whether the addresses that an IP object says are nobody else's.
 
     Besides leases these are the objects for something outside the cluster, with a MAC or not: of no namespace, or with
-    a `podType`, by which Kube-OVN's start takes them for leases (spec C.11).
+    a `podType`, by which Kube-OVN's start takes them for leases.
     """
     if addressed(ip):
         return True
@@ -175,19 +175,19 @@ def readable(ip: IP) -> bool:
 
 
 def _of_other_cni(ip: IP) -> bool:
-    """Whether the object is of a network that only has its addresses managed here, and no MAC (spec C.8, point 4)."""
+    """Whether the object is of a network that only has its addresses managed here, and no MAC."""
     provider = ip.metadata.name.removeprefix(port_name(ip.spec.pod_name, ip.spec.namespace))
     return of_pod(ip) and bool(provider) and f".{OVN_PROVIDER}" not in provider
 
 
 def of_pod(ip: IP) -> bool:
-    """Whether the object's name is that of a port of the pod that it names (spec C.10)."""
+    """Whether the object's name is that of a port of the pod that it names."""
     owner, primary = ip.metadata.name, port_name(ip.spec.pod_name, ip.spec.namespace)
     return bool(ip.spec.namespace and ip.spec.pod_name) and (owner == primary or owner.startswith(f"{primary}."))
 
 
 def by_hand(ip: IP) -> bool:
-    """Whether somebody made this object for a pod, and neither we nor Kube-OVN have answered it (spec C.10).
+    """Whether somebody made this object for a pod, and neither we nor Kube-OVN have answered it.
 
     An answered one has the finalizer, or one of the labels that the answer sets, and says its addresses twice.
     """
@@ -201,7 +201,7 @@ def by_hand(ip: IP) -> bool:
 
 
 def reserved(ip: IP) -> bool:
-    """Whether an IP object stays when its pod goes (spec C.9, C.10)."""
+    """Whether an IP object stays when its pod goes."""
     return ip.metadata.label(LABEL_IP_RESERVED) == "true" or by_hand(ip)
 
 
@@ -226,7 +226,7 @@ def address_columns(lease: Lease) -> frozenset[str]:
 def ip_body(
     owner: str, request: AddressRequest, lease: Lease, owner_reference: dict[str, Any] | None
 ) -> dict[str, Any]:
-    """The IP object that records a new lease (spec C.10)."""
+    """The IP object that records a new lease."""
     labels = {
         LABEL_SUBNET: label_value(lease.subnet),
         LABEL_NODE_NAME: label_value(request.node),

@@ -1,7 +1,7 @@
 """Settings that decide what is compiled, and the facts about the server's schema; both are World values.
 
 `roles/controller.py` puts `Options` into the World once, under table `Options`, key "". The OVSDB edge puts one boolean
-per `TABLE.column` into table `Schema` (feature gating on the schema, DESIGN section 3).
+per `TABLE.column` into table `Schema` (feature gating on the schema).
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ STRICT: Final = "strict"
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """Controller flags that compile units depend on (spec E.7; same names and defaults)."""
+    """Controller flags that compile units depend on (same names and defaults)."""
 
     cluster_router: str = "ovn-cluster"
     default_ls: str = "ovn-default"
@@ -106,14 +106,14 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         shorten(self, "skip_conntrack_dst_cidrs", "node_local_dns_ip")
 
     def load_balancer(self, vpc: str, protocol: str, session: bool) -> str:
-        """Name of a VPC's load balancer (spec D.9)."""
+        """Name of a VPC's load balancer."""
         if vpc == self.cluster_router:
             kind = f"{protocol}-session" if session else protocol
             return self.load_balancers.get(kind, f"cluster-{kind}-loadbalancer")
         return f"vpc-{vpc}-{protocol}-{'sess-load' if session else 'load'}"
 
     def gateway_group(self, subnet: str, node: str) -> str:
-        """Port group of the pods of a distributed subnet that leave through a node (spec D.2.4)."""
+        """Port group of the pods of a distributed subnet that leave through a node."""
         return distributed_group(node) if self.gateway_groups == PER_NODE else subnet_node_group(subnet, node)
 
     def load_balancer_names(self, vpc: str) -> list[str]:
@@ -152,7 +152,7 @@ def options(reader: Reader) -> Options:
 
 
 def service_cidrs(reader: Reader) -> tuple[str, ...]:
-    """CIDRs of Services: the flag's, and those of ServiceCIDR objects, without repetition (spec E.12; memoised)."""
+    """CIDRs of Services: the flag's, and those of ServiceCIDR objects, without repetition (memoised)."""
     given = [*options(reader).service_cidrs]
     for found in reader.all(ServiceCIDR):
         given += found.spec.cidrs

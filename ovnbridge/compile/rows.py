@@ -1,4 +1,4 @@
-"""Constructors of NB rows. Each sets the row's key, its parent and the vendor mark (spec part D).
+"""Constructors of NB rows. Each sets the row's key, its parent and the vendor mark.
 
 Units yield what these functions make. `ids` are further external_ids; the vendor mark is always there.
 """

@@ -1,4 +1,4 @@
-"""Kube-OVN's subnet metrics (spec E.8), computed at each scrape from the objects, the ledger and OVN."""
+"""Kube-OVN's subnet metrics, computed at each scrape from the objects, the ledger and OVN."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def _assigned(state: ControllerState, name: str) -> Iterator[_Sample]:
 
 
 def _holder(state: ControllerState, owner: str) -> str:
-    """Who has an address, as Kube-OVN calls it (spec C.1): a pod with its namespace, everything else by its name."""
+    """Who has an address, as Kube-OVN calls it: a pod with its namespace, everything else by its name."""
     for kind in (vip_owner(""), eip_owner("")):
         if owner.startswith(kind):
             return owner.removeprefix(kind)

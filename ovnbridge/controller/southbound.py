@@ -1,4 +1,4 @@
-"""The controller's part of OVN SB: the nodes' chassis (spec D.4, H.6; `compile/nodes/chassis.py`).
+"""The controller's part of OVN SB: the nodes' chassis (`compile/nodes/chassis.py`).
 
 The other side of the same engine: rows of SB's tables are desired beside NB's, and compared with SB's here. Everything
 else works without it; what is wanted of SB waits until it is there.

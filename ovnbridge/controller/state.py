@@ -250,7 +250,7 @@ class ControllerState:
         return not (table == "Logical_Router_Static_Route" and parent is not None and self._of_nat(parent, row))
 
     def _of_nat(self, router: Key, route: ActualRow) -> bool:
-        """Whether a route belongs to a NAT row: Kube-OVN adds one by source for a translated address (spec D.5)."""
+        """Whether a route belongs to a NAT row: Kube-OVN adds one by source for a translated address."""
         if route.columns.get("policy") != "src-ip":
             return False
         found = self.replica.find("Logical_Router", router)

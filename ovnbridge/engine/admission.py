@@ -1,4 +1,4 @@
-"""A write that the webhook reviews, and a feature's check of it (spec F)."""
+"""A write that the webhook reviews, and a feature's check of it."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ class Actual(Protocol):
         """UUID of the referenced row: the existing row's, else the derived one that its insert will use."""
 
     def has_column(self, table: str, column: str) -> bool:
-        """Whether the server's schema knows the column (feature gating, DESIGN section 3)."""
+        """Whether the server's schema knows the column (feature gating)."""
 
     def known_columns(self, table: str) -> Set[str]:
         """The columns of the table that the server's schema knows."""

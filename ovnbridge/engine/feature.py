@@ -54,7 +54,7 @@ class LeaseRecord(NamedTuple):
     `lease`: the `ipam.Lease` that an object records, or None.
     `shared_with`: the other owner that may hold the same addresses, or "".
 
-    Which kinds keep a subnet from being deleted is the subnet's own rule (`compile.subnet.HOLDERS`, spec D.2).
+    Which kinds keep a subnet from being deleted is the subnet's own rule (`compile.subnet.HOLDERS`).
     """
 
     kind: str
@@ -68,7 +68,7 @@ Scopes: TypeAlias = Callable[[ActualRow, Key], Iterable[str]]
 
 
 class Feature(msgspec.Struct, frozen=True, kw_only=True):
-    """One subject of the spec.
+    """The kinds, units and rows of one subject.
 
     `owns`: by NB table, which rows are the feature's own, to be deleted when nobody wants them. A row that no feature
     owns is foreign: it is never touched, and `plan` lists it.

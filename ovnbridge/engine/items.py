@@ -87,7 +87,7 @@ class Status(msgspec.Struct, frozen=True, gc=False):
     """The whole `status` of an object, as the kind's status struct.
 
     `after_commit`: written only when everything that the unit wants in OVN is committed, so that a condition never says
-    Ready before it is true (DESIGN, point 7). Condition times are filled in by the writer.
+    Ready before it is true. Condition times are filled in by the writer.
     """
 
     kind: str

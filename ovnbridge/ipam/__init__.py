@@ -1,4 +1,4 @@
-"""Address management: ranges, per-subnet pools and the ledger's state machine. Pure (spec part C).
+"""Address management: ranges, per-subnet pools and the ledger's state machine. Pure.
 
 Fed with subnets and leases (the IP objects, which are the write-ahead ledger); asked for leases by `compile/`'s claims
 through `reactor/`. Keeps no truth of its own: rebuilt from the World at start.

@@ -1,4 +1,4 @@
-"""The ledger: who holds which addresses, and the decision who gets which (spec C.3–C.5, C.8).
+"""The ledger: who holds which addresses, and the decision who gets which.
 
 State is rebuilt from subnets and IP objects; `allocate` is the only decision in the program that is not a function of
 the World alone (it depends on the order of requests). The caller writes the lease as an IP object before anything uses
@@ -52,12 +52,12 @@ class Ledger:
     # -- following the World ---------------------------------------------------------------------------------------
 
     def set_subnet(self, name: str, facts: SubnetFacts | None) -> None:
-        """Learn a new or changed subnet, or that it is gone. Leases in it keep their addresses (spec C.7)."""
+        """Learn a new or changed subnet, or that it is gone. Leases in it keep their addresses."""
         self._subnet(name).set_facts(facts)
         self._tidy(name)
 
     def set_pool(self, name: str, facts: PoolFacts | None) -> None:
-        """Learn a new or changed named pool, or that it is gone. Its users keep their addresses (spec C.6)."""
+        """Learn a new or changed named pool, or that it is gone. Its users keep their addresses."""
         old = self._pools.pop(name, None)
         if facts is not None:
             self._pools[name] = facts
@@ -126,7 +126,7 @@ class Ledger:
         return iter(self._leases)
 
     def fits(self, lease: Lease, request: AddressRequest) -> bool:
-        """Whether an existing lease still answers the request (spec C.3: the same address is returned)."""
+        """Whether an existing lease still answers the request (the same address is returned)."""
         found = self._valid(lease.subnet)
         cidr_block = found[1].cidr_block if found is not None else None
         return answers(lease, request, cidr_block, self._pools.get(request.pool))
@@ -192,7 +192,7 @@ class Ledger:
         return iter(found.leases if found is not None else ())
 
     def _places(self, request: AddressRequest) -> Iterator[tuple[str, str]]:
-        """(subnet, pool) that may answer, in order; static addresses may be of any pool (spec C.5, C.8)."""
+        """(subnet, pool) that may answer, in order; static addresses may be of any pool."""
         if request.addresses or not (request.pool or request.pools):
             yield from ((name, "") for name in request.subnets)
             return
@@ -275,12 +275,12 @@ class Ledger:
     # -- figures ---------------------------------------------------------------------------------------------------
 
     def usage(self, name: str) -> SubnetUsage | None:
-        """Counts and ranges for a subnet's status (spec E.1), or None for an unknown subnet."""
+        """Counts and ranges for a subnet's status, or None for an unknown subnet."""
         found = self._valid(name)
         return found[0].usage() if found is not None else None
 
     def texts(self, name: str) -> dict[int, tuple[str, str, str, str]]:
-        """Free, reserved, available and used addresses of a subnet by family, as text (spec C.1)."""
+        """Free, reserved, available and used addresses of a subnet by family, as text."""
         found = self._subnets.get(name)
         texts: dict[int, tuple[str, str, str, str]] = {}
         for version, pool in ((v, found.pool(v)) for v in found.versions) if found is not None else ():
@@ -290,7 +290,7 @@ class Ledger:
         return texts
 
     def pool_usage(self, name: str) -> PoolUsage | None:
-        """Counts and ranges for an IPPool's status (spec E.1), or None for one whose subnet is unknown."""
+        """Counts and ranges for an IPPool's status, or None for one whose subnet is unknown."""
         facts = self._pools.get(name)
         found = self._valid(facts.subnet) if facts is not None else None
         return found[0].pool_usage(name) if found is not None else None

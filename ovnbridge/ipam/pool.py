@@ -1,4 +1,4 @@
-"""The addresses of one family in one subnet: which are free, released, reserved and in use (spec C.1–C.3, C.7)."""
+"""The addresses of one family in one subnet: which are free, released, reserved and in use."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class _Walk:
 class FamilyPool:
     """Allocates walking forward: a released address is handed out again only after the whole range was walked once.
 
-    Named pools (IPPool objects) have their addresses to themselves; the pool `""` has the rest (spec C.6). Who holds
+    Named pools (IPPool objects) have their addresses to themselves; the pool `""` has the rest. Who holds
     what is known whatever the network is: a changed one costs as many steps as there are ranges, not addresses.
     """
 
@@ -94,7 +94,7 @@ class FamilyPool:
         """First and last addresses of the named pools' ranges, ascending, with the pool's name."""
 
     def set_network(self, network: Network | None, gateway: int | None, reserved: RangeSet) -> None:
-        """Learn the subnet's network of this family (None: it has none). A changed one is walked anew (spec C.7)."""
+        """Learn the subnet's network of this family (None: it has none). A changed one is walked anew."""
         if (self.network, self.gateway, self.reserved) == (network, gateway, reserved):
             return
         self.network, self.gateway, self.reserved = network, gateway, reserved
@@ -106,7 +106,7 @@ class FamilyPool:
         """Learn all named pools. Of pools that intersect, the first one has the addresses.
 
         A pool that has not changed goes on where it was; the others, and the default pool whenever one changed, walk
-        from the beginning again (spec C.6: "default pool Released cleared").
+        from the beginning again ("default pool Released cleared").
         """
         self._members = members
         rest, walks = self._range.copy(), {}
@@ -170,7 +170,7 @@ class FamilyPool:
     # -- figures
 
     def used(self, pool: str | None = None) -> RangeSet:
-        """Used addresses: of the network without those that are excluded, or all of one pool (spec C.6)."""
+        """Used addresses: of the network without those that are excluded, or all of one pool."""
         if pool is None:
             return (self._taken & self._range) - self.reserved
         walk = self._walks.get(pool)

@@ -1,4 +1,4 @@
-"""One subnet of the ledger: its addresses by family, its MACs, and who holds them (spec C.1, C.7).
+"""One subnet of the ledger: its addresses by family, its MACs, and who holds them.
 
 What the subnet is may change, or be unknown for a while; leases stay. A change costs as many steps as there are ranges
 (and users of addresses that are excluded anew), not as there are leases.
@@ -26,7 +26,7 @@ class Subnet:
         self.macs: Holders[str] = Holders()
         self._families: dict[int, FamilyPool] = {4: FamilyPool(), 6: FamilyPool()}
         self._excluded: set[str] = set()
-        """Owners that do not count as users (spec E.1): IP objects with an address in excludeIps, and other objects
+        """Owners that do not count as users: IP objects with an address in excludeIps, and other objects
         whose address an IP object holds as well (a Vip that a pod has taken over)."""
 
     @property
@@ -119,7 +119,7 @@ class Subnet:
     # -- figures ---------------------------------------------------------------------------------------------------
 
     def usage(self) -> SubnetUsage:
-        """Counts and ranges for its status (spec E.1)."""
+        """Counts and ranges for its status."""
         texts: list[tuple[int, str, str]] = []
         for pool in self._families.values():
             count, ranges = pool.available()
@@ -127,7 +127,7 @@ class Subnet:
         return SubnetUsage(len(self.leases) - len(self._excluded), *texts[0], *texts[1])
 
     def pool_usage(self, name: str) -> PoolUsage:
-        """Counts and ranges for the status of one of its named pools (spec E.1)."""
+        """Counts and ranges for the status of one of its named pools."""
         texts: list[tuple[int, str, int, str]] = []
         for pool in self._families.values():
             (count, ranges), used = pool.available(name), pool.used(name)

@@ -1,4 +1,4 @@
-"""What goes into and comes out of the ledger: requests, leases, refusals, facts and figures (spec C.1, C.5, C.8)."""
+"""What goes into and comes out of the ledger: requests, leases, refusals, facts and figures."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class Lease(msgspec.Struct, frozen=True, gc=False):
 
 
 class Refusal(msgspec.Struct, frozen=True, gc=False):
-    """Why a request cannot be met: one of spec C.5's reasons, and a sentence for the user."""
+    """Why a request cannot be met: a reason as Kube-OVN names it, and a sentence for the user."""
 
     reason: str
     message: str
@@ -105,7 +105,7 @@ Decision: TypeAlias = Lease | Refusal
 
 
 class SubnetUsage(msgspec.Struct, frozen=True, gc=False):
-    """Addresses in use and available in one subnet, with ranges as text (spec C.1 output form)."""
+    """Addresses in use and available in one subnet, with ranges as text."""
 
     using: int
     v4_available: int
@@ -117,7 +117,7 @@ class SubnetUsage(msgspec.Struct, frozen=True, gc=False):
 
 
 class PoolUsage(msgspec.Struct, frozen=True, gc=False):
-    """Addresses available and in use in one named pool, with ranges as text (spec C.1 output form)."""
+    """Addresses available and in use in one named pool, with ranges as text."""
 
     v4_available: int
     v4_available_range: str

@@ -2,7 +2,7 @@
 
 Certificates come from files (`tls.crt`, `tls.key`; read again when they change), or are made here: one self-signed
 certificate, kept in a Secret so that all replicas serve the same one, and put into the configuration's caBundle. No
-cert-manager is needed. Spec F.5: HTTPS :8443 path `/validating`.
+cert-manager is needed. HTTPS :8443 path `/validating`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Authorizes readers of /metrics: the API server reviews the bearer token and its user's access.
 
-With `--secure-serving` (`roles/serving.py`) `observe/http.py` asks here. Spec: node B6 (TokenReview and
-SubjectAccessReview on /metrics). Answers are remembered for a short while: a scraper comes every few seconds.
+With `--secure-serving` (`roles/serving.py`) `observe/http.py` asks here, and this module sends a TokenReview and a
+SubjectAccessReview. Answers are remembered for a short while: a scraper comes every few seconds.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Leader election by a coordination.k8s.io Lease, with a fencing epoch (spec control-plane E.5).
+"""Leader election by a coordination.k8s.io Lease, with a fencing epoch.
 
 `Elector.run` is one term: it acquires the lease, runs the leading coroutine, and has cancelled *and awaited* it before
 anybody else can lead. Clocks of machines are never compared: a rival's lease is over only after it has been seen
@@ -97,7 +97,7 @@ class Elector:
         random_source: random.Random | None = None,
     ) -> None:
         if not duration > renew_deadline > 1.2 * retry > 0:
-            raise ValueError("lease duration > renew deadline > 1.2 x retry period does not hold (spec E.7)")
+            raise ValueError("lease duration > renew deadline > 1.2 x retry period does not hold")
         if not identity:
             raise ValueError("a candidate needs an identity")
         self._connection = connection

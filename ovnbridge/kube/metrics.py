@@ -30,7 +30,7 @@ def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
 
 def _writer(writer: Writer) -> Iterator[Figure]:
     stats = writer.stats
-    # The queue by client-go's names too, which dashboards of controllers know (spec node E3).
+    # The queue by client-go's names too, which dashboards of controllers know.
     queue, (taken, waited) = {"name": "kubernetes"}, writer.taken()
     yield Figure("workqueue_depth", "Objects that wait to be written", sum(writer.queues().values()), queue)
     yield Figure("workqueue_adds_total", "Objects whose turn has come", taken, queue, total=True)

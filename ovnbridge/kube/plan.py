@@ -154,7 +154,7 @@ def _metadata_patch(
         elif isinstance(item, Labels):
             labels.update(item.values)
         elif isinstance(item, Finalizer):
-            # Ours goes under whatever name; that of older versions is replaced (spec B.8).
+            # Ours goes under whatever name; that of older versions is replaced.
             same = own_finalizers if item.name in own_finalizers else {item.name}
             stale = same - {item.name} if item.present else same
             finalizers = [name for name in finalizers if name not in stale]

@@ -1,4 +1,4 @@
-"""Addresses as Kube-OVN writes them: families, comma pairs, CIDR arithmetic, exclude ranges (spec H.1, C.2).
+"""Addresses as Kube-OVN writes them: families, comma pairs, CIDR arithmetic, exclude ranges.
 
 Strings in, strings or integers out; every helper says what it does with what it cannot parse.
 """
@@ -75,7 +75,7 @@ def host_family(text: str) -> Family | None:
 
 
 def protocol(text: str) -> str:
-    """`IPv4`, `IPv6`, `Dual` (exactly one of each, in any order) or "" (spec H.1 first row)."""
+    """`IPv4`, `IPv6`, `Dual` (exactly one of each, in any order) or ""."""
     families = [family(part) for part in text.split(",")]
     if families == [4]:
         return IPV4
@@ -153,7 +153,8 @@ def canonical(text: str) -> str:
 def shortest(text: str) -> str:
     """A list, range or CIDR with each IPv6 address in its shortest form, in which addresses are compared and written.
 
-    What is no address stays. So does one in upper case, which spec F.1 refuses: the message is about what was written.
+    What is no address stays. So does one in upper case, which validation rejects: the message is about what was
+    written.
     """
     return _shortest(text) if ":" in text and _NOT_SHORTEST.search(text) else text
 
@@ -167,7 +168,7 @@ def _shortest(text: str) -> str:
 
 
 def default_gateway(cidr_block: str, given: str = "") -> str:
-    """Gateways of a cidrBlock: the given ones, else the first usable address of each CIDR (spec H.1, D.2.0)."""
+    """Gateways of a cidrBlock: the given ones, else the first usable address of each CIDR."""
     nets = networks(cidr_block)
     if not given:
         return ",".join(text_of(usable(n)[0], n.version) for n in nets)
@@ -184,7 +185,7 @@ def default_gateway(cidr_block: str, given: str = "") -> str:
 
 
 def exclude_ranges(items: Iterable[str], net: Network) -> list[tuple[int, int]]:
-    """Integer ranges of `excludeIps` entries inside one CIDR (spec C.2); invalid entries are dropped.
+    """Integer ranges of `excludeIps` entries inside one CIDR; invalid entries are dropped.
 
     A single address must not be network or broadcast; `a..b` is clipped to the usable range.
     """
@@ -222,7 +223,7 @@ def span(item: str) -> tuple[Family, int, int] | None:
 
 
 def exclude_problem(items: Iterable[str]) -> str:
-    """What is wrong with `excludeIps` (spec F.1, point 3), or ""."""
+    """What is wrong with `excludeIps`, or ""."""
     for item in items:
         if _span(item) is None:
             return f"{item!r} in excludeIps is neither an address nor a range first..last"
@@ -301,7 +302,7 @@ def overlaps(first: str, second: str) -> bool:
 
 
 def special_range(cidr_block: str) -> str:
-    """The reserved range that a CIDR overlaps (spec H.1 "special ranges refused"), or ""."""
+    """The reserved range that a CIDR overlaps, or ""."""
     for net in networks(cidr_block):
         for special in SPECIAL:
             if net.version == special.version and net.overlaps(special):
@@ -315,7 +316,7 @@ def valid_mac(text: str) -> bool:
 
 
 def derived_mac(*parts: str) -> str:
-    """A locally administered unicast MAC (spec H.1 form) derived from names: stable over restarts, no randomness."""
+    """A locally administered unicast MAC derived from names: stable over restarts, no randomness."""
     digest = hashlib.blake2b("\0".join(parts).encode(), digest_size=6).digest()
     first = (digest[0] | 0x02) & 0xFE
     return ":".join(f"{byte:02x}" for byte in (first, *digest[1:]))

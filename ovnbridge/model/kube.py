@@ -187,14 +187,14 @@ class StatefulSetSpec(Struct, frozen=True, kw_only=True):
 
 
 class StatefulSet(Struct, frozen=True, kw_only=True):
-    """A StatefulSet: its pods keep their addresses (spec C.9)."""
+    """A StatefulSet: its pods keep their addresses."""
 
     metadata: ObjectMeta
     spec: StatefulSetSpec = StatefulSetSpec()
 
 
 class VirtualMachine(Struct, frozen=True, kw_only=True):
-    """A KubeVirt VirtualMachine: whether it is there is all that matters (spec C.9)."""
+    """A KubeVirt VirtualMachine: whether it is there is all that matters."""
 
     metadata: ObjectMeta
 
@@ -212,7 +212,7 @@ class NetworkAttachmentSpec(Struct, frozen=True, kw_only=True):
 
 
 class NetworkAttachmentDefinition(Struct, frozen=True, kw_only=True):
-    """A further network for pods (spec B.0)."""
+    """A further network for pods."""
 
     metadata: ObjectMeta
     spec: NetworkAttachmentSpec = NetworkAttachmentSpec()
@@ -225,7 +225,7 @@ class ServiceCIDRSpec(Struct, frozen=True, kw_only=True):
 
 
 class ServiceCIDR(Struct, frozen=True, kw_only=True):
-    """Addresses of Services beside those of the flag (spec E.12)."""
+    """Addresses of Services beside those of the flag."""
 
     metadata: ObjectMeta
     spec: ServiceCIDRSpec = ServiceCIDRSpec()

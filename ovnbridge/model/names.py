@@ -1,4 +1,4 @@
-"""Names, annotation keys, labels and other literals of Kube-OVN that make us a drop-in replacement (spec B, D, H.2)."""
+"""Names, annotation keys, labels and other literals of Kube-OVN that make us a drop-in replacement."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def is_ovn(provider: str) -> bool:
 
 @lru_cache(maxsize=4096)
 def annotation(suffix: str, provider: str = OVN_PROVIDER) -> str:
-    """Annotation key of a provider: `<provider>.kubernetes.io/<suffix>` (spec B.0)."""
+    """Annotation key of a provider: `<provider>.kubernetes.io/<suffix>`."""
     return f"{provider}.kubernetes.io/{suffix}"
 
 
@@ -53,7 +53,7 @@ def _providers(ending: str, names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def port_name(pod: str, namespace: str, provider: str = OVN_PROVIDER) -> str:
-    """Logical switch port of a pod's NIC, also the name of its IP object (spec D.3, C.10)."""
+    """Logical switch port of a pod's NIC, also the name of its IP object."""
     name = f"{pod}.{namespace}"
     return name if provider == OVN_PROVIDER else f"{name}.{provider}"
 
@@ -80,16 +80,16 @@ def switch_router_port_name(subnet: str, router: str) -> str:
 
 U2O_PREFIX: Final = "u2o-interconnection."
 MCAST_PREFIX: Final = "mcast-querier."
-"""Of the names of a subnet's own IP objects, which are no users of it (spec D.2, E.15)."""
+"""Of the names of a subnet's own IP objects, which are no users of it."""
 
 
 def u2o_owner(vpc: str, subnet: str) -> str:
-    """IP object of a router's address in an underlay subnet (spec C.10)."""
+    """IP object of a router's address in an underlay subnet."""
     return f"{U2O_PREFIX}{vpc}.{subnet}"
 
 
 def mcast_owner(subnet: str) -> str:
-    """IP object and switch port of a subnet's multicast querier (spec C.10, D.2)."""
+    """IP object and switch port of a subnet's multicast querier."""
     return f"{MCAST_PREFIX}{subnet}"
 
 
@@ -105,13 +105,13 @@ def vip_port_name(subnet: str, vip: str) -> str:
 
 @lru_cache(maxsize=8192)  # every pod's port is in two groups, of which there are few: one copy of their names
 def set_name(text: str) -> str:
-    """Name of a port group or address set: dashes become dots (spec H.2)."""
+    """Name of a port group or address set: dashes become dots."""
     return text.replace("-", ".")
 
 
 def named_set(owner: str, rest: str) -> str:
-    """Name of a port group or address set that begins with the name of a subnet or VPC: OVN wants no digit there
-    (spec H.2), which Kubernetes allows. No object's name begins with an underscore."""
+    """Name of a port group or address set that begins with the name of a subnet or VPC: OVN wants no digit there, which
+    Kubernetes allows. No object's name begins with an underscore."""
     return set_name(f"_{owner}.{rest}" if owner[:1].isdigit() else f"{owner}.{rest}")
 
 
@@ -139,14 +139,14 @@ def distributed_group(node: str) -> str:
 
 
 def label_value(text: str) -> str:
-    """A label value of at most 63 characters: longer ones end in 8 hex digits of their SHA-256 (spec H.2)."""
+    """A label value of at most 63 characters: longer ones end in 8 hex digits of their SHA-256."""
     if len(text) <= LONGEST_LABEL:
         return text
     return f"{text[:54]}-{hashlib.sha256(text.encode()).hexdigest()[:8]}"
 
 
 def acl_name(text: str) -> str:
-    """An ACL name of at most 63 characters (spec H.2)."""
+    """An ACL name of at most 63 characters."""
     return text if len(text) <= 63 else f"{text[:60]}..."
 
 

@@ -2,7 +2,7 @@
 
 One declared natural key per table is the identity of a row for the whole program: `engine/` matches desired with
 actual rows by it, `ovsdb/` indexes the replica by it, `explain` names rows with it. There are no private ids, which is
-what makes taking over a database that Kube-OVN wrote possible (DESIGN section 1, point 4).
+what makes taking over a database that Kube-OVN wrote possible.
 
 Column values everywhere above `ovsdb/` are plain Python: str, int, float, bool; None for an empty optional column;
 frozenset for sets; dict for maps; `Ref` where the database holds a UUID.
@@ -60,7 +60,7 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 VENDOR: Final = "kube-ovn"
-"""`external_ids:vendor` of every row of ours (spec part D, general rules)."""
+"""`external_ids:vendor` of every row of ours."""
 
 _NB: Final = (
     TableFacts(

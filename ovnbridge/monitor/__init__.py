@@ -1,4 +1,4 @@
 """OVN and Open vSwitch as metrics: their daemons asked by `control`, their databases by queries.
 
-`ovs` is about one node and part of the pinger, `ovn` about the central databases and northd. Spec: node D3, E1.
+`ovs` is about one node and part of the pinger, `ovn` about the central databases and northd.
 """

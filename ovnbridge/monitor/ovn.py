@@ -1,4 +1,4 @@
-"""OVN's databases, northd, switches and chassis as metrics, by Kube-OVN's names (spec node E1).
+"""OVN's databases, northd, switches and chassis as metrics, by Kube-OVN's names.
 
 The member on this machine is asked over its control socket, all members over their database connections: each has
 figures of its own, also when it is out of its cluster.

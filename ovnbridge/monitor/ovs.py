@@ -1,4 +1,4 @@
-"""Open vSwitch of one node as metrics, by Kube-OVN's names (spec node D3, "OVS exporter")."""
+"""Open vSwitch of one node as metrics, by Kube-OVN's names."""
 
 from __future__ import annotations
 

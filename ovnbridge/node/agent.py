@@ -205,7 +205,7 @@ class Agent:
             self.kernel.close()
 
     def alive(self) -> str | None:
-        """The liveness check: plug-ins find our socket (spec B2 step 9)."""
+        """The liveness check: plug-ins find our socket."""
         return "cni socket is gone" if self.ready.is_set() and not self.server.listening else None
 
     def not_ready(self) -> str | None:

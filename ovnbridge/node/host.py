@@ -4,7 +4,7 @@ Rows of Open vSwitch, links, routes and all other rules are the business of `mac
 kernel notifies.
 
 Woken by the three sources: Kubernetes (`cluster`), the replica of the local Open vSwitch (`ovs`), the kernel
-(`host_kernel`). It changes nothing on the machine. Spec: node B2-B4, B6.
+(`host_kernel`). It changes nothing on the machine.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _RETRY_SECONDS: Final = (1.0, 30.0)
 
 
 class HostOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """Flags that decide how the node is set up (spec B1)."""
+    """Flags that decide how the node is set up."""
 
     iface: str = ""
     dpdk_iface: str = "br-phy"
@@ -227,7 +227,7 @@ class Host:
 
 
 class GatewayWatch:
-    """Tells Kubernetes whether this node reaches the join gateway, and who waits for it (spec B4).
+    """Tells Kubernetes whether this node reaches the join gateway, and who waits for it.
 
     The data path sends no events, so this asks it: every second until the gateway answers, every five afterwards.
     """

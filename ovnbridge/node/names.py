@@ -1,4 +1,4 @@
-"""Names that the node role gives to things or finds them by (spec node A4, A5, control-plane part B). Pure."""
+"""Names that the node role gives to things or finds them by. Pure."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def port_name(pod: str, namespace: str, provider: str, interface: str = "") -> s
 def pod_ids(
     *, port: str, owner: str, namespace: str, netns: str, ips: Iterable[str] = (), encap_ip: str = ""
 ) -> dict[str, str]:
-    """`external_ids` of a pod's interface in Open vSwitch (spec A5.3)."""
+    """`external_ids` of a pod's interface in Open vSwitch."""
     ids = {
         "iface-id": port,
         "vendor": VENDOR,

@@ -1,7 +1,6 @@
 """What this machine itself must look like: tunnel address and MTU, `ovn0`, host routes. Pure.
 
-`host` reads the kernel, the local Open vSwitch and Kubernetes, asks here, and applies the difference. Spec: node B3,
-B4, B6.
+`host` reads the kernel, the local Open vSwitch and Kubernetes, asks here, and applies the difference.
 """
 
 from __future__ import annotations
@@ -132,7 +131,7 @@ def encapsulation(
     bridges: Mapping[str, str] | None = None,
     host_tunnel_source: bool = False,
 ) -> Encapsulation:
-    """Choose the tunnel interface and address (spec B3). Raises PlanError when there is none.
+    """Choose the tunnel interface and address. Raises PlanError when there is none.
 
     `bridges` maps a NIC that is a port of one of our bridges to that bridge, which then has its addresses.
     """
@@ -212,7 +211,7 @@ def node_networks(node: Node | None) -> dict[str, str]:
 
 
 def open_vswitch_ids(encap: Encapsulation, networks: Mapping[str, str], *, checksum: bool) -> dict[str, str]:
-    """Entries of Open_vSwitch external_ids that are ours (spec B3)."""
+    """Entries of Open_vSwitch external_ids that are ours."""
     others = sorted({ip for ip in networks.values() if ip != encap.ip})
     return {
         "ovn-encap-csum": "true" if checksum else "false",
@@ -222,7 +221,7 @@ def open_vswitch_ids(encap: Encapsulation, networks: Mapping[str, str], *, check
 
 
 def gateway_ids(node: Node) -> dict[str, str]:
-    """Whether other clusters' packets may come through this node (spec B14), an entry of the same."""
+    """Whether other clusters' packets may come through this node, an entry of the same."""
     return {"ovn-is-interconn": str(node.metadata.label(INTERCONNECTION_GATEWAY) == "true").lower()}
 
 
@@ -264,7 +263,7 @@ def validated(subnet: Subnet) -> bool:
 
 
 def routed_cidrs(subnets: Iterable[Subnet], *, cluster_router: str) -> list[str]:
-    """CIDRs that this node reaches through `ovn0` (spec B6)."""
+    """CIDRs that this node reaches through `ovn0`."""
     found: set[str] = set()
     for subnet in subnets:
         spec = subnet.spec

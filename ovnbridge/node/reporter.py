@@ -76,7 +76,7 @@ class Reporter:
             log.warning("write to Kubernetes dropped: the queue is full", what=what)
 
     def lease_used_here(self, lease: IP) -> None:
-        """Queue the correction of an IP object that names another node, as after a live migration (spec A4.4)."""
+        """Queue the correction of an IP object that names another node, as after a live migration."""
         if lease.spec.node_name != self._node_name:
             name = lease.metadata.name
             self._queue(f"lease {name}", lambda: self._place_lease(name, lease.spec.subnet))

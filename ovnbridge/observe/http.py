@@ -1,4 +1,4 @@
-"""/metrics, /livez, /readyz, /healthz and /observed of a process, shared by its roles (spec E.8, node B2 step 10).
+"""/metrics, /livez, /readyz, /healthz and /observed of a process, shared by its roles.
 
 Roles may add actions, which are asked for by POST; an action may be for this machine's own users only, and one that
 costs much is not done again at once. `secure` puts everything behind TLS, and all but health behind a token.

@@ -10,7 +10,7 @@ from ovnbridge.observe.metrics import Metrics
 def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
     """For `Connection.open(on_request=…)`: counts and times every request; code 0 is one without an answer.
 
-    Names are client-go's, which dashboards of Kubernetes components know (spec node E3). Each class of answers is
+    Names are client-go's, which dashboards of Kubernetes components know. Each class of answers is
     there from the start: a panel of failures shows 0, not the absence of data, and the first failure is an increase.
     The two `ovnbridge_kubernetes_request*` metrics report the same requests under their older names.
     """

@@ -1,7 +1,7 @@
 """The metrics registry: aioprometheus behind one wrapper that escapes label values.
 
 aioprometheus writes label values into the page as they are; a quote or a line break would corrupt the whole page
-(measured, findings/kubernetes-api.md section 5), so every value passes `_label`.
+(as measured), so every value passes `_label`.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ def connection_observer(metrics: Metrics, database: str) -> Callable[[str, str, 
 
 
 def exchange_observer(metrics: Metrics, database: str) -> Callable[[float, str], None]:
-    """For `Database.on_exchange`: every transaction by Kube-OVN's name, which its dashboards ask for (spec node E3)."""
+    """For `Database.on_exchange`: every transaction by Kube-OVN's name, which its dashboards ask for."""
 
     def observe(seconds: float, error: str) -> None:
         labels = {"db": database, "method": "transact", "code": error or "0"}

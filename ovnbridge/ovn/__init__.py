@@ -1,4 +1,4 @@
-"""Runs OVN and Open vSwitch: what Kube-OVN's start-db.sh, start-ovs.sh and leader checker do (spec node G2, G5 to G7).
+"""Runs OVN and Open vSwitch: what Kube-OVN's start-db.sh, start-ovs.sh and leader checker do.
 
 Each container of `ovn-central`, `ovs-ovn` and `ovn-controller` runs one `ovnbridge ovn …`.
 It prepares a daemon's files, starts

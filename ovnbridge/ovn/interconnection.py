@@ -1,4 +1,4 @@
-"""This cluster among others: what the ConfigMap `ovn-ic-config` and the shared databases say together (spec D.19, G1).
+"""This cluster among others: what the ConfigMap `ovn-ic-config` and the shared databases say together.
 
 Fed by `roles/ic_controller` with both; its answer goes into an annotation that the controller compiles. Addresses on
 transit switches are chosen here, since only the shared databases know those of the other clusters.

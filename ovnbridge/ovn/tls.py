@@ -1,4 +1,4 @@
-"""Clear text or TLS towards the databases: ENABLE_SSL, and the files of the Secret kube-ovn-tls (spec E.11).
+"""Clear text or TLS towards the databases: ENABLE_SSL, and the files of the Secret kube-ovn-tls.
 
 With OVN_NODE_CERTIFICATE a node has a certificate of its own (`certificate.py`) instead of that Secret, which lets
 everybody who has it write everything. It reaches SB at a port of its own, where OVN's access control is in force.

@@ -1,6 +1,6 @@
 """Copies facts about existing rows into the World, where compile units can read them.
 
-A unit does not read the database. Where a rule of the spec speaks of what is there (a session that a route may name,
+A unit does not read the database. Where a rule depends on an existing row (a session that a route may name,
 a UUID that a status shows, a MAC address that stands), the feature says which fact of a row it is (`feature.Fact`).
 """
 

@@ -1,4 +1,4 @@
 """The pinger's network probes. `echo` and `answers` send them, `targets` lists their destinations.
 
-Wired by `roles/pinger.py`. Spec: node part D.
+Wired by `roles/pinger.py`.
 """

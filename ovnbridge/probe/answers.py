@@ -12,7 +12,7 @@ from collections.abc import Awaitable
 from typing import Any, Final
 
 GREETING: Final = b"health check"
-"""What a UDP check server sends back (spec node D2)."""
+"""What a UDP check server sends back."""
 
 
 async def timed(question: Awaitable[Any], seconds: float) -> float | None:

@@ -1,4 +1,4 @@
-"""One round of all probes, with their metrics (spec node D2, D3), and what failed in words."""
+"""One round of all probes, with their metrics, and what failed in words."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Claims → leases → IP objects: the only decision that is not a function of the World (DESIGN, "Allocation").
+"""Claims → leases → IP objects: the only decision that is not a function of the World.
 
 Level-triggered per owner: `decide` compares the claim with the IP object and says which object must exist. The writer
 creates it (create is the compare-and-swap), and it comes back through the watch or the reply as World data, upon which
@@ -371,7 +371,7 @@ class Allocator:
         return self._world.get("Node", ip.spec.node_name) is not None
 
     def _owner_reference(self, request: AddressRequest) -> dict[str, Any] | None:
-        """Node leases belong to their Node, a subnet's own to the Subnet (spec C.10)."""
+        """Node leases belong to their Node, a subnet's own to the Subnet."""
         if _of_subnet(request.pod):
             (name,) = request.subnets
             subnet = self._world.get("Subnet", name)

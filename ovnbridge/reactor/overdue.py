@@ -1,4 +1,4 @@
-"""Finds terminating pods whose grace period is over and whose node is lost (spec C.9, "Alive test").
+"""Finds terminating pods whose grace period is over and whose node is lost.
 
 The engine sees them as gone, so that whoever replaces them gets their address. On a node whose kubelet answers a pod is
 there until its object is gone, however long that takes: its containers run until then. Fed by the sources of pods and

@@ -21,7 +21,7 @@ class Role(Protocol):
 
     name: str
     flags: Sequence[Flag]
-    """The role's flags (spec control-plane E.7, node B1); klog's are added by `cli`."""
+    """The role's flags; klog's are added by `cli`."""
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
         """What in the settings does not fit together, in words; the process then does not start."""

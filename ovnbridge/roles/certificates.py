@@ -1,4 +1,4 @@
-"""The certificates of the OVN databases: made by the controller, and renewed while everything runs (spec E.11).
+"""The certificates of the OVN databases: made by the controller, and renewed while everything runs.
 
 The Secret `kube-ovn-tls` has Kube-OVN's keys: `cacert`, `cert`, `key`. Whoever speaks with the databases mounts it. The
 authority's own key is in another Secret, `ovnbridge-ovn-ca`, that only the controller reads. A renewed certificate is

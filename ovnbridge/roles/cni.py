@@ -1,6 +1,6 @@
 """The cni role: Kubernetes objects of this node, the local Open vSwitch and the kernel in, pods connected.
 
-Flags and environment are Kube-OVN's (spec node B1); `node/agent` does the work.
+Flags and environment are Kube-OVN's; `node/agent` does the work.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from ovnbridge.settings import comma_list
 log = logger(__name__)
 
 PROBE_RELAY: Final = 8102
-"""Port on the loopback interface (spec B9)."""
+"""Port on the loopback interface."""
 _DEFAULT_OVS: Final = "unix:/run/openvswitch/db.sock"
 
 

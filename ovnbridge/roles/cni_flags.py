@@ -1,4 +1,4 @@
-"""Flags of the cni role: Kube-OVN's names and defaults (spec node B1), and two of ours for the plug-in binary."""
+"""Flags of the cni role: Kube-OVN's names and defaults, and two of ours for the plug-in binary."""
 
 from __future__ import annotations
 

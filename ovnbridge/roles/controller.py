@@ -1,6 +1,6 @@
 """The controller role: Kubernetes objects and IP leases in, OVN rows (NB; in SB chassis) and Kubernetes writes out.
 
-Everyone reads and compiles (a warm standby); only the holder of the lease `kube-ovn-controller` writes (spec E.5).
+Everyone reads and compiles (a warm standby); only the holder of the lease `kube-ovn-controller` writes.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def _sent(items: Iterable[ObjectItem]) -> list[ObjectItem]:
 
 
 class LeadershipLost(Exception):
-    """Another controller leads, or may; the process ends and starts again as a candidate (spec E.5).
+    """Another controller leads, or may; the process ends and starts again as a candidate.
 
     When this is raised, everything that wrote has ended: `Elector.run` has cancelled and awaited it, before the lease
     can have run out, or NB itself has refused the last write (`ovsdb/fence.py`).

@@ -1,4 +1,4 @@
-"""Flags of the controller role: Kube-OVN's names and defaults (spec control-plane E.7)."""
+"""Flags of the controller role: Kube-OVN's names and defaults."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ FLAGS: Final = with_unsupported("controller", _DECLARED)
 
 
 def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
-    """What in the settings cannot be, or does not fit together (spec E.7 "Checks", F.4)."""
+    """What in the settings cannot be, or does not fit together."""
     cidrs = {
         "--default-cidr": settings.default_cidr,
         "--node-switch-cidr": settings.node_switch_cidr,

@@ -1,4 +1,4 @@
-"""The role ic-controller: joins this cluster with others by OVN-IC, as the ConfigMap `ovn-ic-config` says (spec G1).
+"""The role ic-controller: joins this cluster with others by OVN-IC, as the ConfigMap `ovn-ic-config` says.
 
 It runs OVN's program `ovn-ic` and tells the controller, by an annotation of the default Vpc, what this cluster is to
 the others. When it is to leave, everything of it goes, here and in the shared databases.

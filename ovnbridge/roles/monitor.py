@@ -1,4 +1,4 @@
-"""The monitor role: OVN's databases, northd, switches and chassis as metrics (spec node E1)."""
+"""The monitor role: OVN's databases, northd, switches and chassis as metrics."""
 
 from __future__ import annotations
 

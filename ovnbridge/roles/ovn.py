@@ -1,9 +1,9 @@
-"""Where the OVN databases are and how they are reached: flags, else the environment of Kube-OVN's pods (spec G.3).
+"""Where the OVN databases are and how they are reached: flags, else the environment of Kube-OVN's pods.
 
 Remotes: the flag or `OVN_NB_ADDR`; else `OVN_DB_IPS`, the addresses of the raft members, or `OVN_DB_NODES`, the label
 of their nodes; else the Service `OVN_NB_SERVICE_HOST`; for SB the same with `SB`. With `ENABLE_SSL=true` all but the
 first are reached by TLS. The files are
-those that Kube-OVN mounts (spec E.11); they are read at every connect, so a rotated certificate needs no restart.
+those that Kube-OVN mounts; they are read at every connect, so a rotated certificate needs no restart.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The pinger role: the network as this node sees it, every few seconds or once with an exit status (spec node D)."""
+"""The pinger role: the network as this node sees it, every few seconds or once with an exit status."""
 
 from __future__ import annotations
 

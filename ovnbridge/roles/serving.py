@@ -1,7 +1,7 @@
 """Where and how a process serves /metrics and its health: `ENABLE_BIND_LOCAL_IP`, `--secure-serving`, `--tls-*`.
 
 Used by every role that listens. What the flags ask for is done, or ends the process: a port that was to be protected
-must not be open instead. Spec: control-plane E.8, node B1 and B6.
+must not be open instead.
 """
 
 from __future__ import annotations

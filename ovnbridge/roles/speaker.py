@@ -1,4 +1,4 @@
-"""The speaker role: Subnets, Pods, Services and EIPs in, BGP announcements out (spec node part C)."""
+"""The speaker role: Subnets, Pods, Services and EIPs in, BGP announcements out."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The writers of one leadership term. They send nothing once the lease may have expired (spec E.5).
+"""The writers of one leadership term. They send nothing once the lease may have expired.
 
 The elector cancels the writers when a term ends. A process that slept through the end of its term (paused, or its
 machine suspended) would run them for a moment more before it notices, so both edges look at the clock before each

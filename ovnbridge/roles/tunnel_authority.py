@@ -1,4 +1,4 @@
-"""The CA that signs the nodes' IPsec certificates (spec B16, E.11, H.8).
+"""The CA that signs the nodes' IPsec certificates.
 
 The authority is in Kube-OVN's Secret `ovn-ipsec-ca` (`cacert`, `cakey`), which only the controller reads. Whom nodes
 trust is in the ConfigMap of the same name, the present authority first. When the Secret is replaced or deleted, the one

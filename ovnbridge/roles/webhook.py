@@ -1,4 +1,4 @@
-"""The webhook role: the admission webhook `kube-ovn-webhook` (spec F.5).
+"""The webhook role: the admission webhook `kube-ovn-webhook`.
 
 It follows the same kinds as the controller and answers from that World; see `validation/`.
 """

@@ -1,4 +1,4 @@
-"""The webhook reviews a workload as the pod that its template would make (spec F.3)."""
+"""The webhook reviews a workload as the pod that its template would make."""
 
 from __future__ import annotations
 

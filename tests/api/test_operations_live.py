@@ -151,7 +151,7 @@ async def test_rows_of_tables_that_are_not_looked_at(cluster: Path, northbound: 
 
 
 async def annotate(server: ApiServer, node: str, chassis: str) -> None:
-    """What the agent of a node does when it knows its chassis (spec B.4)."""
+    """What the agent of a node does when it knows its chassis."""
     body = {"metadata": {"annotations": {"ovn.kubernetes.io/chassis": chassis}}}
     headers = {"Content-Type": "application/merge-patch+json"}
     async with aiohttp.ClientSession() as http:
@@ -163,7 +163,7 @@ async def annotate(server: ApiServer, node: str, chassis: str) -> None:
 async def test_what_would_be_written_to_southbound(
     server: ApiServer, cluster: Path, northbound: ovsdb.Server, southbound: ovsdb.Server
 ) -> None:
-    """Spec D.4 and H.6: the chassis of a node is marked, that of a node that is gone is deleted, with what is private
+    """The chassis of a node is marked, that of a node that is gone is deleted, with what is private
     of it; once that is done there is nothing left, whatever else is in SB."""
     await annotate(server, "n-1", "id-1")
     for name, address in (("id-1", "192.0.2.1"), ("id-9", "192.0.2.9")):

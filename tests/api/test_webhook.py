@@ -426,7 +426,7 @@ RULES: list[tuple[dict[str, Any], tuple[str, ...]]] = [
     (crd("Subnet", "n", **C, vpc="v1", namespaces=["other"]), ("namespace", "other", "vpc v1")),
     (crd("Subnet", "n", **C, namespaces=["here"]), ("namespace", "here", "vpc v1")),
     (crd("Subnet", "v1", **C), ("metadata.name", "vpc v1")),
-    # spec F.2
+
     (crd("Vpc", "n", staticRoutes=[{"cidr": "10.0.0.0/8", "nextHopIP": "10.1.0.1", "policy": "x"}]), ("policy",)),
     (crd("Vpc", "n", staticRoutes=[{"cidr": "x", "nextHopIP": "10.1.0.1"}]), ("staticRoutes",)),
     (crd("Vpc", "n", staticRoutes=[{"cidr": "10.0.0.0/8", "nextHopIP": "x"}]), ("staticRoutes", "nextHopIP")),

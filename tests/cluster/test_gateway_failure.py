@@ -1,7 +1,7 @@
 """A gateway node that Kubernetes calls ready and whose data path is dead is no next hop, with ECMP and without.
 
-The node's agent asks the join gateway through its own switch (spec node B4) and says NetworkUnavailable, which counts
-as not ready (spec D.2.4); see docs/differences.md on Kube-OVN's pings.
+The node's agent asks the join gateway through its own switch and says NetworkUnavailable, which counts
+as not ready; see docs/differences.md on Kube-OVN's pings.
 """
 
 from __future__ import annotations
@@ -67,4 +67,4 @@ async def test_a_dead_data_path(cluster: Cluster) -> None:
     finally:
         await controller.start()
     await until(lambda: leaves("10.72.0.0/24", "node2", "node3"), timeout=30, what="node2 is back")
-    assert await leaves("10.71.0.0/24", "node3"), "the active one stays (spec D.2.4)"
+    assert await leaves("10.71.0.0/24", "node3"), "the active one stays"

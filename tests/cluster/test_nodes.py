@@ -1,4 +1,4 @@
-"""Nodes that come anew, and go: their chassis in OVN SB (spec D.4, H.6), with packets."""
+"""Nodes that come anew, and go: their chassis in OVN SB, with packets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which address a pod has outside, as the host there sees it, for each setting of its subnet (spec node B15).
+"""Which address a pod has outside, as the host there sees it, for each setting of its subnet.
 
 The host outside has routes to the nodes and none to pods, unless a test gives it one.
 """

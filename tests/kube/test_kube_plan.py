@@ -179,7 +179,7 @@ def test_a_status_without_subresource_goes_with_the_object() -> None:
     assert write.body["metadata"] == {"uid": "u2", "annotations": {"a": "1"}}
 
 
-# ---- condition times (spec A.0)
+# ---- condition times
 
 
 def stamped(before: Condition | None, wanted: Condition) -> dict[str, Any] | None:

@@ -1,4 +1,4 @@
-"""Rules of Kube-OVN (spec node B7) go from the real kernel, those of others stay."""
+"""Rules of Kube-OVN go from the real kernel, those of others stay."""
 
 from __future__ import annotations
 

@@ -121,7 +121,7 @@ def test_the_port_of_a_virtual_machine_has_the_machines_name(ko: Plugin, short: 
         ko.pod("cni-n", "kube-ovn-cni", short / "ovs")
         owner = {"apiVersion": "kubevirt.io/v1", "kind": "VirtualMachineInstance", "name": "vm", "uid": "1"}
         ko.pod("virt-launcher-vm-x", "vm", short / "nothing", namespace="default", ownerReferences=[owner])
-        ids = ("pod_namespace=default", "pod_name=vm", "pod_netns=/run/netns/x")  # spec node A5
+        ids = ("pod_namespace=default", "pod_name=vm", "pod_netns=/run/netns/x")
         command = ["ovs-vsctl", f"--db={server.remote}", "--no-wait", "add-br", "br-int", "--", "set", "interface"]
         subprocess.run([*command, "br-int", *(f"external_ids:{one}" for one in ids)], check=True)
         ko.program("nsenter", '#!/bin/sh\necho "$@"\n')

@@ -1,6 +1,6 @@
 """What OVN makes of the rows of addresses: DHCP, router advertisements, Vips, port security, multicast.
 
-`ovn-trace` verdicts and logical flows on a real NB database with northd (spec D.2, D.3, D.13).
+`ovn-trace` verdicts and logical flows on a real NB database with northd.
 """
 
 from __future__ import annotations
@@ -128,7 +128,7 @@ def test_pods_take_a_vip(ovn: Ovn) -> None:
 
 
 def test_nobody_claims_a_vip_of_two_families(ovn: Ovn) -> None:
-    """`virtual-ip` with two addresses is what Kube-OVN writes (spec D.13); the original OVN understands one address."""
+    """`virtual-ip` with two addresses is what Kube-OVN writes; the original OVN understands one address."""
     four = vip("v", "s1", namespace="app", v4ip="10.17.0.50")
     cluster = cluster_of(ovn, subnet("s1", **DUAL), four, at("p", "s1", "10.17.0.21,fd17::21", aaps="v"))
     assert cluster.row("Logical_Switch_Port", "v")["options"]["virtual-ip"].startswith("10.17.0.50,fd17::")

@@ -29,7 +29,7 @@ ONLY_BEFORE = re.compile(
     r"|cannot change: it is|cannot change once it is assigned|must be in lower case|a vip belongs to a subnet"
     r"|create it before the vip"
 )
-"""Rules that only the webhook has (spec F.5): about names, about what an update changes, about how it is written."""
+"""Rules that only the webhook has: about names, about what an update changes, about how it is written."""
 
 
 def follower(cluster: Cluster) -> Judge:

@@ -1,4 +1,4 @@
-"""What a speaker announces (spec node C2), and what the owner of an annotation is told that nobody can follow."""
+"""What a speaker announces, and what the owner of an annotation is told that nobody can follow."""
 
 from __future__ import annotations
 

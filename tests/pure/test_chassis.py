@@ -1,4 +1,4 @@
-"""SB's chassis (spec D.4, D.19, H.6): nodes' ones are marked, what is left over of nodes goes, others' stay."""
+"""SB's chassis: nodes' ones are marked, what is left over of nodes goes, others' stay."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def chassis(at: Cluster) -> dict[str, dict[str, str]]:
 
 
 def test_a_nodes_chassis_is_marked() -> None:
-    """Spec D.4: vendor=kube-ovn, node=<n>. What ovn-controller has written there stays."""
+    """Vendor=kube-ovn, node=<n>. What ovn-controller has written there stays."""
     at = cluster(node("n-1", chassis="id-1"), node("n-2"))
     register(at, "id-1", hostname="n-1", external_ids={"datapath-type": "netdev"})
     register(at, "id-2", hostname="n-2")
@@ -77,7 +77,7 @@ def test_a_machine_that_is_installed_anew(annotated: bool, marked: bool) -> None
 
 
 def test_a_chassis_that_its_agent_has_not_named_yet_stays() -> None:
-    """Kube-OVN removes it (spec H.6), and ovn-controller makes it again."""
+    """Kube-OVN removes it, and ovn-controller makes it again."""
     at = cluster(node("n-1", chassis="old"), old={"hostname": "n-1"})
     register(at, "new", hostname="n-1")
     at.run()
@@ -95,14 +95,14 @@ def test_a_mark_of_kube_ovn_without_annotation_stays() -> None:
 
 
 def test_a_node_under_another_name() -> None:
-    """Spec H.6: rows whose hostname is not that node's name; the mark says which node they were."""
+    """Rows whose hostname is not that node's name; the mark says which node they were."""
     at = cluster(node("n-1", chassis="id"), id={"hostname": "n-1"})
     at.delete("Node", "n-1").apply(node("n-2", chassis="id")).run()
     assert chassis(at) == {"id": {**MARK, "node": "n-2"}}
 
 
 def test_others_stay() -> None:
-    """Machines that are no nodes, and chassis of other clusters (spec D.19), whatever they are called."""
+    """Machines that are no nodes, and chassis of other clusters, whatever they are called."""
     others = {
         "lonely": {"hostname": "elsewhere"},
         "far": {"hostname": "n-1", "other_config": {"is-remote": "true"}, "external_ids": MARK},

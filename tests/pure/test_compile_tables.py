@@ -384,7 +384,7 @@ def test_nb_global(options: Options, expected: dict[str, str]) -> None:
 
 
 def test_tunnels_are_encrypted_when_all_nodes_can() -> None:
-    """Spec D.1: NB_Global.ipsec is the flag; ours waits, so that no node is cut off meanwhile."""
+    """NB_Global.ipsec is the flag; ours waits, so that no node is cut off meanwhile."""
 
     def named(name: str, *, able: bool) -> Json:
         return node(name, chassis=f"chassis-{name}", **({"encrypts_tunnels": "true"} if able else {}))

@@ -449,11 +449,11 @@ SPEC = {"Vpc": VPC, "Subnet": SUBNET, **ADDRESSES}
 ROWS = [pytest.param(kind, row, id=f"{kind}.{path}") for kind, rows in SPEC.items() for path, row in rows.items()]
 
 _RECORD = "what an IP object records of its holder; those made by hand: tests/pure/test_ipam_statics.py"
-_BRIDGE = "which nodes set up a bridge, and how: the node agents', whose say is in the status (spec D.17)"
+_BRIDGE = "which nodes set up a bridge, and how: the node agents', whose say is in the status"
 _OLD = "not used by Kube-OVN any more"
 ELSEWHERE: dict[str, str] = {
     "Vpc.staticRoutes.ecmpMode": "what every route with a bfdId is, and no other (spec D, general rules)",
-    "Subnet.protocol": "derived from cidrBlock (spec D.2.0)",
+    "Subnet.protocol": "derived from cidrBlock",
     "Subnet.policyRoutingPriority": "the nodes' ip rules; not built",
     "Subnet.disableGatewayCheck": "the node's: ovnbridge/node/cni/attachment.py, tests/node/test_attachment.py",
     "Subnet.nodeNetwork": "the node's: ovnbridge/node/cni/attachment.py, tests/node/test_attachment.py",

@@ -170,7 +170,7 @@ ELSEWHERE: dict[str, str] = {
     "Vpc.conditions": "Kube-OVN writes none; what is wrong is an event",
     "Vlan.conditions": "Kube-OVN writes none; what is wrong is an event",
     **{
-        f"ProviderNetwork.{name}": "what the nodes say of their bridges (spec D.17)"
+        f"ProviderNetwork.{name}": "what the nodes say of their bridges"
         for name in ("ready", "readyNodes", "notReadyNodes", "conditions")
     },
 }

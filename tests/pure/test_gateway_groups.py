@@ -1,4 +1,4 @@
-"""`--gateway-groups=node`: the distributed gateways of Kube-OVN (spec D.2.3, D.2.4) in rows that grow with the nodes.
+"""`--gateway-groups=node`: the distributed gateways of Kube-OVN in rows that grow with the nodes.
 
 The oracle is Kube-OVN's own form: the same pods leave through the same nodes, at every moment of a switch-over.
 """

@@ -1,4 +1,4 @@
-"""Policies of nodes and of centralized gateways: objects in, NB rows out (spec D.2.3, D.2.4, D.4)."""
+"""Policies of nodes and of centralized gateways: objects in, NB rows out."""
 
 from __future__ import annotations
 

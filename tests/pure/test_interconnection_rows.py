@@ -1,4 +1,4 @@
-"""Interconnection with other clusters: addresses on transit switches, and what is private (spec D.19, G1)."""
+"""Interconnection with other clusters: addresses on transit switches, and what is private."""
 
 from __future__ import annotations
 

@@ -61,7 +61,7 @@ def refused(answer: object) -> str:
 
 
 def test_walks_forward_and_reuses_only_after_the_whole_range() -> None:
-    """Spec C.3: a freed address is handed out again only after the range has been walked once."""
+    """A freed address is handed out again only after the range has been walked once."""
     book = ledger()  # usable .1 to .6, gateway .1
     assert [taken(book.allocate(o, request())).v4 for o in "abc"] == ["10.0.0.2", "10.0.0.3", "10.0.0.4"]
     book.release("a")
@@ -112,7 +112,7 @@ def test_macs_are_unique_local_and_stable() -> None:
     book, again = ledger("10.0.0.0/16"), ledger("10.0.0.0/16")
     macs = [taken(book.allocate(f"o{n}", request())).mac for n in range(500)]
     assert len(set(macs)) == 500
-    assert all(int(mac[:2], 16) & 0x03 == 0x02 for mac in macs), "locally administered unicast (spec C.4)"
+    assert all(int(mac[:2], 16) & 0x03 == 0x02 for mac in macs), "locally administered unicast"
     assert taken(again.allocate("o0", request())).mac == macs[0]
     assert refused(book.allocate("x", request(mac=macs[3]))) == "AddressConflict"
     assert taken(book.allocate("y", request(mac="02:00:00:00:00:01"))).mac == "02:00:00:00:00:01"

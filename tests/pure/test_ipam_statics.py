@@ -1,4 +1,4 @@
-"""Static addresses and MACs (spec C.5, C.8, F.3), recovery (C.11), and IP objects that people edit (C.10)."""
+"""Static addresses and MACs, recovery (C.11), and IP objects that people edit (C.10)."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_excluded_addresses_may_be_used_statically() -> None:
     ).run()
     assert address(cluster, "p.a") == "10.23.0.9"
     assert address(cluster, "q.a") == "10.23.0.21"
-    # Spec E.1: addresses in excludeIps are not counted as used.
+    # Addresses in excludeIps are not counted as used.
     cluster.run()
     assert cluster.get("Subnet", "s3")["status"]["v4usingIPs"] == 1
 
@@ -157,7 +157,7 @@ def test_one_family_of_two(family: str, expected: str) -> None:
     assert address(cluster, "p.b") == expected
 
 
-# -- ports (spec D.3)
+# -- ports
 
 
 def test_all_external_ids() -> None:
@@ -290,7 +290,7 @@ def leases(cluster: Cluster) -> dict[str, tuple[str, str]]:
 
 
 def test_a_user_deletes_ip_objects_of_every_kind_that_kube_ovn_made() -> None:
-    """They carry its finalizer (spec C.10): it goes, and who still needs an address has one again: pods and nodes
+    """They carry its finalizer: it goes, and who still needs an address has one again: pods and nodes
     the same, since they work with it."""
     config = {"type": "kube-ovn", "provider": "net.a.ovn"}
     cluster = ready(
@@ -327,7 +327,7 @@ def test_a_user_deletes_ip_objects_of_every_kind_that_kube_ovn_made() -> None:
 
 
 def test_the_gateways_mac() -> None:
-    """Spec C.4: a static MAC must not be the gateway's."""
+    """A static MAC must not be the gateway's."""
     cluster = ready()
     mac = str(cluster.row("Logical_Router_Port", "ovn-cluster-s1")["mac"])
     cluster.apply(pod("a/p", "n-1", mac_address=mac.upper())).run()
@@ -376,7 +376,7 @@ def test_a_reservation_that_cannot_be_met() -> None:
     assert address(cluster, "later.a") == "10.27.0.2"
 
 
-# -- subnets that change while in use (spec C.7, E.14)
+# -- subnets that change while in use
 
 
 def counts(cluster: Cluster) -> tuple[int, str, int, str]:
@@ -446,7 +446,7 @@ def test_a_pool_in_a_subnet_that_changes() -> None:
 )
 @pytest.mark.parametrize("owner", ["p.a", "res.a"])
 def test_what_somebody_edits_in_a_lease_is_put_back(edit: dict[str, str], owner: str) -> None:
-    """Spec C.10: subnet, podName, podType, MAC and addresses do not change."""
+    """Subnet, podName, podType, MAC and addresses do not change."""
     cluster = ready(pod("a/p", "n-1"))
     cluster.apply(pod("a/q", "n-1"), ip("a/res", "s1", "10.21.0.50", labels={})).run()
     before, rows = {"podType": "", **cluster.get("IP", owner)["spec"]}, cluster.memory.snapshot()

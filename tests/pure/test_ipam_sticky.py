@@ -1,4 +1,4 @@
-"""Addresses that outlive their pods: StatefulSets and virtual machines (spec C.9), with the rules that end them."""
+"""Addresses that outlive their pods: StatefulSets and virtual machines, with the rules that end them."""
 
 from __future__ import annotations
 
@@ -219,7 +219,7 @@ def test_two_pods_of_a_machine_share_one_port() -> None:
 
 
 def test_an_instance_without_a_machine() -> None:
-    """Spec C.9: a VMI that no VM owns keeps the address while it is not being deleted."""
+    """A VMI that no VM owns keeps the address while it is not being deleted."""
     instance: Json = {"kind": "VirtualMachineInstance", "metadata": {"name": "vm", "namespace": "a"}}
     cluster = ready(instance, machine_pod("a/launcher-1", "vm"))
     cluster.delete("Pod", "a/launcher-1").run()
@@ -263,7 +263,7 @@ def test_a_machine_keeps_its_address_while_nobody_knows_machines() -> None:
 
 
 def test_the_port_of_a_kept_address_stays_as_it_was() -> None:
-    """Spec C.9: only its groups go."""
+    """Only its groups go."""
     cluster = web()
     cluster.apply(set_pod("a/web-0", "n-1", security_groups="x,y", port_vips="10.21.0.99", layer2_forward="true")).run()
     before = port(cluster, "web-0.a")

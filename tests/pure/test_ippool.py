@@ -1,4 +1,4 @@
-"""IPPool objects (spec A.5, C.6, C.8, E.1, H.2); expected values typed from the spec and tests/data/kube-ovn/06."""
+"""IPPool objects; expected values typed from the spec and tests/data/kube-ovn/06."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_others_do_not_get_the_pools_addresses() -> None:
     cluster = ready(ippool("p", "s1", "10.21.0.2..10.21.0.5"), *(pod(f"a/p{i}", "n-1") for i in range(3)))
     assert [address(cluster, f"p{i}.a") for i in range(3)] == ["10.21.0.6", "10.21.0.7", "10.21.0.8"]
     assert counts(cluster, "p") == (4, "10.21.0.2-10.21.0.5", 0, "")
-    # Spec C.5: a static address may be of any pool.
+    # A static address may be of any pool.
     cluster.apply(pod("a/static", "n-1", ip_address="10.21.0.3")).run()
     assert address(cluster, "static.a") == "10.21.0.3"
     assert counts(cluster, "p") == (3, "10.21.0.2,10.21.0.4-10.21.0.5", 1, "10.21.0.3")

@@ -1,4 +1,4 @@
-"""SwitchLBRule and RouterLBRule (spec A.14, D.9, D.11, D.12): the Services that they become, and their VIPs."""
+"""SwitchLBRule and RouterLBRule: the Services that they become, and their VIPs."""
 
 from __future__ import annotations
 

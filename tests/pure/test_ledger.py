@@ -282,7 +282,7 @@ def test_a_subnet_that_was_unknown_for_a_while_goes_on() -> None:
 
 
 def test_a_pool_goes_on_when_another_one_changes() -> None:
-    """Spec C.6: the changed pool and the default one begin anew, no others."""
+    """The changed pool and the default one begin anew, no others."""
     book = ledger(facts("10.0.0.0/24"))
     start = int(ipaddress.ip_address("10.0.0.100"))
     book.set_pool("one", PoolFacts("one", "s", ((4, start, start + 9),)))

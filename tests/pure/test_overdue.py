@@ -138,7 +138,7 @@ def test_without_a_grace_period_nothing_ends() -> None:
 
 
 def test_what_is_kept_is_kept() -> None:
-    """Spec C.9: a StatefulSet's lease stays, and its port leaves the groups."""
+    """A StatefulSet's lease stays, and its port leaves the groups."""
     cluster = ready(stateful_set("a/web", 1), set_pod("a/web-0", "n-1"))
     terminating(cluster, "a/web-0")
     silent(cluster)

@@ -86,7 +86,7 @@ def test_another_network() -> None:
     edit(cluster, {"cidrBlock": "10.27.0.0/24", **ADDED})
     assert networks(cluster) == {"10.27.0.2/24"}
     assert lease(cluster, QUERIER)[0] == "10.27.0.3"
-    assert lease(cluster, "p.app")[0] == "10.17.0.4", "a pod that runs keeps its address (spec E.14)"
+    assert lease(cluster, "p.app")[0] == "10.17.0.4", "a pod that runs keeps its address"
     assert ready_reason(cluster)[0] == "True"
 
 

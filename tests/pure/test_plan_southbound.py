@@ -1,4 +1,4 @@
-"""`plan` and `explain` with OVN SB (spec D.4, D.19, H.6), offline: what would be written to nodes' chassis."""
+"""`plan` and `explain` with OVN SB, offline: what would be written to nodes' chassis."""
 
 from __future__ import annotations
 

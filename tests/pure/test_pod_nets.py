@@ -1,4 +1,4 @@
-"""Several networks per pod (spec B.0–B.2, C.8, C.10, D.3); expected values typed from the spec."""
+"""Several networks per pod; expected values typed from the spec."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ def test_static_requests() -> None:
 
 
 def test_the_same_network_twice() -> None:
-    """Spec B.0: with an explicit interface the provider ends in it, the subnet's provider does not."""
+    """With an explicit interface the provider ends in it, the subnet's provider does not."""
     cluster = ready(*SETUP, networked("a/p", "net@n1,net@n2"))
     assert {address(cluster, f"p.a.net.a.ovn.{i}") for i in ("n1", "n2")} == {"10.29.0.2", "10.29.0.3"}
     assert notes(cluster, "Pod", "a/p", "net.a.ovn.n1")["logical_switch"] == "s9"
@@ -193,7 +193,7 @@ def test_a_list_of_plugins() -> None:
 
 
 def test_no_subnet_of_the_provider() -> None:
-    """An attachment has no addresses without a subnet. The node agent refuses it too (spec node A4.1)."""
+    """An attachment has no addresses without a subnet. The node agent refuses it too."""
     cluster = ready(NET, MACVLAN, networked("a/p", "net,mv"))
     assert address(cluster, "p.a") == "10.21.0.2"
     assert not address(cluster, "p.a.net.a.ovn")
@@ -234,7 +234,7 @@ def test_hot_unplug() -> None:
 
 @pytest.mark.parametrize("keeper", ["set", "machine"])
 def test_hot_unplug_from_who_keeps_addresses(keeper: str) -> None:
-    """Spec B.2: port, IP object and lease go; C.9: what is attached stays for the next pod."""
+    """Port, IP object and lease go; C.9: what is attached stays for the next pod."""
     made = set_pod("a/web-0") if keeper == "set" else machine_pod("a/web-0", "web-0")
     made = with_notes(made, {NETWORKS: "net,mv"})
     cluster = ready(*SETUP, stateful_set("a/web", 1), machine("a/web-0"), made)

@@ -1,6 +1,6 @@
 """Objects whose names make one port name: a lease, and the port of its name, belong to an object and not to a name.
 
-Names of pods and nodes may have dots, and a port's name is made of names with dots between them (spec C.10).
+Names of pods and nodes may have dots, and a port's name is made of names with dots between them.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ def _as_holder(obj: Json, name: str) -> tuple[str, str]:
 
 @pytest.mark.parametrize("first", ["pod", "vip"])
 def test_a_load_balancers_address_named_like_a_pod(first: str) -> None:
-    """Both ports are `web.a` (spec D.13)."""
+    """Both ports are `web.a`."""
     both = {"pod": pod("a/web", "n-1"), "vip": vip("web", "s1", namespace="a", type="switch_lb_vip")}
     cluster = ready(both.pop(first))
     port = cluster.row("Logical_Switch_Port", "web.a")

@@ -1,4 +1,4 @@
-"""ProviderNetworks: their status by nodes, and what annotations of nodes ask of them (spec A.8, B.4, D.4, D.17)."""
+"""ProviderNetworks: their status by nodes, and what annotations of nodes ask of them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""IP objects that people make for pods to come (spec C.10): answered like any request, or told what is wrong."""
+"""IP objects that people make for pods to come: answered like any request, or told what is wrong."""
 
 from __future__ import annotations
 
@@ -247,7 +247,7 @@ def test_somebody_asks_for_the_same_at_the_same_time(crash: bool) -> None:
 @pytest.mark.parametrize("kind", ["pod", "node"])
 def test_leases_without_the_mark(kind: str) -> None:
     """Those of versions that did not know it: they have the finalizer, or the subnet's label, and end with their pod
-    or node (spec C.9: "delete IP CR (unless label ip_reserved=true)")."""
+    or node ("delete IP CR (unless label ip_reserved=true)")."""
     cluster = ready(pod("a/p", "n-1"))
     name = "p.a" if kind == "pod" else "node-n-2"
     old = cluster.get("IP", name)
@@ -335,7 +335,7 @@ def test_the_subnet_of_a_refused_reservation_is_mended() -> None:
 )
 def test_an_address_for_something_outside_the_cluster(said: dict[str, str]) -> None:
     """A printer in an office's subnet: its IP object has no pod's name, and usually no MAC. Kube-OVN's start takes it
-    for a lease (spec C.11)."""
+    for a lease."""
     marks = {RESERVED: "true", "ovn.kubernetes.io/subnet": "s1", "s1": ""}
     printer = {
         "kind": "IP",

@@ -1,4 +1,4 @@
-"""Which VPC a Service belongs to (spec B.6, D.9). VPCs have separate address spaces, so an address says nothing."""
+"""Which VPC a Service belongs to. VPCs have separate address spaces, so an address says nothing."""
 
 from __future__ import annotations
 

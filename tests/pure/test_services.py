@@ -1,4 +1,4 @@
-"""Services × endpoints → VIPs (spec D.9); which backends: what Kubernetes says of its Service proxies."""
+"""Services × endpoints → VIPs; which backends: what Kubernetes says of its Service proxies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Subnets in deletion (spec D.2: "finalizer removed when … using IPs == 0"), and those that a cluster needs."""
+"""Subnets in deletion ("finalizer removed when … using IPs == 0"), and those that a cluster needs."""
 
 from __future__ import annotations
 

@@ -776,8 +776,8 @@ FIELDS: tuple[Json, ...] = (
 
 
 def rows_of(cluster: Cluster) -> dict[Any, Any]:
-    """All rows, without the values that stand once they are there (spec D.2: MACs of router ports and DHCP), and
-    without the querier's address, which comes from those that were not used lately (spec C.3)."""
+    """All rows, without the values that stand once they are there (MACs of router ports and DHCP), and
+    without the querier's address, which comes from those that were not used lately."""
     found: dict[Any, Any] = {}
     for (table, key), (row,) in cluster.memory.snapshot().items():
         if table == "Logical_Router_Port":

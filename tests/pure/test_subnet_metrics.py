@@ -1,4 +1,4 @@
-"""Kube-OVN's metrics of subnets (spec E.8), read by Prometheus' own parser."""
+"""Kube-OVN's metrics of subnets, read by Prometheus' own parser."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What Kube-OVN leaves on Subnets, Vlans and VPCs in each phase, and that it stands (spec D.1, D.2, E.1).
+"""What Kube-OVN leaves on Subnets, Vlans and VPCs in each phase, and that it stands.
 
 Expected values are typed from the spec; `written` is what a new controller would write to what Kube-OVN left.
 """

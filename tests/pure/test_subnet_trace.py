@@ -122,7 +122,7 @@ def test_acls_of_the_user(ovn: Ovn) -> None:
 
 
 def test_acls_of_the_user_on_a_private_subnet(ovn: Ovn) -> None:
-    """Their priorities count among the private ones (spec D.2.1), so the user can open and close what these do."""
+    """Their priorities count among the private ones, so the user can open and close what these do."""
     acls = [
         acl(1500, "ip4.src == 10.19.0.14", "allow-related"),
         acl(1500, "ip4.src == 10.17.0.12", "drop"),

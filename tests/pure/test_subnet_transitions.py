@@ -128,7 +128,7 @@ class Player:
         return {name for name in ("s", "other", "beside", "tenant") if held(name) or held(acl_scope(name))}
 
     def apart(self) -> bool:
-        """Whether each subnet has a CIDR of its own. An overlay and an underlay may share one (spec F.3), and then want
+        """Whether each subnet has a CIDR of its own. An overlay and an underlay may share one, and then want
         the same policy of their router, each with its own name on it."""
         specs = [obj["spec"] for (kind, _), obj in self.cluster.api.objects.items() if kind == "Subnet"]
         cidrs = [cidr for spec in specs for cidr in spec.get("cidrBlock", "").split(",") if cidr]

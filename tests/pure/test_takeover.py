@@ -193,7 +193,7 @@ def test_rows_of_other_features_stay(
 
 
 def leftovers_of_vpcs(site: Site) -> None:
-    """What Kube-OVN's garbage collectors look for (spec H.6: router, route policy, static route, LRP)."""
+    """What Kube-OVN's garbage collectors look for (router, route policy, static route, LRP)."""
     site.add("Logical_Router", {"name": "vpc-gone"})
     site.router_port("vpc1", "vpc1-gone", peer="gone-vpc1")
     site.policy(29000, "ip4.src == $sub.dist.gone_ip4", subnet="sub-dist", node="gone")

@@ -1,4 +1,4 @@
-"""What Kube-OVN 1.17 writes for pods, Vips and pools (spec B.2, C.8–C.10, D.3, D.13, E.1): a takeover plans nothing.
+"""What Kube-OVN 1.17 writes for pods, Vips and pools: a takeover plans nothing.
 
 What is there is spelled out from the spec; each case adds to what Kube-OVN really wrote
 (`tests/data/kube-ovn/01-basics`).

@@ -265,13 +265,13 @@ class TestLedger:
         refused(review(judge(self.s, self.held), "CREATE", wish), field, word)
 
     def test_the_last_address_of_an_ipv6_network_is_not_given(self) -> None:
-        """Spec H.1: the last usable one is before it; that a gateway may have it is another matter (F.1)."""
+        """The last usable one is before it; that a gateway may have it is another matter (F.1)."""
         at = judge(subnet("d", cidrBlock="10.21.0.0/24,fd21::/112"))
         refused(review(at, "CREATE", vip("v", "d", v6ip="fd21::ffff")), "spec.v6ip", "broadcast")
         accepted(review(at, "CREATE", vip("v", "d", v6ip="fd21::fffe")))
 
     def test_a_vlan_whose_tag_is_taken(self) -> None:
-        """Spec D.17: the second vlan with a tag on a provider network is in conflict."""
+        """The second vlan with a tag on a provider network is in conflict."""
         network, vlan = underlay("v1", 10)
         at = judge(network, vlan)
         refused(review(at, "CREATE", underlay("v2", 10)[1]), "spec.id", "vlan v1")

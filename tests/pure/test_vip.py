@@ -1,4 +1,4 @@
-"""Vip objects (spec A.6, C.8, D.3, D.13, F.5); expected values typed from the spec and tests/data/kube-ovn/06."""
+"""Vip objects; expected values typed from the spec and tests/data/kube-ovn/06."""
 
 from __future__ import annotations
 
@@ -345,7 +345,7 @@ def test_a_pod_that_runs_with_another_address_takes_nothing_over() -> None:
 
 
 def test_addresses_of_ovn_eips_are_used() -> None:
-    """Spec E.1: they count, and nobody else is given them."""
+    """They count, and nobody else is given them."""
     eip = {
         "kind": "OvnEip",
         "metadata": {"name": "e", "labels": {"ovn.kubernetes.io/subnet": "s1"}},
@@ -363,7 +363,7 @@ def test_addresses_of_ovn_eips_are_used() -> None:
 
 
 def test_addresses_of_iptables_eips_are_used() -> None:
-    """Spec E.1, C.11: as Kube-OVN leaves them (D.15: spec, status and label filled in), though we do not serve them."""
+    """As Kube-OVN leaves them (D.15: spec, status and label filled in), though we do not serve them."""
     eip = {
         "kind": "IptablesEIP",
         "metadata": {"name": "e", "labels": {"ovn.kubernetes.io/subnet": "s1"}},
@@ -382,7 +382,7 @@ def test_addresses_of_iptables_eips_are_used() -> None:
 
 @pytest.mark.parametrize("taken", [False, True])
 def test_counts_of_excluded_addresses(taken: bool) -> None:
-    """Spec E.1: of IP objects those in excludeIps do not count, of Vips those that no pod has taken over do."""
+    """Of IP objects those in excludeIps do not count, of Vips those that no pod has taken over do."""
     cluster = ready(
         subnet("s1", cidrBlock="10.21.0.0/24", namespaces=["a"], excludeIps=["10.21.0.50..10.21.0.59"]),
         vip("v", "s1", v4ip="10.21.0.50"),
@@ -400,7 +400,7 @@ def test_counts_of_excluded_addresses(taken: bool) -> None:
 
 
 def test_counts_of_a_dual_stack_subnet() -> None:
-    """Spec E.1: the same number of users for both families, whoever has addresses of one only."""
+    """The same number of users for both families, whoever has addresses of one only."""
     cluster = ready(pod("b/one", "n-1", ip_family="ipv4"), pod("b/two", "n-1"))
     found = cluster.get("Subnet", "s2")["status"]
     assert (found["v4usingIPs"], found["v6usingIPs"]) == (2, 2)

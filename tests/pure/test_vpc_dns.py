@@ -1,4 +1,4 @@
-"""VpcDns (spec A.15, D.21): what a DNS server of a VPC is made of, and when it is ready."""
+"""VpcDns: what a DNS server of a VPC is made of, and when it is ready."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Router ports on external switches, their chassis and BFD sessions, and the BFD port (spec D.5, E.10, H.3)."""
+"""Router ports on external switches, their chassis and BFD sessions, and the BFD port."""
 
 from __future__ import annotations
 
@@ -155,7 +155,7 @@ def test_a_port_that_waits_keeps_nothing_else(spec: Json, words: str) -> None:
 
 
 def test_subnets_of_other_providers_do_not_keep_a_vpc() -> None:
-    """Spec D.5, F.6: the finalizer goes when `status.subnets` is empty, and these have only OVN's."""
+    """The finalizer goes when `status.subnets` is empty, and these have only OVN's."""
     cluster = ready(vpc("v1"), subnet("s1", cidrBlock="10.18.0.0/24", vpc="v1", provider="macvlan.app"))
     assert not status(cluster, "v1").get("subnets")
     cluster.delete("Vpc", "v1").run()
@@ -199,7 +199,7 @@ def test_bfd_with_the_external_gateway() -> None:
 
 @pytest.mark.parametrize("ecmp", [True, False])
 def test_sessions_with_nodes_are_another_features(ecmp: bool) -> None:
-    """Spec D.5: with enableEcmp of one of the VPC's subnets there are some with the OvnEips of type lsp."""
+    """With enableEcmp of one of the VPC's subnets there are some with the OvnEips of type lsp."""
     spec = {"enableExternal": True, "enableBfd": True}
     inside = subnet("s1", cidrBlock="10.17.0.0/24", vpc="v1", enableEcmp=ecmp)
     cluster = ready(G1, EXTERNAL, inside, eip("v1-external"), vpc("v1", **spec))

@@ -78,7 +78,7 @@ def test_nothing_is_left_behind(script: list[worlds.Edit], batch: int) -> None:
     play(cluster, script, batch)
     for router in (*worlds.VPCS, "ovn-cluster"):
         for place in ("s3", "s4"):
-            cluster.delete("OvnEip", f"{router}-{place}")  # they keep their subnets (spec D.2, E.1)
+            cluster.delete("OvnEip", f"{router}-{place}")  # they keep their subnets
     cluster.run(batch=batch)
     for name in worlds.SUBNETS[:3]:
         cluster.delete("Subnet", name).run(batch=batch)

@@ -130,7 +130,7 @@ def test_routes_of_the_default_vpc_are_merged_with_its_own() -> None:
 
 
 def test_routes_by_source_of_a_custom_vpc() -> None:
-    """Spec D.2.4: the main table, and the subnet's own; in the latter whatever its vlan."""
+    """The main table, and the subnet's own; in the latter whatever its vlan."""
     cluster = ready(
         vpc("v1"),
         subnet("s1", vpc="v1", cidrBlock="10.17.0.0/24,fd17::/64"),
@@ -173,7 +173,7 @@ def test_only_routes_with_our_mark_are_ours() -> None:
 
 @pytest.mark.parametrize("nat", ["", "10.16.0.8", "10.16.0.7"])
 def test_routes_of_eips_are_another_features(nat: str) -> None:
-    """Spec D.5, H.6: with an external gateway, the default VPC has a route by source for every NAT address."""
+    """With an external gateway, the default VPC has a route by source for every NAT address."""
     cluster = ready()
     if nat:
         columns = {"type": "snat", "external_ip": "172.16.0.3", "logical_ip": nat}
@@ -185,7 +185,7 @@ def test_routes_of_eips_are_another_features(nat: str) -> None:
     assert left == ({"0.0.0.0/0", "10.16.0.7"} if nat == "10.16.0.7" else {"0.0.0.0/0"})
 
 
-# -- what is refused (spec F.2)
+# -- what is refused
 
 
 HOP = {"nextHopIP": "10.17.0.9"}
@@ -243,7 +243,7 @@ def test_refused_and_what_is_there_stays(spec: Json, words: str) -> None:
 
 @pytest.mark.parametrize("router", ["v1", "ovn-cluster"])
 def test_which_policies_are_the_users(router: str) -> None:
-    """Spec D.5: what the user's spec drops goes; policies of gateways and other writers stay."""
+    """What the user's spec drops goes; policies of gateways and other writers stay."""
     given = [
         {"priority": 1100, "match": "ip4.dst == 198.51.100.0/24", "action": "drop", "nextHopIP": "ignored"},
         {"priority": 32767, "match": "ip4.src == 10.9.0.0/28", "action": "reroute", "nextHopIP": " 10.9.0.2"},

@@ -3,10 +3,10 @@
 `beginning` is what the users of a cluster have written, as it is now, with what cannot be the same by nature taken over
 explicitly; nothing else of what the controller wrote is there, and the database is empty. What stands by rule:
 
-- addresses that were given: IP objects, Vips, and what pods were told of their addresses (spec C.8, E.14);
-- the active gateway while it is ready (spec D.2.4): `status.activateGateway`;
+- addresses that were given: IP objects, Vips, and what pods were told of their addresses;
+- the active gateway while it is ready: `status.activateGateway`;
 - the order in which a namespace lists its subnets (docs/differences.md): the annotation `logical_switch`;
-- MAC addresses of router ports, and of DHCP servers (spec D.2): `rows` replaces them by those of the fresh start;
+- MAC addresses of router ports, and of DHCP servers: `rows` replaces them by those of the fresh start;
 - members of a node's group that only one of two rules wants (docs/differences.md): `rows` leaves them out.
 """
 

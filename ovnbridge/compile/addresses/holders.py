@@ -1,4 +1,4 @@
-"""Finds the object that holds an address, for every check that an address is taken (spec F.3, F.5)."""
+"""Finds the object that holds an address, for every check that an address is taken."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def holder(reader: Reader, subnet: str, text: str, *, own: Iterable[str] = ()) -
 
 
 def place_problem(cidr_block: str, gateway: str, text: str) -> str:
-    """Why an address cannot be one of this subnet, or "" (spec C.5: out of range, the gateway)."""
+    """Why an address cannot be one of this subnet, or "" (out of range, the gateway)."""
     if not address.contains(cidr_block, text):
         return f"{text} is not in cidrBlock {cidr_block}"
     if address.canonical(text) in map(address.canonical, filter(None, address.split(gateway))):

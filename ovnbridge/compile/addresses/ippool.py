@@ -1,4 +1,4 @@
-"""IPPool → a named part of a subnet's addresses, its address set and its status (spec A.5, C.6, E.1, H.2)."""
+"""IPPool → a named part of a subnet's addresses, its address set and its status."""
 
 from __future__ import annotations
 
@@ -221,7 +221,7 @@ def _status(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """The deletion of a pool waits for its addresses. A pool does not change its subnet (spec C.6, F.5)."""
+    """The deletion of a pool waits for its addresses. A pool does not change its subnet."""
     subject = request.old if request.operation == DELETE else request.value
     if not isinstance(subject, IPPool):
         return

@@ -1,5 +1,4 @@
-"""Maps nodes to OVN chassis by the agent's annotation (spec B.4). Marks these chassis in SB and deletes stale ones
-(spec D.4, H.6).
+"""Maps nodes to OVN chassis by the agent's annotation. Marks these chassis in SB and deletes stale ones.
 
 A chassis row is made by the ovn-controller that it stands for. One that is left over must go: its tunnel address is
 taken as long as it is there, so that a machine that was installed anew could not register.
@@ -50,7 +49,7 @@ def _external(reader: Reader, name: str) -> bool:
 
 
 def spread(vpc: str, chassis: tuple[str, ...]) -> list[str]:
-    """Chassis in the order of a VPC, so that VPCs' active gateways are on different nodes (spec D.5)."""
+    """Chassis in the order of a VPC, so that VPCs' active gateways are on different nodes."""
     return sorted(chassis, key=lambda one: hashlib.sha256(f"{vpc}{one}".encode()).hexdigest())
 
 
@@ -60,7 +59,7 @@ class Registered(msgspec.Struct, frozen=True):
     node: str
     ours: bool
     remote: bool
-    """Of another cluster, by interconnection (spec D.19)."""
+    """Of another cluster, by interconnection."""
 
 
 def registered(row: Mapping[str, Any]) -> Registered:
@@ -112,6 +111,6 @@ FEATURE = Feature(
     kinds=(Kind(NODE, Node),),
     units=(Unit("chassis", "Node", _chassis),),
     indexes=INDEXES,
-    # What is left over of nodes depends on what else has registered (spec D.4).
+    # What is left over of nodes depends on what else has registered.
     facts=(Fact(CHASSIS, CHASSIS, lambda uuid, key, row: (str(key), registered(row))),),
 )

@@ -1,4 +1,4 @@
-"""Node → join port, join address claim and annotations, node port group, routing policies (spec D.4, B.4, D.2.3)."""
+"""Node → join port, join address claim and annotations, node port group, routing policies."""
 
 from __future__ import annotations
 

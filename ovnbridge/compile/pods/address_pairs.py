@@ -1,4 +1,4 @@
-"""Allowed address pairs of a port (annotations `port_vips` and `aaps`, spec D.3), and their egress policies.
+"""Allowed address pairs of a port (annotations `port_vips` and `aaps`), and their egress policies.
 
 OVN derives the address sets of port groups from the ports' own addresses. The policies of distributed gateways match on
 these sets (`gateway`), so answers from a further address would not leave the cluster: each has a policy by itself here.

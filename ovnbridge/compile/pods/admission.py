@@ -1,4 +1,4 @@
-"""The webhook's check of a pod: annotations that ask for addresses (spec F.3, F.5 first row)."""
+"""The webhook's check of a pod: annotations that ask for addresses."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     if any(name in notes for name in _LIVE_MIGRATION):
         return
     if reader.get(Vip, notes.get(annotation("vip"), "")) is not None:
-        return  # the pod takes over its address, and no other (spec C.8, point 3)
+        return  # the pod takes over its address, and no other
     views = _candidates(reader, new)
     yield from _family(
         views, f"{request.annotations}[{annotation('ip_family')}]", notes.get(annotation("ip_family"), "")

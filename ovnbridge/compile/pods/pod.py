@@ -1,4 +1,4 @@
-"""Pod → address claims, switch ports, port group memberships, annotations, events (spec B.1, B.2, C.8, D.3).
+"""Pod → address claims, switch ports, port group memberships, annotations, events.
 
 Every network of a pod (`compile/workloads/networks.py`) is served alike; the pod's annotations are written in one
 patch.
@@ -237,7 +237,7 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
     if not node:
         return items
     in_default = _of_default_vpc(view, me.opts)
-    if in_default or view.vlan:  # what the node reaches without a router of somebody's own (spec D.4)
+    if in_default or view.vlan:  # what the node reaches without a router of somebody's own
         items.append(Member("Port_Group", node_group(node), "ports", port))
     if not in_default:
         return items
@@ -271,7 +271,7 @@ def _groups(
 def _chassis(reader: Reader, me: _Pod) -> Mapping[str, Value]:
     """Only the pod's own node may claim its port: the agent of the node where a pod of that name was before may hang.
 
-    A virtual machine's port is on two nodes while it migrates (spec D.22).
+    A virtual machine's port is on two nodes while it migrates.
     """
     own = reader.query(_claimed_by, me.pod.spec.node_name) if me.pod_type != VIRTUAL_MACHINE else None
     return {"options": own} if own else {}
@@ -288,7 +288,7 @@ def _of_default_vpc(view: SubnetView, opts: Options) -> bool:
 
 
 def _translated(me: _Pod) -> bool:
-    """Whether the pod has an external address of its own, and does not leave through its node (spec D.3)."""
+    """Whether the pod has an external address of its own, and does not leave through its node."""
     return me.opts.enable_eip_snat and bool(me.wishes.get("eip") or me.wishes.get("snat"))
 
 
@@ -297,7 +297,7 @@ def _north_gateway(me: _Pod) -> str:
 
 
 def _way_out(me: _Pod, lease: IP, view: SubnetView, *, barred: bool) -> Iterator[Item]:
-    """The policy of a pod with a gateway of its own, for its address of that family (spec D.2.3, D.3). Those of EIPs,
+    """The policy of a pod with a gateway of its own, for its address of that family. Those of EIPs,
     which are IPv4 only, are not compiled here."""
     gateway = _north_gateway(me)
     if _translated(me):
@@ -339,7 +339,7 @@ def _addresses(lease: IP) -> str:
 
 
 def _annotations(me: _Pod, what: Asked, lease: IP, place: _Place) -> dict[str, str | None]:
-    """What the pod's annotations say of one network (spec B.2)."""
+    """What the pod's annotations say of one network."""
     net = what.net
     told, provider = me.pod.metadata.all_annotations(), net.provider
     values = {**place.annotations}
@@ -397,7 +397,7 @@ def compiled_port(row: ActualRow) -> bool:
     if pod:
         values = row.columns.get("options")
         if isinstance(values, Mapping) and "activation-strategy" in values:
-            return False  # of a virtual machine that migrates (spec D.22), which is not compiled here
+            return False  # of a virtual machine that migrates, which is not compiled here
         primary = port_name(pod, namespace)
         return name == primary or name.startswith(f"{primary}.")
     # `<vip>.<namespace>`; an OvnEip's port has the name of the OvnEip, or of a node, and is held.

@@ -1,4 +1,4 @@
-"""Validates a pod's annotations for one network and turns them into an address request (spec B.1, C.8)."""
+"""Validates a pod's annotations for one network and turns them into an address request."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Asked(msgspec.Struct, frozen=True):
 
 
 def annotation_faults(what: Asked) -> list[Fault]:
-    """What is wrong with the pod's annotations about one network (spec F.3)."""
+    """What is wrong with the pod's annotations about one network."""
     net, wishes, notes = what.net, what.wishes, what.pod.metadata.all_annotations()
     faults = _primary_faults(notes, wishes, what.lease) if net.primary else []
     if not wishes:
@@ -121,7 +121,7 @@ def _pool_faults(text: str, cidr: str) -> list[Fault]:
 
 
 def _twice(group: str, name: str) -> list[Fault]:
-    """What is wrong with addresses for one interface, which has one of each family (spec F.5)."""
+    """What is wrong with addresses for one interface, which has one of each family."""
     if "," not in group:
         return []
     families = [version for part in group.split(",") if (version := address.family(part.strip()))]
@@ -143,7 +143,7 @@ def is_list(text: str) -> bool:
 
 
 def groups(text: str) -> tuple[str, ...]:
-    """The entries of a list of addresses: each one address, or `v4,v6` (spec C.8, point 9)."""
+    """The entries of a list of addresses: each one address, or `v4,v6`."""
     text = text.strip()
     if ";" in text:
         return tuple(",".join(p.strip() for p in g.split(",")) for g in text.split(";") if g.strip())
@@ -215,7 +215,7 @@ def _held(what: Asked, lease: IP) -> AddressRequest:
 
 
 def skipped(reader: Reader, subnets: Iterable[str]) -> frozenset[str]:
-    """Addresses that are not given by chance: nodes', in overlay subnets of the default VPC (spec E.14), and those that
+    """Addresses that are not given by chance: nodes', in overlay subnets of the default VPC, and those that
     running pods take for their network's own."""
     views = [reader.query(subnet_view, name) for name in subnets]
     router = options(reader).cluster_router
@@ -227,7 +227,7 @@ def skipped(reader: Reader, subnets: Iterable[str]) -> frozenset[str]:
 
 
 def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
-    """Why nobody can have a MAC: it is none, or the gateway's (spec C.4). "" when they can."""
+    """Why nobody can have a MAC: it is none, or the gateway's. "" when they can."""
     if mac and not address.valid_mac(mac):
         return f"{mac!r} is not a MAC address"
     for name in subnets if mac else ():
@@ -239,7 +239,7 @@ def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
 
 
 def _subnets(reader: Reader, what: Asked, named: str) -> tuple[str, ...]:
-    """Candidates, in order (spec C.8, point 5)."""
+    """Candidates, in order."""
     net, lease, notes = what.net, what.lease, what.pod.metadata.all_annotations()
     given = notes.get(annotation("logical_switch", net.provider), "") if net.is_ovn or not what.runs else ""
     stays = lease is not None and (not lease.spec.pod_type or reader.query(keeps_address, what.owner))
@@ -257,20 +257,20 @@ def _subnets(reader: Reader, what: Asked, named: str) -> tuple[str, ...]:
 
 
 def _wished(what: Asked, suffix: str, requested: str) -> str:
-    """A static address or MAC: of the interface, else of the networks annotation, else of the provider (spec B.1)."""
+    """A static address or MAC: of the interface, else of the networks annotation, else of the provider."""
     notes, net = what.pod.metadata.all_annotations(), what.net
     by_interface = annotation(f"{suffix}.{net.interface}", net.attachment) if net.interface else ""
     return notes.get(by_interface, "") or requested or notes.get(annotation(suffix, net.provider), "")
 
 
 def foreign_mac(what: Asked) -> str:
-    """The MAC address that a pod requests for an interface of another plug-in, or "". No lease has it (spec B.0)."""
+    """The MAC address that a pod requests for an interface of another plug-in, or "". No lease has it."""
     mac = _wished(what, "mac_address", what.net.mac)
     return mac if address.valid_mac(mac) else ""
 
 
 def _static(what: Asked, pool: str) -> tuple[str, ...] | str:
-    """Static addresses to try, in order; a text when the pool has none for this pod (spec C.8, points 8 and 9)."""
+    """Static addresses to try, in order; a text when the pool has none for this pod."""
     wished = _wished(what, "ip_address", what.net.ips)
     parts = [text for part in wished.split(",") if (text := part.strip().partition("/")[0])]
     if not all(map(address.host_family, parts)):
@@ -289,7 +289,7 @@ def _static(what: Asked, pool: str) -> tuple[str, ...] | str:
 
 
 def _from_vip(reader: Reader, what: Asked, name: str) -> AddressRequest | str:
-    """The address and MAC of a Vip, once it is this pod's (spec C.8, point 3; D.13)."""
+    """The address and MAC of a Vip, once it is this pod's."""
     vip = vip_of(reader, name)
     lease = vip_lease(vip) if vip is not None else None
     if vip is None or lease is None:

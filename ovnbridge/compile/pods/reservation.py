@@ -1,4 +1,4 @@
-"""IP objects that people make or edit: addresses reserved for pods to come, fields that do not change (spec C.10)."""
+"""IP objects that people make or edit: addresses reserved for pods to come, fields that do not change."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def _edited(reader: Reader, owner: str) -> Iterator[Item]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """An IP object's addresses must be free, and do not change (spec A.4, C.10, F.5)."""
+    """An IP object's addresses must be free, and do not change."""
     new, old = request.value, request.old
     if not isinstance(new, IP):
         return
@@ -153,7 +153,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     own = {f"ip {request.key}"}
     pod = reader.get(Pod, f"{spec.namespace}/{spec.pod_name}")
     if pod is not None:
-        own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # whose address the pod takes over (spec C.8)
+        own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # whose address the pod takes over
     yield from holders.check_address(reader, spec.subnet, view, "spec.v4IpAddress", spec.v4_ip_address, own)
     yield from holders.check_address(reader, spec.subnet, view, "spec.v6IpAddress", spec.v6_ip_address, own)
 

@@ -1,4 +1,4 @@
-"""AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy → ACLs (spec D.7; network-policy-api).
+"""AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy → ACLs (network-policy-api).
 
 Those of the first tier decide before NetworkPolicies, unless they pass; those of the baseline where no NetworkPolicy
 selects the pod. A policy that cannot be enforced as it is written is not enforced at all, and its condition says why.
@@ -74,7 +74,7 @@ def baseline(policy: Policy) -> bool:
 
 
 def priority(policy: Policy, number: int) -> int:
-    """The priority of the ACLs of a policy's rule (spec D.7)."""
+    """The priority of the ACLs of a policy's rule."""
     if isinstance(policy, BaselineAdminNetworkPolicy):
         return _BASELINE - number
     return _FIRST - policy.spec.priority * (100 if isinstance(policy, AdminNetworkPolicy) else 25) - number
@@ -325,7 +325,7 @@ def _node_addresses(reader: Reader, wanted: Terms) -> tuple[str, ...]:
 
 
 def _resolver(policy: Policy, domain: str) -> tuple[str, Item]:
-    """The object that has a domain's addresses (spec A.17, D.7); it goes with the policy."""
+    """The object that has a domain's addresses; it goes with the policy."""
     own = policy.metadata.name
     name = f"anp-{own}-{hashlib.sha256(domain.encode()).hexdigest()[:8]}"
     # The garbage collector needs a version that the cluster serves.

@@ -1,4 +1,4 @@
-"""NetworkPolicy → ACLs on the port groups of the pods that it selects (spec D.6).
+"""NetworkPolicy → ACLs on the port groups of the pods that it selects.
 
 A rule is one ACL for each protocol and address family, whatever the number of its ports and peers. Policies that select
 the same pods share their port group, and equal ACLs in it; only those that log have a group, and a name in the log, of

@@ -1,4 +1,4 @@
-"""SecurityGroup → a port group with its rules as ACLs (spec A.9, D.8, F.8), and the pods that name it.
+"""SecurityGroup → a port group with its rules as ACLs, and the pods that name it.
 
 What no rule of a pod's groups lets through is dropped by a group that all these pods are in; DHCP passes always, and
 neighbour discovery and router advertisements are never asked about by OVN.

@@ -1,4 +1,4 @@
-"""Pods → the port groups and address sets of policies (spec D.6): a pod puts itself where its labels belong.
+"""Pods → the port groups and address sets of policies: a pod puts itself where its labels belong.
 
 Policies of all kinds say through `targets` and `peers` catalogues whom they select (`compile/selector.py`); those that
 select the same share one set. A set is for one VPC: in another one the same address may be another pod's. Peers of

@@ -1,4 +1,4 @@
-"""ACLs of a subnet's switch: private subnets, the user's own, east-west traffic (spec D.2.1, D.2.2).
+"""ACLs of a subnet's switch: private subnets, the user's own, east-west traffic.
 
 Kube-OVN deletes and rebuilds them at every reconcile; here they are compared, so traffic never sees a gap.
 """

@@ -1,4 +1,4 @@
-"""Services of type LoadBalancer → an address of a pool, and the node that answers for it (spec B.6).
+"""Services of type LoadBalancer → an address of a pool, and the node that answers for it.
 
 The pool is the subnet or IPPool that the Service's annotations name, else the one of the controller's flag
 `--service-address-pool`. The address goes into the Service's status; nodes without kube-proxy announce and serve it

@@ -1,4 +1,4 @@
-"""Health checks of load-balancer rules (spec D.9): OVN asks the backends, and leaves out those that do not answer.
+"""Health checks of load-balancer rules: OVN asks the backends, and leaves out those that do not answer.
 
 The questions come from an address of the backend's subnet that nobody else has: a Vip with the subnet's name, made here
 when there is none. Only backends that are pods are asked, since OVN asks through their ports; others always count.

@@ -1,4 +1,4 @@
-"""Services of type LoadBalancer → a pod with a second interface, whose address there is the Service's (spec D.10).
+"""Services of type LoadBalancer → a pod with a second interface, whose address there is the Service's.
 
 With `--enable-lb-svc`, for Services whose annotation names the attachment. The pod translates what arrives at that
 interface to the cluster IP. Its rules follow from the Service's spec alone and are its command: nobody runs anything in

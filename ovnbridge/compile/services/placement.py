@@ -1,4 +1,4 @@
-"""Service → the VPC whose pods reach it (spec B.6, D.9), and an endpoint → the port of its pod.
+"""Service → the VPC whose pods reach it, and an endpoint → the port of its pod.
 
 VPCs have separate address spaces, so an endpoint's address alone does not say in which VPC it is. The pods behind a
 Service decide, else its annotations, else its namespace.

@@ -1,4 +1,4 @@
-"""RouterLBRule → the Service `rlr-<rule>` (spec A.14, D.12): a load balancer on an external address of a VPC's router.
+"""RouterLBRule → the Service `rlr-<rule>`: a load balancer on an external address of a VPC's router.
 
 The Service's annotation names the address of the rule's OvnEip; `compile/services/service.py` balances it on the VPC's
 switches, as it does with all, and on a load balancer of the router's own, so that the world outside sees no other

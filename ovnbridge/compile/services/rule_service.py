@@ -1,4 +1,4 @@
-"""The Services that load-balancer rules are made of (spec D.11, D.12), for `switch_lb_rule` and `router_lb_rule`."""
+"""The Services that load-balancer rules are made of, for `switch_lb_rule` and `router_lb_rule`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Service → entries of its VPC's load balancers (spec D.9): how pods reach Services.
+"""Service → entries of its VPC's load balancers: how pods reach Services.
 
 The rows are `compile/vpcs/load_balancers.py`'s, one for each VPC, protocol and kind of affinity; switches refer to
 them. A Service yields one entry for each of its addresses and ports. How hosts and the world outside reach it, the

@@ -1,4 +1,4 @@
-"""SwitchLBRule → the Service that makes it work (spec A.14, D.11): a load balancer on an address inside a VPC.
+"""SwitchLBRule → the Service that makes it work: a load balancer on an address inside a VPC.
 
 The Service `slr-<rule>` has no cluster IP; an annotation names its address, and `compile/services/service.py` balances
 it as any other. Kubernetes finds its endpoints by the rule's selector; those that the rule lists are a slice of ours.

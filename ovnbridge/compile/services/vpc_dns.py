@@ -1,4 +1,4 @@
-"""VpcDns → a DNS server inside a VPC (spec A.15, D.21): a CoreDNS Deployment and the load balancer of its address.
+"""VpcDns → a DNS server inside a VPC: a CoreDNS Deployment and the load balancer of its address.
 
 Its pods are in the VPC's subnet, and through a second network of the default VPC they reach the API server. What all
 servers have in common stands in the ConfigMap `vpc-dns-config` of the controller's namespace. Whether names are

@@ -1,5 +1,4 @@
-"""Conflicts of a subnet with other objects: overlapping CIDRs, node addresses, namespaces, route tables (spec F.1,
-"Runtime additional").
+"""Conflicts of a subnet with other objects: overlapping CIDRs, node addresses, namespaces, route tables.
 
 Of two subnets that cannot both be, the newer one is refused. Overlaps are looked up, not searched for: of two prefixes
 that share an address one contains the other, so a prefix is asked for at each of its supernets, and for what is in it.
@@ -29,7 +28,7 @@ def conflict(reader: Reader, name: str, spec: SubnetSpec) -> SubnetProblem | Non
 
 def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     if not spec.cidr_block and (users := [*reader.by("ip-addressed", name), *reader.by("vip-subnet", name)]):
-        message = f"cidrBlock cannot go while its addresses are in use by {', '.join(users[:3])}"  # spec C.7
+        message = f"cidrBlock cannot go while its addresses are in use by {', '.join(users[:3])}"
         yield Fault("spec.cidrBlock", message)
     for other in _overlapping(reader, spec, opts):
         if other != name and _older(reader, other, name, opts):
@@ -38,7 +37,7 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
     if spec.vpc == opts.cluster_router and not spec.vlan:
         created = reader.query(_created, name)
         for age, node in reader.query(_nodes_in, spec.cidr_block):
-            if age < created:  # a node that comes later does no harm: its address is not given out (spec E.14)
+            if age < created:  # a node that comes later does no harm: its address is not given out
                 yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} holds the address {node}")
     if spec.external_egress_gateway:
         for other in reader.by("subnet-egress-table", str(spec.policy_routing_table_id)):

@@ -1,6 +1,4 @@
-"""ProviderNetwork → its status from the nodes' reports, and spec changes that node annotations request (spec A.8, B.4,
-D.4, D.17).
-"""
+"""ProviderNetwork → its status from the nodes' reports, and spec changes that node annotations request."""
 
 from __future__ import annotations
 
@@ -57,7 +55,7 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: str) -> _State | None:
-    """None: the node is not part of the network (spec D.17)."""
+    """None: the node is not part of the network."""
     labels = reader.query(_labels, node)
     if spec.node_selector is not None:
         if not matches(spec.node_selector, labels):
@@ -97,7 +95,7 @@ def _tended(reader: Reader, name: str) -> bool:
 
 
 def _of_nodes(before: ProviderNetworkStatus, states: list[_State], *, heard: bool) -> ProviderNetworkStatus:
-    """The status by nodes: ready when no node of the network is not (spec D.17).
+    """The status by nodes: ready when no node of the network is not.
 
     It stands while nothing has been heard: there are no agents, as in a dump.
     """
@@ -130,7 +128,7 @@ def _condition(state: _State) -> NodeNetworkCondition:
 
 
 def _consumed(reader: Reader, name: str, spec: ProviderNetworkSpec) -> Iterator[Item]:
-    """What annotations of nodes ask for becomes part of the spec, and then they go (spec B.4, D.4)."""
+    """What annotations of nodes ask for becomes part of the spec, and then they go."""
     excluded, custom = [*spec.exclude_nodes], {c.interface: [*c.nodes] for c in spec.custom_interfaces}
     exclude, interface = f"{name}{_SUFFIX}exclude", f"{name}{_SUFFIX}interface"
     served: list[str] = []
@@ -161,7 +159,7 @@ def _consumed(reader: Reader, name: str, spec: ProviderNetworkSpec) -> Iterator[
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A provider network with Vlans stays (spec A.8, F.6)."""
+    """A provider network with Vlans stays."""
     users = reader.by("vlan-network", request.key)
     if request.operation == DELETE and users:
         yield Denial("", f"provider network {request.key} is in use by vlan {abridged(users)}", FORBIDDEN)

@@ -1,4 +1,4 @@
-"""Defaults (spec D.2.0) and validation (spec F.1) of a subnet's spec, without regard to other objects.
+"""Defaults and validation of a subnet's spec, without regard to other objects.
 
 Functions of (name, spec, options), so that the admission webhook and `doctor` say the same as the controller. What two
 objects have against each other is in `subnet_conflict`.
@@ -21,19 +21,19 @@ from ovnbridge.model.names import OVN_PROVIDER, is_ovn
 DISTRIBUTED: Final = "distributed"
 CENTRALIZED: Final = "centralized"
 INVALID: Final = "ValidateLogicalSwitchFailed"
-"""Reason of every refusal by F.1 (spec E.13)."""
+"""Reason of every validation error of a Subnet."""
 _PROTOCOLS: Final = ("", address.IPV4, address.IPV6, address.DUAL, address.MAC_ONLY)
 
 
 class SubnetProblem(msgspec.Struct, frozen=True):
-    """Why a subnet's spec cannot be accepted, or does not work at present; `reason` is one of spec E.13."""
+    """Why a subnet's spec cannot be accepted, or does not work at present; `reason` goes into its conditions."""
 
     reason: str
     fault: Fault
 
 
 def default_spec(name: str, spec: SubnetSpec, opts: Options) -> SubnetSpec:
-    """The spec as it is written back (spec D.2.0). Raises ValueError when cidrBlock or gateway cannot be parsed."""
+    """The spec as it is written back. Raises ValueError when cidrBlock or gateway cannot be parsed."""
     changes: dict[str, object] = {}
     if spec.cidr_block:
         cidr = address.normalise(_upgraded(name, spec.cidr_block, opts))
@@ -54,9 +54,9 @@ def default_spec(name: str, spec: SubnetSpec, opts: Options) -> SubnetSpec:
         kind = changes["gateway_type"] = spec.gateway_type or DISTRIBUTED
         changes["default"] = spec.default and name == opts.default_ls
         if kind == DISTRIBUTED:
-            changes["gateway_node"] = ""  # spec D.2.4
+            changes["gateway_node"] = ""
         elif kind == CENTRALIZED and opts.enable_ecmp:
-            changes["enable_ecmp"] = True  # spec D.1 point 9
+            changes["enable_ecmp"] = True
     if name == opts.node_switch:
         changes["enable_lb"] = None
     elif spec.enable_lb is None:
@@ -68,7 +68,7 @@ def default_spec(name: str, spec: SubnetSpec, opts: Options) -> SubnetSpec:
 
 def _upgraded(name: str, cidr_block: str, opts: Options) -> str:
     """The cidrBlock of the join or default subnet with the CIDR of the family that it lacks, when the flag has both: a
-    cluster becomes dual-stack (spec D.1 point 7). Of the family that it has the object is right, not the flag."""
+    cluster becomes dual-stack. Of the family that it has the object is right, not the flag."""
     flag = {opts.node_switch: opts.node_switch_cidr, opts.default_ls: opts.default_cidr}.get(name, "")
     if address.protocol(flag) != address.DUAL or address.protocol(cidr_block) not in (address.IPV4, address.IPV6):
         return cidr_block
@@ -96,7 +96,7 @@ def accepted_spec(reader: Reader, name: str) -> SubnetSpec | SubnetProblem | Non
 
 
 def _given_faults(name: str, spec: SubnetSpec) -> Iterator[Fault]:
-    """What F.1 has against a spec as the user wrote it."""
+    """Validate a spec as the user wrote it."""
     if spec.gateway_type not in ("", DISTRIBUTED, CENTRALIZED):
         yield Fault("spec.gatewayType", f"gatewayType {spec.gateway_type!r} must be distributed or centralized")
     if spec.protocol not in _PROTOCOLS:
@@ -124,7 +124,7 @@ def _given_faults(name: str, spec: SubnetSpec) -> Iterator[Fault]:
 
 
 def _faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
-    """What F.1 has against a defaulted spec."""
+    """Validate a defaulted spec."""
     if spec.cidr_block:
         yield from _network_faults(spec, opts)
     elif not spec.vlan:
@@ -147,7 +147,7 @@ def _faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
 
 
 def _network_faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
-    """What F.1 has against cidrBlock and gateway."""
+    """Validate cidrBlock and gateway."""
     if 0 < spec.mtu < 1280 and spec.protocol in (address.IPV6, address.DUAL):
         yield Fault("spec.mtu", f"mtu {spec.mtu} is too small for IPv6")
     for net in address.networks(spec.cidr_block):

@@ -1,7 +1,7 @@
-"""Subnets as other units see them, and the questions that several units ask about them (spec D.2, D.2.0, D.2.4).
+"""Subnets as other units see them, and the questions that several units ask about them.
 
-What is written for a subnet is in `switch` (rows), `u2o`, `localnet`, `dhcp`, `subnet_acl` and `subnet_status`; what
-F.1 has against one in `subnet_spec` (by itself) and `subnet_conflict` (beside others).
+What is written for a subnet is in `compile/switches`. `spec` validates a subnet by itself, and `conflicts` against
+other objects.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ HOLDERS: Final = {"IP": "ip-subnet", "Vip": "vip-subnet", "OvnEip": "eip-subnet"
 
 
 class SubnetView(msgspec.Struct, frozen=True, kw_only=True):
-    """A subnet after defaulting (spec D.2.0), as every other unit sees it.
+    """A subnet after defaulting, as every other unit sees it.
 
     `u2o_ip` (`v4,v6`) and `u2o_mac` are the router's in an underlay subnet, "" while there are none. `network` and
     `tag` are the provider network and VLAN id of an underlay subnet.
@@ -84,7 +84,7 @@ class SubnetView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def needs_router(self) -> bool:
-        """Whether the switch is attached to the VPC's router (spec D.2)."""
+        """Whether the switch is attached to the VPC's router."""
         return self.logical or bool(self.u2o_ip)
 
     def pairs(self) -> tuple[tuple[str, str], ...]:
@@ -167,8 +167,8 @@ def closing(reader: Reader, name: str) -> bool:
 
 
 def leaving(reader: Reader, name: str) -> bool:
-    """Whether a subnet is being deleted and nobody has an address of it: nothing of it is wanted any more (spec D.2;
-    memoised question)."""
+    """Whether a subnet is being deleted and nobody has an address of it: nothing of it is wanted any more (memoised
+    question)."""
     return reader.query(closing, name) and not any(reader.any(users, name) for users in HOLDERS.values())
 
 
@@ -218,7 +218,7 @@ def _connected(reader: Reader, name: str) -> bool:
 
 
 def active_gateways(reader: Reader, name: str) -> tuple[str, ...]:
-    """Nodes that a centralized subnet's traffic leaves through now (spec D.2.4; memoised question).
+    """Nodes that a centralized subnet's traffic leaves through now (memoised question).
 
     With ECMP all ready gateway nodes; otherwise the active one while it is listed and ready, else the first ready.
     """
@@ -232,7 +232,7 @@ def active_gateways(reader: Reader, name: str) -> tuple[str, ...]:
 
 def has_gateways(view: SubnetView, opts: Options) -> bool:
     """Whether a subnet's traffic leaves through nodes: subnets of the default VPC whose gateway is its router do, but
-    the nodes' own (spec D.2.4)."""
+    the nodes' own."""
     return view.is_ovn and view.logical and view.vpc == opts.cluster_router and view.name != opts.node_switch
 
 
@@ -267,7 +267,7 @@ def node_ready(reader: Reader, name: str) -> bool:
 
 
 def _by_holder(ip: IP) -> tuple[str, ...]:
-    """A subnet's own addresses do not keep it from being deleted (spec D.2)."""
+    """A subnet's own addresses do not keep it from being deleted."""
     return () if ip.metadata.name.startswith((U2O_PREFIX, MCAST_PREFIX)) else (ip.spec.subnet,)
 
 

@@ -1,4 +1,4 @@
-"""Vlan → its status, and whether underlay subnets may use it yet (spec A.7, D.2.0 "Vlan gate", D.1 point 9, D.17)."""
+"""Vlan → its status, and whether underlay subnets may use it yet."""
 
 from __future__ import annotations
 
@@ -44,19 +44,19 @@ def vlan_view(reader: Reader, name: str) -> VlanView | None:
         return None
     tag, network = _tag(vlan), _network(vlan)
     rank = (vlan.metadata.creation_timestamp, name)
-    for other in reader.by("vlan-tag", _tag_key(vlan)) if tag else ():  # untagged ones share the network (spec D.17)
+    for other in reader.by("vlan-tag", _tag_key(vlan)) if tag else ():  # untagged ones share the network
         if other != name and (reader.query(_created, other), other) < rank:
             return VlanView(name, tag, network, other)
     return VlanView(name, tag, network, "")
 
 
 def vlan_problem(reader: Reader, name: str) -> SubnetProblem | Waiting | None:
-    """Why a subnet cannot use a Vlan, or must wait for it (spec D.2.0; memoised question)."""
+    """Why a subnet cannot use a Vlan, or must wait for it (memoised question)."""
     view = reader.query(vlan_view, name)
     if view is None:
         return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", f"vlan {name} does not exist", waits=True))
     if not view.network:
-        return Waiting(f"vlan {name} gets the default provider network")  # by `_vlan`, spec D.17
+        return Waiting(f"vlan {name} gets the default provider network")  # by `_vlan`
     if view.conflict:
         message = f"vlan {name} has the id {view.tag} of vlan {view.conflict} on {view.network}"
         return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", message, waits=True))
@@ -101,7 +101,7 @@ def _vlan(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A Vlan with subnets stays. A Vlan needs a provider network and a valid tag (spec A.7, F.6)."""
+    """A Vlan with subnets stays. A Vlan needs a provider network and a valid tag."""
     users = reader.by("subnet-vlan", request.key)
     if request.operation == DELETE and users:
         yield Denial("", f"vlan {request.key} is in use by subnet {abridged(users)}", FORBIDDEN)

@@ -1,4 +1,4 @@
-"""DHCP_Options rows: one per family of a subnet, and per port where a pod says its own (spec D.2, D.3).
+"""DHCP_Options rows: one per family of a subnet, and per port where a pod says its own.
 
 `port_rows` and `port_columns` are for the unit that compiles pods' ports.
 """
@@ -53,7 +53,7 @@ def _split(text: str) -> Iterator[str]:
 
 
 def mtu(view: SubnetView, opts: Options) -> int:
-    """MTU of a subnet's pods in bytes (spec D.2)."""
+    """MTU of a subnet's pods in bytes."""
     if view.mtu:
         return view.mtu
     return 1500 if view.vlan else 1500 - _OVERHEAD.get(opts.network_type, 100)

@@ -1,4 +1,4 @@
-"""Localnet ports towards the physical network, and virtual ports for addresses that move between pods (spec D.2)."""
+"""Localnet ports towards the physical network, and virtual ports for addresses that move between pods."""
 
 from __future__ import annotations
 

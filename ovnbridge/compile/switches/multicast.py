@@ -1,4 +1,4 @@
-"""Multicast snooping: the switch's options, and the querier's port and address (spec D.2 "Multicast")."""
+"""Multicast snooping: the switch's options, and the querier's port and address."""
 
 from __future__ import annotations
 

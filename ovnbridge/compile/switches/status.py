@@ -1,4 +1,4 @@
-"""A subnet's conditions, counts, active gateway and what else its status says (spec A.3, E.1, E.13).
+"""A subnet's conditions, counts, active gateway and what else its status says.
 
 A unit of its own, so that a used address does not recompute the switch.
 """
@@ -65,7 +65,7 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     problem = _held(reader, name)
     if problem is None:
         if found is None or isinstance(found, Waiting):
-            return  # spec D.2.0: a subnet that waits for its vlan keeps the conditions that it has
+            return  # a subnet that waits for its vlan keeps the conditions that it has
         problem = found if isinstance(found, SubnetProblem) else _obstacle(reader, name, found, spec)
     if problem is None and isinstance(found, SubnetView) and not _is_counted(reader, found):
         return
@@ -116,7 +116,7 @@ def _later(reason: str, field: str, message: str) -> SubnetProblem:
 
 
 def _reason(found: object, spec: object) -> str:
-    """The reason of success. Users select conditions and events by these words (spec E.1, E.13)."""
+    """The reason of success. Users select conditions and events by these words."""
     if isinstance(found, SubnetView) and not found.is_ovn:
         return "SetNonOvnSubnetSuccess"
     private = isinstance(spec, SubnetSpec) and spec.private
@@ -142,7 +142,7 @@ def _counted(reader: Reader, view: SubnetView, value: SubnetStatus) -> SubnetSta
 
 
 def _available(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
-    """Spec E.1: a sum, not a list; whoever has addresses of one family takes away one of each."""
+    """A sum, not a list; whoever has addresses of one family takes away one of each."""
     if not cidr:
         return 0
     net = address.network(cidr)
@@ -189,7 +189,7 @@ def _nat_rules(name: str, spec: SubnetSpec) -> tuple[NatOutgoingPolicyRuleStatus
 
 
 def rule_id(subnet: str, number: int, rule: NatOutgoingPolicyRule) -> str:
-    """First 12 hex digits of SHA-256(subnet name + index + JSON of the rule) (spec D.2.4)."""
+    """First 12 hex digits of SHA-256(subnet name + index + JSON of the rule)."""
     match = {"srcIPs": rule.match.src_ips, "dstIPs": rule.match.dst_ips}
     value = {"match": {side: text for side, text in match.items() if text}, "action": rule.action}
     text = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
@@ -198,7 +198,7 @@ def rule_id(subnet: str, number: int, rule: NatOutgoingPolicyRule) -> str:
 
 def _conditions(problem: SubnetProblem | None, reason: str, subnet: Subnet) -> tuple[Condition, ...]:
     if problem is not None:
-        # Spec E.1: only what is wrong with the subnet itself makes it invalid.
+        # Only what is wrong with the subnet itself makes it invalid.
         validated = "False" if problem.reason == INVALID else "True"
         states = (("Validated", validated), ("Ready", "False"), ("Error", "True"))
         message, generation = problem.fault.message, max(1, subnet.metadata.generation)
@@ -244,6 +244,6 @@ FEATURE = Feature(
     name="subnet-status",
     kinds=(Kind(SUBNET, Subnet),),
     units=(Unit("subnet-status", "Subnet", _subnet_status),),
-    # Subnets' statuses name the UUIDs of their DHCP options (spec D.2).
+    # Subnets' statuses name the UUIDs of their DHCP options.
     facts=(Fact("DHCP_Options", DHCP_ROWS, lambda uuid, key, row: (dhcp_key(key), uuid)),),
 )

@@ -1,4 +1,4 @@
-"""Subnet → finalizer, defaults, address range, logical switch, its ports and the pair towards the router (spec D.2)."""
+"""Subnet → finalizer, defaults, address range, logical switch, its ports and the pair towards the router."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     if isinstance(view, SubnetProblem):
         yield warning("Subnet", name, view.reason, view.fault)
     if isinstance(view, Waiting):
-        yield from _write_back(name, subnet, opts)  # the defaults come before the vlan gate (spec D.2)
+        yield from _write_back(name, subnet, opts)  # the defaults come before the vlan gate
     spec = reader.query(accepted_spec, name)
     if not isinstance(view, SubnetView) or not isinstance(spec, SubnetSpec):
         return
@@ -130,7 +130,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
             "peer": None,
             "ipv6_ra_configs": _advertisement(view, spec),
         },
-        # The name may have been an external port's; the default VPC's own is another feature's (spec D.18).
+        # The name may have been an external port's; the default VPC's own is another feature's.
         members=() if view.name == opts.external_gateway_switch else ("gateway_chassis",),
     )
     yield from router_nodes.rows(reader, view, lrp)
@@ -143,14 +143,14 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
 
 
 def _advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
-    """IPv6 router advertisements of the router port (spec D.2)."""
+    """IPv6 router advertisements of the router port."""
     if not spec.enable_ipv6_ra or all(address.family(cidr) != 6 for cidr, _ in view.pairs()):
         return {}
     return dhcp.parsed(spec.ipv6_ra_configs or _RA_DEFAULTS)
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A subnet in use keeps its gateway, and its deletion waits. No subnet changes its VPC (spec F.5)."""
+    """A subnet in use keeps its gateway, and its deletion waits. No subnet changes its VPC."""
     if request.operation == DELETE:
         if clusters_own(request.key, options(reader)):
             yield Denial("", f"the cluster cannot be without subnet {request.key}", FORBIDDEN)
@@ -180,7 +180,7 @@ def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Ite
 
 
 def _defaulted(spec: SubnetSpec) -> str:
-    """The gateway that the controller itself writes into this spec (spec D.2.0)."""
+    """The gateway that the controller itself writes into this spec."""
     try:
         return address.default_gateway(spec.cidr_block, spec.gateway)
     except ValueError:
@@ -211,7 +211,7 @@ FEATURE = Feature(
     kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
     units=(Unit("subnet", "Subnet", _subnet),),
     indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES),
-    # Load balancers' addresses answer with the MAC of their router's port, which may be older than we are (spec D.13).
+    # Load balancers' addresses answer with the MAC of their router's port, which may be older than we are.
     facts=(Fact("Logical_Router_Port", ROUTER_MAC, lambda uuid, key, row: (str(key), row.get("mac"))), *dhcp.FACTS),
     owns={"Logical_Switch": _own_switch, "ACL": _own_acl, "DHCP_Options": marked_with("ls")},
     scopes={

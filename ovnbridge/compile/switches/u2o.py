@@ -1,5 +1,5 @@
 """Underlay subnets that are connected to their VPC's router: the router's address in the subnet, its policies and the
-address sets that they name (spec D.2.3 "u2o").
+address sets that they name.
 
 A unit of its own, so that a node that comes or goes does not recompute switches.
 """
@@ -65,7 +65,7 @@ def own_address(reader: Reader, owner: str, subnet: str, addresses: str = "") ->
 
 def ungrouped(view: SubnetView, opts: Options) -> bool:
     """Whether pods reach Services through their node, since no load balancer is on the switch; they are then in the
-    group of their subnet and node (spec D.2.3 "u2o without LB")."""
+    group of their subnet and node."""
     lacks = not (view.enable_lb and opts.enable_lb)
     return lacks and bool(view.u2o_ip) and not view.logical and view.vpc == opts.cluster_router
 

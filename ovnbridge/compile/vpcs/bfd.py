@@ -1,4 +1,4 @@
-"""The router port that BFD sessions of egress and NAT gateways end on (spec A.2 `bfdPort`, D.5, H.3)."""
+"""The router port that BFD sessions of egress and NAT gateways end on."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Things that every cluster has: the default VPC, the default and join subnets, NB options (spec D.1, points 1–8)."""
+"""Things that every cluster has: the default VPC, the default and join subnets, NB options."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _cluster(reader: Reader, key: str) -> Iterator[Item]:
     opts = options(reader)
     yield from _objects(opts)
     yield from _global(reader, opts)
-    for router in ("", opts.cluster_router):  # spec D.18, not compiled yet
+    for router in ("", opts.cluster_router):  # Kube-OVN's external gateway, which no feature compiles
         yield Hold(_uplink_scope(opts.external_gateway_switch, router))
 
 

@@ -1,4 +1,4 @@
-"""How a default-VPC subnet's traffic leaves the logical network (spec D.2.3, D.2.4).
+"""How a default-VPC subnet's traffic leaves the logical network.
 
 Distributed: one port group and policy per node and subnet, so that each pod leaves through its own node. Centralized:
 one policy towards the active gateway node's join address, or all of them with ECMP. Above that policy, one policy for

@@ -1,4 +1,4 @@
-"""Edits of a Subnet's `gatewayType` and `gatewayNode` → events with the old and the new value (spec E.13).
+"""Edits of a Subnet's `gatewayType` and `gatewayNode` → events with the old and the new value.
 
 Only a process that saw both versions of the object knows of an edit. `observe` puts the last edit of each field into
 the World, and the unit reports it. An edit made while no controller runs has no event.

@@ -1,8 +1,8 @@
-"""A VPC's ports on external switches, their gateway chassis and BFD session (spec A.2, D.5, H.3).
+"""A VPC's ports on external switches, their gateway chassis and BFD session.
 
 The address of a port is an OvnEip `<vpc>-<subnet>` of type lrp: it is made here when the subnet is there, and used as
-soon as it says an address, which is its user's to give as long as EIPs are not compiled (spec D.14). The default VPC's
-own external switch is another feature's (spec D.18): its rows are left as they are.
+soon as it says an address, which is its user's to give as long as EIPs are not compiled. The default VPC's
+own external switch is another feature's: its rows are left as they are.
 """
 
 from __future__ import annotations
@@ -134,7 +134,7 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
 def external_status(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Any]:
     """`enableExternal`, `extraExternalSubnets` and `enableBfd` of the status: what is, not what is wished for."""
     if vpc.metadata.name == opts.cluster_router and not external_subnets(vpc, opts):
-        # Made by another feature, which says so in the spec as well (spec D.18).
+        # Made by another feature, which says so in the spec as well.
         port = reader.get(ROUTER_MAC, router_port_name(opts.cluster_router, opts.external_gateway_switch))
         return {
             "enable_external": vpc.spec.enable_external and port is not None,
@@ -192,7 +192,7 @@ def _session(reader: Reader, router: str, found: Attachment, opts: Options) -> I
 
 
 def _eip_port(reader: Reader, name: str) -> Iterator[Item]:
-    """The bare port of an OvnEip of type lsp (spec D.14), which is not compiled yet."""
+    """The bare port of an OvnEip of type lsp, which is not compiled yet."""
     eip = reader.get(OvnEip, name)
     if eip is not None and eip.spec.type == "lsp":
         yield Hold(port_scope(name))

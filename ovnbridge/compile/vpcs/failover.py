@@ -1,4 +1,4 @@
-"""Which gateway chassis of an external port comes first: one that has lost the external gateway goes last (spec E.10).
+"""Which gateway chassis of an external port comes first: one that has lost the external gateway goes last.
 
 OVN moves a port when it cannot reach its chassis, but not when that chassis cannot reach the gateway any more: this is
 what the BFD session is for. What has happened is kept with the session in NB, so that a restart changes nothing: where

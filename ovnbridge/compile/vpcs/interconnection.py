@@ -1,4 +1,4 @@
-"""Interconnection with other clusters by OVN-IC → the default VPC's ports on the transit switches (spec D.19, G1).
+"""Interconnection with other clusters by OVN-IC → the default VPC's ports on the transit switches.
 
 `roles/ic_controller` reads the ConfigMap `ovn-ic-config` and the databases that the clusters share. It says in an
 annotation of the default Vpc what is to be: this cluster's name, its gateway nodes, its address on each transit switch.

@@ -1,4 +1,4 @@
-"""The load balancers of a VPC (spec D.9): six rows, one for each protocol, with and without session affinity.
+"""The load balancers of a VPC: six rows, one for each protocol, with and without session affinity.
 
 `compile/vpcs/router.py` yields them; Services (`compile/services/service.py`) and load-balancer rules fill their VIPs.
 """

@@ -1,4 +1,4 @@
-"""VPC peering → a pair of router ports that name each other (spec A.2, D.5, F.2). Each VPC makes its own side."""
+"""VPC peering → a pair of router ports that name each other. Each VPC makes its own side."""
 
 from __future__ import annotations
 

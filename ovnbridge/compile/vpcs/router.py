@@ -1,4 +1,4 @@
-"""Vpc → logical router with its ports, routes and load balancers; status and deletion (spec A.2, D.5, D.9, F.6)."""
+"""Vpc → logical router with its ports, routes and load balancers; status and deletion."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if vpc is None:
         return
     if vpc.metadata.label(EXTERNAL_VPC) == "true":
-        yield Hold(vpc_scope(name))  # somebody else's router, of which the object is only an image (spec E.9)
+        yield Hold(vpc_scope(name))  # somebody else's router, of which the object is only an image
         if vpc.metadata.deleting:
             yield Finalizer("Vpc", name, FINALIZER, present=False)  # from the time before it had the label
         else:
@@ -87,7 +87,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _refusal(vpc: Vpc, opts: Options, users: list[str]) -> Event:
-    """Why a VPC that somebody deleted is still there (spec F.6)."""
+    """Why a VPC that somebody deleted is still there."""
     name = vpc.metadata.name
     why = "it is the default VPC" if name == opts.cluster_router else f"it has subnets: {', '.join(users)}"
     return Event("Vpc", name, "Warning", "DeleteVpcFailed", f"vpc {name} cannot be deleted, {why}")
@@ -102,7 +102,7 @@ def _router(vpc: Vpc, *, u2o: bool) -> Row:
 
 
 def _overlay_cidrs(vpc: str, subnets: list[SubnetView], *, complete: bool) -> Iterator[Item]:
-    """Address sets of all overlay CIDRs of the VPC (spec D.2.3, last paragraph); `complete`: all of them are known.
+    """Address sets of all overlay CIDRs of the VPC; `complete`: all of them are known.
 
     There are empty ones where only policies of underlay subnets name them, which a missing set would make invalid.
     """
@@ -147,7 +147,7 @@ def preferred_subnet(reader: Reader, name: str) -> str:
 
 
 def default_switch(reader: Reader, vpc: str) -> str:
-    """A VPC's subnet for namespaces that nothing else is said for (spec D.5), "" for none (memoised question).
+    """A VPC's subnet for namespaces that nothing else is said for, "" for none (memoised question).
 
     `spec.defaultSubnet` counts once it is a subnet of the VPC, also while it cannot be compiled.
     """
@@ -170,7 +170,7 @@ def _namespaces(vpc: Vpc) -> tuple[str, ...]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """The deletion of a VPC waits for its subnets. A new VPC must not have a subnet's name (spec F.5)."""
+    """The deletion of a VPC waits for its subnets. A new VPC must not have a subnet's name."""
     if request.operation == DELETE:
         names = {*reader.query(subnets_of_vpc, request.key), *reader.query(broken_subnets, request.key)}
         if names and request.key == options(reader).cluster_router:

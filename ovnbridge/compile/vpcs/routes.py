@@ -1,4 +1,4 @@
-"""Static routes and routing policies of a VPC's router, with their validation (spec A.2, D.5, F.2).
+"""Static routes and routing policies of a VPC's router, with their validation.
 
 Both are what the user says plus what the VPC itself needs: the default VPC's way to the nodes, a custom VPC's routes by
 source. Policies of subnets and nodes are other units'.
@@ -100,7 +100,7 @@ def faults(vpc: Vpc) -> Iterator[Fault]:
 
 
 def _hops(route: PolicyRoute) -> tuple[str, ...]:
-    """Next hops of a policy; those of other actions than reroute are ignored (spec F.2)."""
+    """Next hops of a policy; those of other actions than reroute are ignored."""
     return tuple(hop.strip() for hop in route.next_hop_ip.split(",")) if route.action == "reroute" else ()
 
 
@@ -138,7 +138,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
 
 
 def _default_routes(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[tuple[str, str, str, str]]:
-    """The default VPC's default routes, in every route table that its routes mention (spec D.5)."""
+    """The default VPC's default routes, in every route table that its routes mention."""
     join = reader.query(subnet_view, opts.node_switch)
     tables = dict.fromkeys(["", *(route.route_table for route in vpc.spec.static_routes)])
     for gateway in join.gateway.split(",") if join is not None else ():
@@ -147,11 +147,11 @@ def _default_routes(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[tuple[s
 
 
 def _source_routes(opts: Options, subnets: list[SubnetView]) -> Iterator[tuple[str, str, str, str]]:
-    """A custom VPC's routes by source: every subnet's in its own table, and in the main one (spec D.2.4, D.5). One that
+    """A custom VPC's routes by source: every subnet's in its own table, and in the main one. One that
     the user gives for the same prefix stands alone: half of the packets would end at the gateway otherwise.
 
     Kube-OVN's OVN prefers all routes by destination to them. The original goes by the length of the prefix, so that a
-    subnet's route by source hides a default route, and subnets with a shorter prefix (spec H.5): there `_last_resorts`
+    subnet's route by source hides a default route, and subnets with a shorter prefix: there `_last_resorts`
     are right.
     """
     for subnet in subnets if opts.vpc_source_routes else ():

@@ -1,4 +1,4 @@
-"""Namespace → its subnets, and the annotations that say so (spec B.5)."""
+"""Namespace → its subnets, and the annotations that say so."""
 
 from __future__ import annotations
 

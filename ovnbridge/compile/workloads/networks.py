@@ -1,4 +1,4 @@
-"""Which networks a pod is attached to: its primary one, and those of `k8s.v1.cni.cncf.io/networks` (spec B.0)."""
+"""Which networks a pod is attached to: its primary one, and those of `k8s.v1.cni.cncf.io/networks`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _WRITTEN: Final = (
     *("allocated", "ip_address", "mac_address", "cidr", "gateway", "logical_switch", "logical_router"),
     *("pod_nic_type", "vlan_id", "provider_network", "virtualmachine", "routed", "connected_cidr"),
 )
-"""Suffixes of the annotations that are written to pods (spec B.2), some of which users may have written before."""
+"""Suffixes of the annotations that are written to pods, some of which users may have written before."""
 
 
 class Net(msgspec.Struct, frozen=True):
@@ -224,14 +224,14 @@ def _written(provider: str) -> frozenset[str]:
 
 
 def wishes(notes: Mapping[str, str], provider: str) -> dict[str, str]:
-    """The annotations about one network that only users write, by suffix (spec B.1). Most pods have none: whoever asks
+    """The annotations about one network that only users write, by suffix. Most pods have none: whoever asks
     for one of them then looks into an empty dict."""
     written, prefix = _written(provider), annotation("", provider)
     return {key[len(prefix) :]: notes[key] for key in notes if key not in written and key.startswith(prefix)}
 
 
 def detached(notes: Mapping[str, str], nets: Iterable[Net]) -> dict[str, None]:
-    """Annotations of networks that the pod is not attached to any more, to be removed (spec B.2)."""
+    """Annotations of networks that the pod is not attached to any more, to be removed."""
     if annotated_providers("allocated", notes) in ((), (OVN_PROVIDER,)):  # as nearly all
         return {}
     present = {OVN_PROVIDER, *(net.provider for net in nets)}

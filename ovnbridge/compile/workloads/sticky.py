@@ -1,4 +1,4 @@
-"""Workloads whose pods keep their addresses: StatefulSets and virtual machines (spec C.9).
+"""Workloads whose pods keep their addresses: StatefulSets and virtual machines.
 
 A lease that says a `podType` may outlive its pod. What keeps it is a claim of its own, beside the pod's, for as long as
 the rules below hold; the port stays as well, without its groups. When neither is left, the lease ends like any other.
@@ -38,7 +38,7 @@ _ORDINAL: Final = re.compile(r"(.+)-(\d+)")
 
 
 def alive(pod: Pod) -> bool:
-    """Whether a pod still needs its network (spec C.9, "Alive test"). One that is lost with its node is not in the
+    """Whether a pod still needs its network. One that is lost with its node is not in the
     World any more (`reactor/overdue.py`)."""
     if pod.status.phase == "Succeeded":
         return pod.spec.restart_policy == "Always"
@@ -145,7 +145,7 @@ def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
         return
     spec, pods = lease.spec, _pods(reader, lease)
     if pods and not any(_attached(reader, pod, _provider(owner, lease)) for pod in pods):
-        return  # unplugged (spec B.2): neither the pod nor the next one has this network
+        return  # unplugged: neither the pod nor the next one has this network
     yield Claim(
         owner,
         AddressRequest(

@@ -1,4 +1,4 @@
-"""Vip → an address without a pod, its port, and the pods that may use it (spec A.6, C.8, D.13)."""
+"""Vip → an address without a pod, its port, and the pods that may use it."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ def _paired_pods(reader: Reader, name: str, vip: Vip) -> list[str]:
 
 
 def _fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault | None:
-    """What is wrong with a Vip (spec F.5)."""
+    """What is wrong with a Vip."""
     spec = vip.spec
     if lease is not None:
         for field, given, held in (
@@ -175,7 +175,7 @@ def _request(reader: Reader, name: str, vip: Vip, subnet: str, lease: Lease | No
 
 
 def _router_mac(reader: Reader, vip: Vip, subnet: str) -> str:
-    """The MAC that a load balancer's address answers with: the router port's (spec D.13). "" for other types."""
+    """The MAC that a load balancer's address answers with: the router port's. "" for other types."""
     view = reader.query(subnet_view, subnet)
     if vip.spec.type != SWITCH_LB or view is None:
         return ""
@@ -317,7 +317,7 @@ def _ports(reader: Reader, pod: Pod, own: str, subnet: str) -> Iterator[str]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """The deletion of a Vip waits for its pods. A new Vip needs a subnet and free addresses (spec F.5)."""
+    """The deletion of a Vip waits for its pods. A new Vip needs a subnet and free addresses."""
     if request.operation == DELETE:
         if users := reader.by("admission-pod-vip", request.key):
             yield Caution("", deletion.in_use(f"vip {request.key}", "pod", users))
@@ -338,7 +338,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
 
 
 def _by_any_use(pod: Pod) -> Iterable[str]:
-    """Vips that a pod names: `aaps` and `vip`, which are names in its own namespace's view (spec B.1)."""
+    """Vips that a pod names: `aaps` and `vip`, which are names in its own namespace's view."""
     names = ",".join(pod.metadata.annotation(annotation(name)) for name in ("aaps", "vip"))
     return {name.strip() for name in names.split(",") if name.strip()}
 

@@ -1,6 +1,6 @@
-"""What the API server checks of a Subnet: spec F.1, as far as one object by itself and the cost of a rule allow.
+"""What the API server checks of a Subnet: the rules that need no other object and fit the cost limit of CEL.
 
-The controller checks all of F.1 (`compile/subnets/spec.py`), also of objects that were stored before. Left to it are
+The controller checks all rules (`compile/subnets/spec.py`), also of objects that were stored before. Left to it are
 the broadcast address, that vips are in cidrBlock, and what the lists in natOutgoingPolicyRules hold: a rule about them
 would cost more than the API server admits.
 """

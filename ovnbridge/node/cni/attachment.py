@@ -2,7 +2,7 @@
 
 Called by `cni/service` each time the pod, a subnet or the node changes while a request waits. The answer is an
 `Attachment` (everything is known), `Pending` (the controller has not decided yet), or a `CniError` (it never will be).
-Spec: node A4. Two rules differ from Kube-OVN's: a pod of another uid than the runtime's is not the pod that is asked
+Two rules differ from Kube-OVN's: a pod of another uid than the runtime's is not the pod that is asked
 for, and address and gateway families are matched instead of counted.
 """
 
@@ -149,7 +149,7 @@ def _in_subnet(
     provider_network: str,
     check: bool,
 ) -> Attachment | Pending:
-    """What the subnet adds: gateway check, MTU, tunnel address, underlay (spec A4.6)."""
+    """What the subnet adds: gateway check, MTU, tunnel address, underlay."""
     spec = subnet.spec
     underlay = bool(spec.vlan) and not spec.logical_gateway
     interconnection: tuple[str, ...] = ()
@@ -177,7 +177,7 @@ def _in_subnet(
 
 
 def connected_routes(attachment: Attachment) -> tuple[Route, ...]:
-    """All routes of the interface as the CNI result lists them: connected, default, extra (spec A6)."""
+    """All routes of the interface as the CNI result lists them: connected, default, extra."""
     if not attachment.ovn:
         return attachment.routes
     connected = tuple(Route(dst=str(ipaddress.ip_network(a.cidr, strict=False))) for a in attachment.addresses)
@@ -186,7 +186,7 @@ def connected_routes(attachment: Attachment) -> tuple[Route, ...]:
 
 
 def _provider_subnet(request: Request, subnets: Mapping[str, Subnet]) -> Subnet | None:
-    """Any subnet of the provider; spec A4.1."""
+    """Any subnet of the provider."""
     if request.provider == OVN_PROVIDER:
         return None
     bare = request.provider.removesuffix(f".{request.interface}")

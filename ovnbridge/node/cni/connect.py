@@ -1,7 +1,7 @@
 """Connects a pod's interface: creates the veth pair and the OVS port, then waits for `ovn-installed` and the gateway.
 
 Called by `service` for ADD. The link is configured in a worker thread while the port travels through OVS to
-ovn-controller; ADD goes on when both are done. On any failure what was made here is removed again. Spec: node A5, A6.
+ovn-controller; ADD goes on when both are done. On any failure what was made here is removed again.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Subscribed to `cluster` while a request waits; asks `attachment.decide` again whenever the pod, a subnet or the node
 changes, and the ledger whether it is so: with the controller away, whoever may create pods could write any address to
-them in advance. Explains in the error what was missing when time is up. Spec: node A4.2, A4.3.
+them in advance. Explains in the error what was missing when time is up.
 """
 
 from __future__ import annotations

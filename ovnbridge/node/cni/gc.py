@@ -1,4 +1,4 @@
-"""Removes interfaces of pods that are gone without a DEL: the runtime forgot, or the node was down (spec B5).
+"""Removes interfaces of pods that are gone without a DEL: the runtime forgot, or the node was down.
 
 Woken by changes of `cluster` and `ovs`. An interface is removed when nobody has owned it for a while, so that a pod
 which the API server has just not told us about is safe.

@@ -1,4 +1,4 @@
-"""Puts the CNI plug-in and its configuration where the container runtime looks for them (spec A1). Blocking.
+"""Puts the CNI plug-in and its configuration where the container runtime looks for them. Blocking.
 
 Everything appears in one step: a temporary file beside the target, then a rename.
 """

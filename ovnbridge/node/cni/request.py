@@ -51,7 +51,7 @@ class CniError(Exception):
         self.message = message
         self.details = details
         self.stage = stage
-        """Where it failed, for the pod's event (spec A4.9)."""
+        """Where it failed, for the pod's event."""
 
 
 class Dns(msgspec.Struct, frozen=True):
@@ -224,7 +224,7 @@ def from_shim(headers: Mapping[str, str], body: bytes) -> Request:
 
 
 def from_legacy(command: str, body: bytes) -> Request:
-    """A request of Kube-OVN's own plug-in (spec A3), which stays on hosts during a take-over. Raises CniError."""
+    """A request of Kube-OVN's own plug-in, which stays on hosts during a take-over. Raises CniError."""
     wire = _decode(_decode_legacy, body, "request")
     return _checked(
         Request(

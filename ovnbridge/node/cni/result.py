@@ -81,7 +81,7 @@ def chained(reply: dict[str, Any], previous: PreviousResult | None) -> dict[str,
 
 
 def to_legacy(result: Result) -> dict[str, Any]:
-    """The reply that Kube-OVN's plug-in understands (spec A3)."""
+    """The reply that Kube-OVN's plug-in understands."""
     addresses = []
     for address in result.addresses:
         entry = {"protocol": f"IPv{address.version}", "ip": address.ip, "cidr": address.cidr}

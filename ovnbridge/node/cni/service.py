@@ -2,7 +2,7 @@
 
 Fed by `server`. Everything that takes time is an event: the pod's annotations arrive in `cluster`, `ovn-installed`
 appears in `ovs`, the gateway's reply wakes `probe`. One request at a time for a sandbox's interface; a DEL
-interrupts the ADD before it. An ADD that fails leaves nothing behind. Spec: node A4-A7.
+interrupts the ADD before it. An ADD that fails leaves nothing behind.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`externalEgressGateway`: pods leave through a next hop outside, with their own addresses (spec B6).
+"""`externalEgressGateway`: pods leave through a next hop outside, with their own addresses.
 
 Packets from the subnet look into a route table of its own, whose default route leads to that next hop. Only gateway
 nodes of a centralized subnet, or the nodes of a distributed one's pods, get to see such packets.

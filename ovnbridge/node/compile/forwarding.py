@@ -52,7 +52,7 @@ def _forwarding(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _sysctls(reader: Reader, _: str) -> Iterator[Item]:
-    """The node forwards the families of its own addresses (spec node A1).
+    """The node forwards the families of its own addresses.
 
     On a hardened host each `sysctl --system` turns that off, and no pod would reach the outside any more.
     """

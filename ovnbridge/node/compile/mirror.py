@@ -1,4 +1,4 @@
-"""Copies of what pods send and receive, for whoever listens on the node's mirror interface (spec B12), or elsewhere.
+"""Copies of what pods send and receive, for whoever listens on the node's mirror interface, or elsewhere.
 
 Pods ask for it by an annotation, at any time; a flag of the agent asks for all of them. The annotation may name a
 machine that gets the copies through a tunnel, with the number that it knows them by: `gre://192.0.2.9/7`,

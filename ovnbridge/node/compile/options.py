@@ -21,7 +21,7 @@ TUNNEL_ENDS: Final = "TunnelEnd"
 
 
 class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """Flags that decide about rules of the kernel (spec B1)."""
+    """Flags that decide about rules of the kernel."""
 
     node_name: str = ""
     cluster_router: str = "ovn-cluster"

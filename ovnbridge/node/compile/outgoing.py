@@ -1,4 +1,4 @@
-"""Which address pods have outside: `natOutgoing`, its exceptions, and gateway nodes' own addresses (spec B7, B15).
+"""Which address pods have outside: `natOutgoing`, its exceptions, and gateway nodes' own addresses.
 
 What OVN hands to this node's `ovn0` is to leave here. Traffic between pods and to nodes stays in OVN and is not seen,
 but for connections that a Service's rules on this node have redirected: their answers must come back to this node.

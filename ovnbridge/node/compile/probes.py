@@ -1,4 +1,4 @@
-"""Kubelets' probes of pods in custom VPCs, which a node does not reach (spec B9, flag `--enable-tproxy`).
+"""Kubelets' probes of pods in custom VPCs, which a node does not reach (`--enable-tproxy`).
 
 What this node sends to such a pod's probe ports is led to `node/probes/relay.py`, which goes on from inside the pod's
 network namespace. That one has said yes before the pod has: to a probe that only asks whether a port is open, a closed

@@ -1,4 +1,4 @@
-"""ProviderNetwork, Vlan and this Node → the physical interfaces that join provider bridges (spec B10).
+"""ProviderNetwork, Vlan and this Node → the physical interfaces that join provider bridges.
 
 `node/provider/bridges.py` brings each network's bridge into use in steps, since the host's own traffic may pass there.
 How far it has got it says with a `ProviderBridge`, of which the rows are made here.
@@ -163,7 +163,7 @@ def _patch_port(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any
 
 def _router_mac(reader: Reader, name: str) -> Iterator[Item]:
     """The router of `u2oInterconnection` speaks from every node with one MAC address. A bridge that has learned it from
-    the wire would drop what the wire sends to the router here (spec B13)."""
+    the wire would drop what the wire sends to the router here."""
     subnet = reader.get(Subnet, name)
     if subnet is None or not subnet.spec.u2o_interconnection:
         return

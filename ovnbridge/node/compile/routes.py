@@ -1,4 +1,4 @@
-"""Routes over `ovn0`: how this node reaches the pods of the default VPC (spec B6)."""
+"""Routes over `ovn0`: how this node reaches the pods of the default VPC."""
 
 from __future__ import annotations
 

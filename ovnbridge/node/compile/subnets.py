@@ -1,4 +1,4 @@
-"""Queries about the default VPC's subnets, whose traffic leaves through nodes (spec B7, B8)."""
+"""Queries about the default VPC's subnets, whose traffic leaves through nodes."""
 
 from __future__ import annotations
 

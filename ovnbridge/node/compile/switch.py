@@ -1,4 +1,4 @@
-"""The local Open vSwitch and its links: the integration bridge, tunnels, `ovn0` and pods' ports (spec A5, B3-B5).
+"""The local Open vSwitch and its links: the integration bridge, tunnels, `ovn0` and pods' ports.
 
 `node/host.py` says in the World where tunnels end, `node/dataplane/ports.py` which ports CNI requests have made.
 """
@@ -45,7 +45,7 @@ class PodPort(msgspec.Struct, frozen=True):
     """The port of a pod's interface, under the name of its host end."""
 
     ids: Mapping[str, str]
-    """Our entries of the interface's external_ids (spec A5.3)."""
+    """Our entries of the interface's external_ids."""
     limits: str | None = None
     """What `shaping` has set, as it is noted. None: it has not looked yet, and what Kube-OVN set is in force."""
 
@@ -64,7 +64,7 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:
-    """It makes checksums in software where devices get them wrong (spec B2, B5)."""
+    """It makes checksums in software where devices get them wrong."""
     given = options(reader)
     if name := _TUNNEL_LINKS.get(given.network_type):
         yield link(name, tx_checksum=False) if given.network_type == "geneve" or given.vxlan_tx_off else link(name)

@@ -1,4 +1,4 @@
-"""Static entries in the forwarding databases of provider networks' bridges (spec B13).
+"""Static entries in the forwarding databases of provider networks' bridges.
 
 Fed by `keeper` with `StaticMac` rows. Entries that lead to OVN's patch ports are ours. vswitchd keeps them in memory
 and tells nobody when it has lost them, so `machine` looks every few seconds.

@@ -1,4 +1,4 @@
-"""Metrics of what each subnet exchanges with the outside through this node (spec E2).
+"""Metrics of what each subnet exchanges with the outside through this node.
 
 nftables counts: the elements of the sets `leaving` and `arriving` have counters, read when a page is asked for.
 """

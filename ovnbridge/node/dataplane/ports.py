@@ -47,7 +47,7 @@ class PodPorts:
         return {name: port for name in names if (port := self._world.get(TABLE, name))}
 
     async def add(self, name: str, ids: Mapping[str, str]) -> None:
-        """The interface is a port, and no other has its iface-id (spec A5). Raises SwitchError."""
+        """The interface is a port, and no other has its iface-id. Raises SwitchError."""
         for other in list(self._world.keys(TABLE)):
             theirs = self._world.get(TABLE, other)
             if other != name and theirs is not None and theirs.ids.get("iface-id") == ids["iface-id"]:

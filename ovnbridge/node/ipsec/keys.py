@@ -1,4 +1,4 @@
-"""This node's IPsec key and certificate, and the CAs that it trusts (spec B16).
+"""This node's IPsec key and certificate, and the CAs that it trusts.
 
 The certificate is asked for when there is none, after half of its life, and when the authority has changed. A change
 costs no connection: a node trusts both authorities for some minutes before it asks the new one for a certificate, so

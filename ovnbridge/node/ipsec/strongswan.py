@@ -1,4 +1,4 @@
-"""Encrypts what this node sends to others through tunnels (spec B16).
+"""Encrypts what this node sends to others through tunnels.
 
 ovn-controller names the other end in a tunnel's row when NB says that tunnels are encrypted. For each of them
 strongSwan, which runs in a pod of its own, is told of a connection, and of the keys (`tunnel_keys.py`). Unlike

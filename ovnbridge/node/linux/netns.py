@@ -68,7 +68,7 @@ def entered(path: str) -> Iterator[int]:
 
 
 def allow_ipv6() -> None:
-    """Let IPv6 addresses be set on new links, and no router change them (spec A2). A read-only /proc is left alone."""
+    """Let IPv6 addresses be set on new links, and no router change them. A read-only /proc is left alone."""
     for scope in ("all", "default"):
         for name, wanted in _SYSCTLS:
             path = f"/proc/sys/net/ipv6/conf/{scope}/{name}"

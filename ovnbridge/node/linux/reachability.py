@@ -1,7 +1,7 @@
 """Data path checks: gateway reachability and duplicate address detection. The first answer ends a check.
 
 Used by `cni/service` for pods (neighbour resolution inside the sandbox, which also warms the pod's neighbour cache) and
-by `host` for `ovn0` (ICMP echo). Spec: node A6, B4.
+by `host` for `ovn0` (ICMP echo).
 """
 
 from __future__ import annotations
@@ -221,7 +221,7 @@ def _address_socket(path: str) -> Netlink:
 
 
 async def duplicate_addresses(kernel: Kernel, path: str, index: int) -> list[str]:
-    """IPv6 addresses of a link that duplicate address detection refused, once it is done; at most 5 s (spec A6)."""
+    """IPv6 addresses of a link that duplicate address detection refused, once it is done; at most 5 s."""
     sock = await kernel.run(_address_socket, path)
     deadline = asyncio.get_running_loop().time() + _DETECTION_SECONDS
     with sock:

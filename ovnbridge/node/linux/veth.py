@@ -104,7 +104,7 @@ def _configure(inside: Netlink, wanted: Interface, link: HostLink, *, fresh: boo
             requests.append(netlink.change_link(link.index, mtu=wanted.mtu))
         present = set(read_addresses(inside, link.index))
         requests += [netlink.delete_address(link.index, address) for address in sorted(present - set(wanted.addresses))]
-    if link.alias != wanted.alias or not link.up:  # fast-path modules know our links by the alias (spec A6)
+    if link.alias != wanted.alias or not link.up:  # fast-path modules know our links by the alias
         requests.append(netlink.change_link(link.index, up=True, ifalias=wanted.alias))
     for address in wanted.addresses:
         if address not in present:
@@ -120,7 +120,7 @@ def _configure(inside: Netlink, wanted: Interface, link: HostLink, *, fresh: boo
 
 
 def _add_routes(inside: Netlink, wanted: Interface, index: int) -> None:
-    """Further routes one by one: a bad one must not take the others with it (spec A6)."""
+    """Further routes one by one: a bad one must not take the others with it."""
     requests = []
     for route in wanted.routes:
         destination = route.dst or _default(route.gw)
@@ -178,7 +178,7 @@ def problems(wanted: Interface, path: str) -> list[str]:
 
 
 def drop_default_routes(path: str, families: Iterable[int]) -> None:
-    """Remove default routes, so that another plug-in can set its own (spec A4.7)."""
+    """Remove default routes, so that another plug-in can set its own."""
     with netns.entered(path), Netlink() as inside:
         for family in families:
             for message in inside.dump(netlink.get_routes(family), reply=RTM_NEWROUTE):

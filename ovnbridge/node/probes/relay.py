@@ -1,4 +1,4 @@
-"""Takes kubelets' probes into custom VPCs from the node to their pods (spec B9).
+"""Takes kubelets' probes into custom VPCs from the node to their pods.
 
 The rules of `node/compile/probes.py` lead them to a socket on the loopback interface. What arrives there is connected
 to the pod's own address from inside the pod's network namespace: no network is between them, so none must be routed,

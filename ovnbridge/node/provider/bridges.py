@@ -3,7 +3,7 @@
 Woken by Kubernetes (`cluster`), the local Open vSwitch (`ovs`) and the kernel; each time everything is compared, so
 that a run that was killed anywhere is finished by the next one. Each step on the way changes the network's
 `ProviderBridge` in the World, and the node's engine keeps the rows. What a bridge is for stands in its own row, and so
-does what it carries for the host: a userspace datapath loses the bridge's link with each restart. Spec: node B10.
+does what it carries for the host: a userspace datapath loses the bridge's link with each restart.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Parses a pod's rate and netem annotations for one interface (spec node B11). Pure.
+"""Parses a pod's rate and netem annotations for one interface. Pure.
 
 `shaping/pods` asks for it. Values are kept as text under the annotation's short name: so they are noted on the
 interface, and so a value that cannot be read leaves the one of before in force.

@@ -28,7 +28,7 @@ _COLLECTED: Final = "the agent removes it within a minute"
 _REPAIRED: Final = "the agent repairs it at once; when it stays, see its log"
 _RECREATE: Final = "recreate the pod"
 _HOST_END: Final = re.compile(r"[0-9a-f]{4,12}(_.+)?_h")
-"""Names of the host ends of pods' interfaces, made of the container's id (spec node A5)."""
+"""Names of the host ends of pods' interfaces, made of the container's id."""
 _Found = Iterator[Finding]
 
 

@@ -49,7 +49,7 @@ def primary(facts: Facts) -> Iterator[tuple[str, Pod]]:
 
 
 def lease_name(facts: Facts, pod: Pod) -> str:
-    """A pod's lease and port; those of a virtual machine bear the machine's name (spec C.9)."""
+    """A pod's lease and port; those of a virtual machine bear the machine's name."""
     machine = virtual_machine(pod) if facts.options.keep_vm_ip else ""
     return port_name(machine or pod.metadata.name, pod.metadata.namespace, default_provider(pod) or OVN_PROVIDER)
 
