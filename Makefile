@@ -22,8 +22,6 @@ PARTS := test-image test-kernel test-emulated test-cluster test-cluster-real tes
 
 .DEFAULT_GOAL := help
 .PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image manifests install-demo bench lock crds annotations clean
-# Where the programs of real nodes are not built, their tests are not chosen.
-REAL_NODES = $(shell test -e "$$(kubernetes/build.sh --print)/e2e.test" || echo "and not real_nodes")
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -62,7 +60,7 @@ demo: system $(VENV)/.installed $(SHIM)
 	@$(BIN)/ovnbridge lab run --nodes 3 examples/first-light.yaml
 
 test: system bytecode $(SHIM)
-	@$(PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes $(REAL_NODES)"
+	@$(PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes and not real_nodes"
 
 # All parts use the image's programs. A part that fails does not stop the others.
 test-full:
