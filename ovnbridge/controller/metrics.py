@@ -39,7 +39,7 @@ async def publish(metrics: Metrics, state: ControllerState) -> None:
     )
     await metrics.family(
         "subnet_ip_assign_info",
-        "Who has an address",
+        "Holder of an address",
         ("subnet_name", "ip", "pod_name"),
         (sample for subnet in subnets for sample in _assigned(state, subnet.metadata.name)),
     )
@@ -101,7 +101,7 @@ def _assigned(state: ControllerState, name: str) -> Iterator[_Sample]:
 
 
 def _holder(state: ControllerState, owner: str) -> str:
-    """Who has an address, as Kube-OVN calls it: a pod with its namespace, everything else by its name."""
+    """Holder of an address, as Kube-OVN calls it: a pod with its namespace, everything else by its name."""
     for kind in (vip_owner(""), eip_owner("")):
         if owner.startswith(kind):
             return owner.removeprefix(kind)

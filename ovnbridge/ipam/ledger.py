@@ -143,7 +143,7 @@ class Ledger:
                 refusals.append(Refusal(NO_SUBNET, f"subnet {name} does not exist or is not valid"))
                 continue
             if found[1].closing and request.mode in (Mode.TAKE, Mode.GRANT):
-                refusals.append(Refusal(NO_SUBNET, f"subnet {name} is being deleted and takes nobody new"))
+                refusals.append(Refusal(NO_SUBNET, f"subnet {name} is being deleted and allocates no new address"))
                 continue
             for group in request.addresses or ("",):
                 decision = self._try(found, owner, request, group, pool)

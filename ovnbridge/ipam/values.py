@@ -78,7 +78,7 @@ class Refusal(msgspec.Struct, frozen=True, gc=False):
 class SubnetFacts(msgspec.Struct, frozen=True, gc=False):
     """What the ledger must know about a subnet; `cidr_block` is empty for MAC-only subnets.
 
-    `closing`: it is being deleted. Who has an address of it keeps it, and nobody new gets one.
+    `closing`: it is being deleted. Holder of an address of it keeps it, and nobody new gets one.
     """
 
     name: str

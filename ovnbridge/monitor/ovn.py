@@ -192,7 +192,7 @@ class OvnMonitor:
         figures = {db: status.figures() for db, status in clusters.items()}
         for name in ClusterStatus(fields={}, servers="").figures():
             of_all = [((self._node, db, *clusters[db].ids), found[name]) for db, found in figures.items()]
-            await metrics.family(f"kube_ovn_{name}", "As cluster/status says", who, of_all)
+            await metrics.family(f"kube_ovn_{name}", "As cluster/status reports", who, of_all)
 
     # -- what is in the databases --------------------------------------------------------------------------------------
 

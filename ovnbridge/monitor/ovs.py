@@ -132,7 +132,7 @@ class SwitchMonitor:
         await metrics.family("kube_ovn_dp_if_total", "Ports of a datapath", ("hostname", "datapath"), totals)
         for name in _DATAPATH_FIGURES:
             samples = [((host, d.name), d.figures[name]) for d in found]
-            await metrics.family(f"kube_ovn_{name}", "As dpctl/show says", ("hostname", "datapath"), samples)
+            await metrics.family(f"kube_ovn_{name}", "As dpctl/show reports", ("hostname", "datapath"), samples)
 
     async def _interfaces(self, metrics: Metrics) -> None:
         try:

@@ -121,7 +121,7 @@ class HealthServer:
         status = await self._guard(request.headers.get("Authorization", ""), request.path, verb)
         if status != 200:
             why = {401: "a bearer token is needed", 403: f"the token's owner may not {verb} {request.path}"}
-            raise _Refused(status, why.get(status, "the API server cannot be asked who this is"))
+            raise _Refused(status, why.get(status, "cannot verify the token with the API server"))
 
     async def _metrics(self, request: web.Request) -> web.Response:
         await self._admit(request, "get")

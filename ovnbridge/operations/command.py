@@ -73,7 +73,9 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         help="one screen: what runs, what does not and why, addresses left; exit status 2 for trouble",
     )
     _add_inputs(seen)
-    seen.add_argument("--wait", type=float, default=0, metavar="SECONDS", help="look again until all is well")
+    seen.add_argument(
+        "--wait", type=float, default=0, metavar="SECONDS", help="repeat the check until it finds no problem"
+    )
     seen.add_argument("-n", "--namespace", default="kube-system", help="where ovnbridge is installed")
     doctor.add_agent_port(seen)
     seen.set_defaults(run=_runner(_status))

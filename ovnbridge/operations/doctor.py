@@ -75,10 +75,10 @@ def add_command(
     )
     add_inputs(parser)
     parser.add_argument("--node", nargs="?", const=socket.gethostname().lower(), default="", metavar="NAME",
-                        help="look at this machine too, which is the node NAME (its host name by default)")  # fmt: skip
+                        help="also check this host, which is the node NAME (default: its host name)")  # fmt: skip
     parser.add_argument("--ovs", default="unix:/run/openvswitch/db.sock", help="database of the local Open vSwitch")
     add_agent_port(parser)
-    parser.add_argument("--fix", action="store_true", help="ask the controller that leads to compare everything")
+    parser.add_argument("--fix", action="store_true", help="make the leading controller run its self-check")
     parser.add_argument("--controller", default="", metavar="URL", help="where that is; found by its lease when absent")
 
     async def run(values: argparse.Namespace) -> Result[Any]:

@@ -63,7 +63,7 @@ def add_command(
     """Add `sysdump`."""
     parser = subparsers.add_parser(
         "sysdump",
-        help="one archive for somebody who helps: objects without secrets, databases, logs, status",
+        help="write an archive for a bug report: objects without secrets, databases, logs, status",
         description=FLAGS_TOO,
     )
     parser.add_argument(
@@ -148,7 +148,7 @@ class _Collector:
 
     async def _database(self, name: str, remotes: Sequence[str], file: str) -> None:
         if not remotes:
-            raise InputError("nothing says where it is: give --nb and --sb")
+            raise InputError("its address is unknown: give --nb and --sb")
         remote = ",".join(remotes)
         files = self._sources.tls.arguments(remote)
         program = ("ovsdb-client", f"--timeout={_SECONDS:g}", "--no-leader-only", *files, "backup", remote, name)

@@ -342,11 +342,11 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser])
     parser.add_argument(
         "--keep-pods",
         action="store_true",
-        help="only end who runs the network; pods and addresses stay, for Kube-OVN or ovnbridge to come next",
+        help="remove only the network's components; pods keep their addresses for the next installation",
     )
     parser.add_argument("--namespace", default="kube-system")
     parser.add_argument("--kubeconfig", default="")
-    parser.add_argument("--node", action="store_true", help="clean the machine that this runs on, and nothing else")
+    parser.add_argument("--node", action="store_true", help="clean only the host that this command runs on")
     parser.add_argument("--cni-conf-dir", type=Path, default=Path("/etc/cni/net.d"))
     parser.add_argument("--cni-bin-dir", type=Path, default=Path("/opt/cni/bin"))
     add_option(parser)
@@ -377,7 +377,7 @@ def _run(values: argparse.Namespace) -> int:
         done, message = True, ""
     elif not values.yes:
         what = "no pod can start until it is installed again" if values.keep_pods else "with all subnets and addresses"
-        done, message = False, f"This takes the network off the cluster, {what}. Say --yes to do it."
+        done, message = False, f"This takes the network off the cluster, {what}. Add --yes to do it."
     else:
         done, message = asyncio.run(_uninstall(values, tell))
     result = Result(Outcome(done, steps, message), lambda outcome: outcome.message.splitlines(), 0 if done else FAILED)

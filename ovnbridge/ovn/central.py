@@ -121,7 +121,7 @@ class DatabaseServer:
                 leader = raft.leader(others)
                 over = bool(leader) and presence.listed(database, leader, self._own, status.own) is False
             if over:
-                say(f"{database.name}: {status.state}, but not of the cluster that the others have; joining anew")
+                say(f"{database.name}: {status.state}, but not of the cluster that the others have; joining again")
                 store.put_aside(database.file, "outside")
             return over
         if not last_with_data(status, others, self._members, self._own):

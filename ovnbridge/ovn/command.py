@@ -44,7 +44,9 @@ def _fill(parser: argparse.ArgumentParser) -> None:
         return part
 
     def add_database(part: argparse.ArgumentParser) -> None:
-        part.add_argument("database", choices=sorted(DATABASES), help="nb: what is wanted; sb: what nodes are told")
+        part.add_argument(
+            "database", choices=sorted(DATABASES), help="nb: the northbound database; sb: the southbound database"
+        )
 
     add_database(add("db", "run a database's server", lambda v: central.DatabaseServer(DATABASES[v.database]).run()))
     add("relay", "let nodes reach the southbound database", lambda _: central.Relay().run())

@@ -148,5 +148,5 @@ def recover(database: Database) -> Result[Recovering]:
     if any(one.connected for one in raft.ask(database, [own_address()])):
         raise ToolError("this member is part of a quorum: the cluster works")
     store.recovery_asked(database).touch()
-    told = "its server starts anew within seconds; see `ovnbridge ovn status`"
+    told = "its server restarts within seconds; see `ovnbridge ovn status`"
     return Result(Recovering(database.name), lambda done: [f"{done.database}: {told}"])

@@ -31,7 +31,7 @@ def figures(database: Database, committer: Committer | None = None) -> Iterator[
         ("transactions", "Transactions sent", stats.transactions),
         ("operations", "Operations in transactions sent", stats.operations),
         ("items", "Rows in transactions sent", stats.items),
-        ("conflicts", "Rows compared again since somebody else had changed them meanwhile", stats.conflicts),
+        ("conflicts", "Rows compared again because another client had changed them", stats.conflicts),
         ("bisects", "Refused transactions that were divided", stats.bisects),
         ("retries", "Transactions repeated: outcome unknown, or trouble of the server", stats.retries),
         ("bad_rows", "Refusals of single rows", stats.bad_rows),

@@ -155,7 +155,7 @@ class Controller:
                 await elector.run(lambda leadership: self._lead(leadership, cache))
             except* Deposed as refused:
                 raise LeadershipLost(f"NB has a newer leader: {refused.exceptions[0]}") from refused
-            raise LeadershipLost("the leader lease is lost; starting anew is the simplest correct way on")
+            raise LeadershipLost("the leader lease is lost; exiting so that the process restarts")
 
     def _elector(self, connection: Connection) -> Elector:
         settings = self._settings
@@ -282,7 +282,7 @@ class Controller:
         for database in self._databases():
             yield from database_figures(database, self._committers.get(database.name))
             for table in database.rows:
-                doc, count = "Rows that somebody else had changed, put right", self.state.reactor.repaired[table]
+                doc, count = "Rows repaired after another client changed them", self.state.reactor.repaired[table]
                 yield Figure("ovnbridge_drift_repaired_total", doc, count, {"table": table}, total=True)
 
     def _not_ready(self) -> str | None:

@@ -21,9 +21,9 @@ _NORTH, _SOUTH = "OVN_Northbound", "OVN_Southbound"
 FLAGS: Final = (
     Flag("enable-metrics", True, "serve /metrics", boolean),
     Flag("metrics-port", 10661, "port of /metrics, /livez and /readyz", int),
-    Flag("node-name", "", "this machine", env="NODE_NAME"),
+    Flag("node-name", "", "name of this node", env="NODE_NAME"),
     Flag("ovs.timeout", 2, "accepted, without effect", int),
-    Flag("ovs.poll-interval", 30, "least seconds between two looks at OVN", int),
+    Flag("ovs.poll-interval", 30, "minimum seconds between two polls of OVN", int),
     Flag("ovn-nb-addr", "", "OVN NB; $OVN_NB_ADDR, else the addresses of Kube-OVN's pods", env="OVN_NB_ADDR"),
     Flag("ovn-sb-addr", "", "OVN SB, likewise", env="OVN_SB_ADDR"),
     *TLS_FLAGS,

@@ -72,7 +72,7 @@ def _members_at_start() -> tuple[str, ...]:
     try:
         return members_at_start(seconds=_PATIENCE)
     except ToolError as error:
-        raise Unusable(f"who has OVN's databases? {error}") from None
+        raise Unusable(f"cannot discover the members of OVN's databases: {error}") from None
 
 
 async def follow_members(databases: Iterable[Database]) -> None:

@@ -58,7 +58,10 @@ class SelfChecks:
         for kind, number in found.differences.items():
             labels = {"kind": kind}
             self._metrics.count(
-                "ovnbridge_self_check_differences_total", "What was kept wrong, and put right", labels, number
+                "ovnbridge_self_check_differences_total",
+                "Differences that the self-check found and repaired",
+                labels,
+                number,
             )
         for table, number in found.drift.items():
             self._metrics.count(

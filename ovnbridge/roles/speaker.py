@@ -32,7 +32,7 @@ FLAGS: Final = (
     Flag("neighbor-address", (), "IPv4 addresses of neighbours, comma separated", comma_list),
     Flag("neighbor-ipv6-address", (), "IPv6 addresses of neighbours, comma separated", comma_list),
     Flag("router-id", "", "BGP identifier; the first IPv4 address of the speaker when empty"),
-    Flag("node-ips", (), "addresses told as next hop in place of the speaker's own", comma_list, env="NODE_IPS"),
+    Flag("node-ips", (), "next hops to announce in place of the speaker's own addresses", comma_list, env="NODE_IPS"),
     Flag("allowed-source-addresses", (), "addresses from which neighbours may be reached", comma_list),
     Flag("allowed-source-ipv6-addresses", (), "the same for IPv6", comma_list),
     Flag("node-name", "", "this node", env="NODE_NAME"),
@@ -43,7 +43,7 @@ FLAGS: Final = (
     Flag("graceful-restart", False, "neighbours keep the routes while the speaker restarts", boolean),
     Flag("graceful-restart-time", 90.0, "for how long they do, 1s to 4095s", duration),
     Flag("graceful-restart-deferral-time", 360.0, "time until routes are chosen after a restart", duration),
-    Flag("announce-cluster-ip", False, "announce cluster IPs of Services that ask for it", boolean),
+    Flag("announce-cluster-ip", False, "announce the cluster IPs of annotated Services", boolean),
     Flag("passivemode", False, "wait for neighbours on port 179 instead of connecting to them", boolean),
     Flag("ebgp-multihop", 1, "routers between the speaker and its neighbours, 1 to 255", int),
     Flag("extended-nexthop", False, "announce IPv4 and IPv6 routes to every neighbour", boolean),
@@ -53,9 +53,9 @@ FLAGS: Final = (
     Flag("bfd-min-tx", 1000, "interval of sent BFD packets in ms", int),
     Flag("bfd-min-rx", 1000, "interval of received BFD packets in ms", int),
     Flag("bfd-detection-multiplier", 3, "BFD packets missed until a neighbour counts as down", int),
-    Flag("communities", (), "communities of all announced routes, such as 64512:100 (ours)", comma_list),
-    Flag("frr-dir", PROGRAMS, "where FRR's daemons are (ours)"),
-    Flag("grpc-host", "127.0.0.1", "accepted, without effect: the BGP engine is not asked by gRPC"),
+    Flag("communities", (), "communities of all announced routes, such as 64512:100 (ovnbridge only)", comma_list),
+    Flag("frr-dir", PROGRAMS, "directory of FRR's daemons (ovnbridge only)"),
+    Flag("grpc-host", "127.0.0.1", "accepted, without effect: the speaker has no gRPC API"),
     Flag("grpc-port", 50051, "accepted, without effect", int),
     Flag("pprof-port", 10667, "port of /metrics, /livez and /readyz; 0 for none", int),
     Flag("enable-metrics", True, "serve /metrics", boolean),
@@ -159,7 +159,7 @@ class _Role:
             try:
                 await engine.run(announcements.prefixes, hops, changed)
             except (VtyError, OSError) as error:
-                log.warning("bgpd does not work, starting it anew", error=error)
+                log.warning("bgpd failed, restarting it", error=error)
                 await asyncio.sleep(_RETRY_SECONDS)
 
 

@@ -26,7 +26,7 @@ class TermFence(Fence):
     def check(self, rows: Mapping[str, Mapping[str, Any]]) -> None:
         """See `Fence.check`; raises Deposed too when leadership cannot be proven at this moment."""
         if not self._leadership.valid():
-            raise Deposed("the time until which we lead is over")
+            raise Deposed("the leader-election Lease has expired")
         super().check(rows)
 
 
@@ -61,4 +61,4 @@ class TermConnection(Connection):
 
     def _check(self) -> None:
         if not self._leadership.valid():
-            raise ApiError(0, "Deposed", "the time until which we lead is over")
+            raise ApiError(0, "Deposed", "the leader-election Lease has expired")

@@ -346,7 +346,7 @@ def test_the_verdict_on_a_row(tmp_path: Path, capsys: pytest.CaptureFixture[str]
     assert said == {
         "web1.dist": "is missing, and will be added",
         "web2.dist": "is not as it should be, and will be changed",
-        "c2.cent": "nobody wants it: it will go",
+        "c2.cent": "no object needs it: it will be deleted",
         "other.dist": "is foreign: nothing here asks for it, and it is never touched",
         "c1.cent": "is as it should be",
     }

@@ -147,7 +147,7 @@ def test_no_southbound_database(tmp_path: Path, capsys: pytest.CaptureFixture[st
         ("chassis-node1", "is not as it should be, and will be changed", "chassis node1"),
         ("chassis-node2", "is as it should be", "chassis node2"),
         ("chassis-node3", "is missing, and another program's to add", "chassis node3"),
-        ("gone", "nobody wants it: it will go", None),
+        ("gone", "no object needs it: it will be deleted", None),
         ("lonely", "is foreign: nothing here asks for it, and it is never touched", None),
     ],
 )

@@ -108,7 +108,7 @@ def traced(world: tuple[ControllerState, Run], line: str) -> tuple[int, str]:
         ("app/wired 198.18.0.81", 80, "UNANSWERED", "Service app/none has no ready endpoint"),
         ("app/wired 172.31.0.1", 80, "DELIVERED to the physical network", "allowed"),
         ("app/wired 198.51.100.1", 80, "DELIVERED to the physical network", "allowed"),
-        ("app/client 10.16.0.99", 80, "nobody has the address 10.16.0.99", "nobody has the address 10.16.0.99"),
+        ("app/client 10.16.0.99", 80, "no port has the address 10.16.0.99", "no port has the address 10.16.0.99"),
     ],
 )
 def test_both_commands(world: tuple[ControllerState, Run], ends: str, port: int, traces: str, checks: str) -> None:
@@ -127,7 +127,7 @@ def test_both_commands(world: tuple[ControllerState, Run], ends: str, port: int,
         (f"app/open 10.16.0.6 {NOBODY} icmp", "DROPPED in ovn-default: no port has the destination MAC"),
         ("app/client 10.16.0.1", "DELIVERED to the router of vpc ovn-cluster"),
         ("app/client 10.16.0.1 arp", "DELIVERED to OVN, which answers for the router"),
-        ("app/client 10.16.0.99 arp request", "UNANSWERED: nobody has the address 10.16.0.99"),
+        ("app/client 10.16.0.99 arp request", "UNANSWERED: no port has the address 10.16.0.99"),
         (f"app/client 10.16.0.5 {WEB_MAC} arp reply", "DELIVERED to pod app/web"),
         ("node//n-1 100.64.0.1 arp request", "DELIVERED to OVN, which answers for the router"),
         ("app/wired 172.31.0.1 arp request", "DELIVERED to the physical network"),

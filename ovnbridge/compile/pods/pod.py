@@ -198,7 +198,7 @@ def _reservation(reader: Reader, owner: str, lease: IP | None) -> str:
         wrong = reserved(lease)
         return f"the reservation {owner} of {lease.spec.ip_address} is not what is asked for" if wrong else ""
     fault = reservation_fault(reader, owner)
-    return f"IP object {owner} cannot be answered: {fault.message}" if fault else ""
+    return f"cannot allocate the address that IP object {owner} reserves: {fault.message}" if fault else ""
 
 
 def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) -> list[Item]:

@@ -71,7 +71,7 @@ def _dns(reader: Reader, name: str) -> Iterator[Item]:
 def _obstacle(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str:
     """Why there is no server, or ""."""
     if config.get("enable-vpc-dns", "true") != "true" or host_family(config.get("coredns-vip", "")) is None:
-        return f"ConfigMap {CONFIG} must say enable-vpc-dns: true, and an address in coredns-vip"
+        return f"ConfigMap {CONFIG} must contain enable-vpc-dns: true, and an address in coredns-vip"
     missing = [key for key in ("nad-name", "nad-provider") if not config.get(key)]
     if missing:
         return f"ConfigMap {CONFIG} lacks {', '.join(missing)}: through that network the server reaches the API"

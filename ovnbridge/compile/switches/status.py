@@ -107,7 +107,7 @@ def _held(reader: Reader, name: str) -> SubnetProblem | None:
         told = f"more addresses than can be listed here: kubectl get ip,vip -l {LABEL_SUBNET}={label_value(name)}"
     else:
         told = ", ".join(f"{kind} {key}" for kind, index in HOLDERS.items() for key in reader.by(index, name))
-    return _later(DELETING, "", f"the subnet is being deleted, takes nobody new, and waits for {told}")
+    return _later(DELETING, "", f"the subnet is being deleted, allocates no new address, and waits for {told}")
 
 
 def _later(reason: str, field: str, message: str) -> SubnetProblem:

@@ -63,7 +63,7 @@ class TunnelKeys:
                 raise
             return str(error)
         if self._issuer(chassis, self._trust()) is None:
-            raise ToolError(f"the certificate of chassis {chassis} is of an authority that nodes do not trust")
+            raise ToolError(f"the certificate of chassis {chassis} is signed by a CA that the nodes do not trust")
         return ""
 
     def forget(self) -> bool:

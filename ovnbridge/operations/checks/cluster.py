@@ -260,7 +260,7 @@ def databases(facts: Facts) -> Iterator[Finding]:
         members = [s for s in facts.databases if s.name == name and s.clustered and s.reached]
         leaders = [s.remote for s in members if s.leader]
         if len(members) > 1 and len(leaders) != 1:
-            message = f"{len(leaders)} of {len(members)} servers say that they lead"
+            message = f"{len(leaders)} of {len(members)} servers report that they are the leader"
             servers = tuple(f"{name} {s.remote}" for s in members)
             yield Finding("database-leader", "error", servers, message, _status(name))
 

@@ -106,7 +106,7 @@ def chassis(facts: Facts, node: NodeFacts) -> _Found:
     said = known.metadata.annotation(annotation("chassis")) if isinstance(known, Node) else ""
     if own and said and own != said:
         message = f"this machine is chassis {own}, the node's annotation says {said}"
-        action = "this is another machine, or the agent has not told yet"
+        action = "this is another host, or the agent has not annotated the Node yet"
         yield Finding("chassis-differs", "error", (f"Node {node.name}",), message, action)
 
 
@@ -122,7 +122,7 @@ def ports_without_pod(facts: Facts, node: NodeFacts) -> _Found:
             message = f"the network namespace {port.netns} of pod {port.pod} is gone"
             yield Finding("stale-netns", "warning", where, message, _COLLECTED)
         elif port.error:
-            message = f"Open vSwitch says: {port.error}"
+            message = f"Open vSwitch reports: {port.error}"
             yield Finding("ovs-port-error", "error", (*where, f"Pod {port.pod}"), message, _RECREATE)
         elif not port.type and port.name not in node.links:
             message = "the interface is gone, its port is not"

@@ -19,7 +19,7 @@ from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.formatting import key_text
 
 _MOVE: Final = (
-    "recreate all of these pods but one, they get other addresses; delete a Vip or a reservation that nobody uses; "
+    "recreate all of these pods but one, they get other addresses; delete a Vip or an unused reservation; "
     "do not delete the IP of a pod that runs"
 )
 _OF_THE_SUBNET: Final = ("u2o-interconnection.", "mcast-querier.")
@@ -170,7 +170,7 @@ def prefixes_of_before(facts: Facts) -> Iterator[Finding]:
         was = pod_note(pod, CONNECTED_CIDR)
         if was and subnet is not None and was != subnet.spec.cidr_block:
             message = f"the pod runs with {was}, subnet {subnet.metadata.name} has {subnet.spec.cidr_block} now"
-            action = "recreate the pod: until then the first and last address of the old CIDR are given to nobody"
+            action = "recreate the pod: until then the first and last address of the old CIDR are not allocated"
             yield Finding("old-prefix", "warning", (f"Pod {key}", f"Subnet {subnet.metadata.name}"), message, action)
 
 

@@ -161,7 +161,7 @@ class Topology:
         return next((port for port in self._gateways.get(switch, ()) if port.router == vpc), None)
 
     def neighbour(self, switch: str, host: str) -> Port | RouterPort | None:
-        """Who has an address on a switch."""
+        """Holder of an address on a switch."""
         found = next((port for port in self.holders(host) if port.switch == switch), None)
         return found or next((port for port in self._gateways.get(switch, ()) if port.has(host)), None)
 

@@ -157,7 +157,11 @@ def _verdict(state: ControllerState, row: RowKey) -> str:
     if actual is None:
         return "is missing, and will be added" if desired is not None else "waits for the row that it is to be in"
     if any(isinstance(change, Delete) for change in changes):
-        return "is not as it should be, and will be made anew" if desired is not None else "nobody wants it: it will go"
+        return (
+            "differs from the desired row, and will be recreated"
+            if desired is not None
+            else "no object needs it: it will be deleted"
+        )
     if changes:
         return "is not as it should be, and will be changed"
     if desired is not None:

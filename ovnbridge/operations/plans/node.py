@@ -44,7 +44,7 @@ class _Report(msgspec.Struct):
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add `--node`; its value is None without it, and "" without a name."""
     parser.add_argument(
-        "--node", nargs="?", const="", metavar="NAME", help="ask this machine's agent about its kernel and Open vSwitch"
+        "--node", nargs="?", const="", metavar="NAME", help="query this host's agent about its kernel and Open vSwitch"
     )
     parser.add_argument("--agent-port", type=int, default=AGENT_PORT, help="port of the node's agent")
 

@@ -58,13 +58,15 @@ def add_command(
     compiled: State,
 ) -> None:
     """Add `policy check`, `policy matrix` and `policy diff`."""
-    parser = subparsers.add_parser("policy", help="who may talk to whom, and which policy says so")
+    parser = subparsers.add_parser(
+        "policy", help="show which connections the policies allow, and the rule that decides"
+    )
     commands = parser.add_subparsers(dest="policy_command", metavar="COMMAND", required=True)
     one = commands.add_parser("check", help="one connection; exit status 2 when it is denied")
     one.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")
     one.add_argument("target", metavar="TO", help="the same, or a Service or its address")
     one.add_argument("port", metavar="PORT", help="80, http, udp/53 or icmp")
-    one.add_argument("-n", "--namespace", default="", help="of names that have none (default)")
+    one.add_argument("-n", "--namespace", default="", help="namespace for unqualified names (default: default)")
     matrix = commands.add_parser("matrix", help="all pods with one another, at the ports that their containers name")
     change = commands.add_parser(
         "diff", help="connections that would open or close if a manifest were applied, or deleted"
@@ -73,7 +75,7 @@ def add_command(
     change.add_argument("--delete", action="store_true", help="if the manifest's objects were deleted")
     for command in (matrix, change):
         command.add_argument("-n", "--namespace", default="", help="only connections from or to its pods")
-        command.add_argument("--port", default="", help="ask about this port of all pods instead")
+        command.add_argument("--port", default="", help="check this port of all pods instead")
 
     def of(work: Callable[[argparse.Namespace, ControllerState], Result[Any]]) -> Callable[..., int]:
         async def run(values: argparse.Namespace) -> Result[Any]:

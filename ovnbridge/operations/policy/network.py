@@ -184,7 +184,7 @@ class WantedNetwork:
         elif out is not None and out.peer in topology.router_ports:
             yield from self._router(leg, sender, topology.router_ports[out.peer], ttl)
         else:
-            yield _lost(leg, entry, f"nobody has the next hop {host}")
+            yield _lost(leg, entry, f"no port has the next hop {host}")
 
     def _next_hop(self, entry: RouterPort, flow: Flow) -> str:
         """By the longest prefix. Among equal ones a port's network comes first, then a route by destination."""
@@ -203,7 +203,7 @@ class WantedNetwork:
 
 def nobody(host: str, switch: str) -> str:
     """Says that no port has an address."""
-    return f"nobody has the address {host} of subnet {switch}"
+    return f"no port has the address {host} of subnet {switch}"
 
 
 def no_backend(vip: Backend, sender: Port) -> str:

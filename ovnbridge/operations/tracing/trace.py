@@ -185,7 +185,7 @@ class Tracer:
             place = Place("subnet", switch, (f"the router asks the physical network for the MAC address of {host}",))
             return replace(leg, port=self.topology.localnets[switch], places=(*leg.places, place))
         return replace(
-            leg, verdict="unanswered", text=nobody(host, switch) if switch else f"nobody has the address {host}"
+            leg, verdict="unanswered", text=nobody(host, switch) if switch else f"no port has the address {host}"
         )
 
     def _dropped(self, leg: Leg, hop: Hop, steps: Sequence[Step]) -> Leg:
