@@ -28,6 +28,7 @@ _SIG = r"\[sig-network\]"
 _CONFORMANCE = r"\[Conformance\]"
 # What needs a cloud or a protocol that a lab does not have, and what would disturb the tests beside it.
 _NOT_HERE = r"SCTP|LoadBalancer|Ingress|Firewall|\[(Disruptive|Serial|Slow|Feature:.*)\]"
+_KERNEL_ONLY = "session affinity timeout work for service with type clusterIP"  # never ends on the userspace datapath
 _OTHERS = f"{_CONFORMANCE}|{_NOT_HERE}"
 
 
@@ -45,7 +46,7 @@ class Group:
 GROUPS = (
     Group("conformance", f"{_SIG}.*{_CONFORMANCE}", "^$", 900),
     Group("connections", f"{_SIG}.*Granular Checks", _OTHERS, 600),
-    Group("services", f"{_SIG} (Services|DNS|Networking|Endpoint)", f"{_OTHERS}|Granular Checks", 900),
+    Group("services", f"{_SIG} (Services|DNS|Networking|Endpoint)", f"{_OTHERS}|Granular Checks|{_KERNEL_ONLY}", 900),
     Group("network policies", f"{_SIG} Netpol", "SCTP", 900),
 )
 PODS = Group("pods", f"Granular Checks: Pods.*{_CONFORMANCE}", "^$", 300)
