@@ -140,7 +140,7 @@ async def test_reviews_over_https_follow_the_cluster(
                 return [b for w in webhooks if (b := w["clientConfig"].get("caBundle"))]
 
         bundles = await eventually(bundled, "the caBundle is injected")
-        assert len(bundles) == 2
+        assert len(bundles) == 3
         async with http.get(api.url + SECRET) as reply:
             assert bundles == [(await reply.json())["data"]["tls.crt"]] * 2
         trusted = base64.b64decode(bundles[0])

@@ -39,7 +39,7 @@ async def test_no_write_to_kubernetes_after_the_term(method: str) -> None:
     connection = TermConnection(cast(Connection, sent), term(clock, 20))
     assert await connection.request(method, "/x") == b"{}"
     clock.now = 20.0
-    with pytest.raises(ApiError, match="over"):
+    with pytest.raises(ApiError, match="expired"):
         await connection.request(method, "/x")
     assert sent.methods == [method]
     await connection.request("GET", "/x")
@@ -66,7 +66,7 @@ async def test_nothing_is_sent_by_a_process_that_was_paused_in_the_midst_of_a_re
         body = b'{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "late"}}'
         with monkeypatch.context() as patched:
             patched.setattr(place, paused, slowly)
-            with pytest.raises(ApiError, match="over"):
+            with pytest.raises(ApiError, match="expired"):
                 await connection.request("POST", "/api/v1/namespaces", body=body)
             await connection.request("GET", "/api/v1/namespaces")
         assert ("POST", "core/namespaces") not in server.requests

@@ -96,7 +96,7 @@ def test_edits_and_deletion() -> None:
 @pytest.mark.parametrize(
     ("objects", "said"),
     [
-        ((dns(),), "ConfigMap vpc-dns-config must say"),
+        ((dns(),), "ConfigMap vpc-dns-config must contain"),
         ((config(**{"nad-name": ""}), dns()), "lacks nad-name"),
         ((config(), dns(subnet="gone")), "there is no Vpc 'b' with a subnet 'gone'"),
         ((config(), dns("c"), dns()), "VpcDns c serves Vpc b"),
