@@ -142,7 +142,7 @@ async def test_reviews_over_https_follow_the_cluster(
         bundles = await eventually(bundled, "the caBundle is injected")
         assert len(bundles) == 3
         async with http.get(api.url + SECRET) as reply:
-            assert bundles == [(await reply.json())["data"]["tls.crt"]] * 2
+            assert bundles == [(await reply.json())["data"]["tls.crt"]] * 3
         trusted = base64.b64decode(bundles[0])
         code, answer = await post(http, port, trusted, review("CREATE", subnet("a", cidrBlock="10.1.0.0/16")))
         assert (code, answer["response"]["allowed"]) == (200, True)
