@@ -16,7 +16,7 @@ from ovnbridge_lab import Lab
 from tests.support.manifests import pod
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 
 FLOW = Path(__file__).with_name("flow.py")
 TEAM = {"near-1": "node1", "near-2": "node1", "far-1": "node2", "far-2": "node2"}

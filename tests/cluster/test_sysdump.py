@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from cluster_harness import Cluster
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 
 SECRET = "correct-horse-battery"
 WORKLOAD = f"""
