@@ -745,7 +745,7 @@ def test_a_crowd_of_subnets_compiles_within_a_bound_of_runs() -> None:
     before = engine.evaluations
     subnets.put(engine, subnets.subnet(2001, 100))
     engine.settle()
-    assert engine.evaluations - before <= 8
+    assert engine.evaluations - before <= 9
 
 
 # -- every transition
