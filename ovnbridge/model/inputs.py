@@ -46,11 +46,11 @@ _STATIC: Final = (
     " network, needs `ovnbridge.io/external-ips`"
 )
 _BGP: Final = "a namespace with `ovnbridge.io/allow-bgp`"
-_RULE: Final = "nobody: the controller takes the value from the rule"
-_RESTORED: Final = "nobody: the controller restores it"
-_OWN_INTERFACE: Final = "nobody: the controller restores it, and it configures only the pod's own interface"
-_CONFIRMED: Final = "nobody: the node agent compares it with the IP object"
-_RBAC: Final = "whoever may write the status, which the roles `edit` and `admin` may not"
+_RULE: Final = "no user: the controller takes the value from the rule"
+_RESTORED: Final = "no user: the controller restores it"
+_OWN_INTERFACE: Final = "no user: the controller restores it, and it configures only the pod's own interface"
+_CONFIRMED: Final = "no user: the node agent compares it with the IP object"
+_RBAC: Final = "users with RBAC permission for the status; the roles `edit` and `admin` lack it"
 _OURS: Final = "ignored outside the controller's namespace"
 
 
@@ -99,8 +99,8 @@ ANNOTATIONS: Final = (
         (f"{_EACH}dhcp-v6-options", _IN, "DHCPv6 options of the port", _ANYONE),
         (f"{_EACH}pod_nic_type", _RECORD, "Type of the interface. The default is `--pod-nic-type`", _ANYONE),
         (f"{_EACH}activation_strategy", _IN, "[Not supported](unsupported.md)", _ANYONE),
-        (f"{_EACH}allocated", _RECORD, "`true`: the pod has its addresses, which no longer change",
-         "nobody: it has no effect without an IP object"),
+        (f"{_EACH}allocated", _RECORD, "`true`: the pod has its addresses, and they are fixed",
+         "no user: it has no effect without an IP object"),
         (f"{_EACH}cidr", _RECORD, "CIDR of the subnet. A difference shows that the subnet grew", _OWN_INTERFACE),
         (f"{_EACH}connected_cidr", _RECORD, "The CIDR with which the pod started, if the subnet grew since",
          "anyone: automatic allocation skips its first and last address"),

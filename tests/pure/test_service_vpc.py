@@ -130,7 +130,7 @@ def machine() -> Json:
     ],
 )
 def test_an_endpoint_is_found_on_the_network_that_has_its_address(backend: Json, port: str) -> None:
-    """Port names: spec B.0 and C.9. The health check of a rule goes through the same port."""
+    """The health check of a rule goes through the same port."""
     config = json.dumps({"type": "kube-ovn", "provider": "net.app.ovn"})
     meta = {"name": "net", "namespace": "app"}
     network: dict[str, Any] = {"kind": "NetworkAttachmentDefinition", "metadata": meta, "spec": {"config": config}}
