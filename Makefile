@@ -11,7 +11,7 @@ PYTEST := $(BIN)/python -m pytest
 SIDE_BY_SIDE := -n 3 --dist loadfile --no-loadscope-reorder
 LONG := -m "slow or real_kubernetes or real_nodes"
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
-MATRICES := tests/pure tests/oracle
+MATRICES := tests/unit tests/oracle
 OWN_PARTS := $(addprefix tests/,cluster conformance emulated faults install kernel)
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest

@@ -1,7 +1,7 @@
 """Words that features share when they say which rows are theirs (`Feature.owns`) and which are held (`Feature.scopes`).
 
 A row that no feature owns is foreign: nobody touches it, and `plan` reports it. This covers all rows without the vendor
-mark, and those of features that are not built yet (tests/pure/test_takeover.py has one case for each).
+mark, and those of features that are not built yet (tests/unit/operations/plans/test_takeover.py has one case for each).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The table of every annotation and label that ovnbridge reads or writes, and of every field of a namespaced object.
 
-`docs/annotations.md` is generated from it. `tests/pure/test_input_table.py` fails when code uses a key or a field that
+`docs/annotations.md` is generated from it. `test_input_table.py` fails when code uses a key or a field that
 is not here, and when a value marked `OUTPUT` changes what the controller does.
 """
 

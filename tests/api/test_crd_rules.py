@@ -25,7 +25,7 @@ LENIENT = [
     {"type": "vrrp"},
 ]
 CONTROLLERS = [c for c in CASES if c.kind in ("Subnet", "Vpc", "IPPool", "Vip") and c.spec not in LENIENT]
-# Rules of the reference itself that no row is about; they are compared with it word for word (tests/pure/test_crds.py).
+# Rules of Kube-OVN's CRDs that no row covers. tests/unit/model/crd/test_crds.py compares them word for word.
 BEYOND = {
     "Each policy MUST have at least one ipBlocks or subnets",
     "Each namespace selector MUST have at least one matchLabels or matchExpressions",

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
+import signal
 import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -93,3 +95,21 @@ class Cluster:
             for key, count in counts.items()
             if key[0] in {"POST", "PUT", "PATCH", "DELETE"} and "leases" not in key[1]
         }
+
+
+def tell(process: asyncio.subprocess.Process, number: signal.Signals) -> None:
+    """A signal for what nsenter runs; it may have forked."""
+    children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+    for pid in map(int, children or [process.pid]):
+        os.kill(pid, number)
+
+
+async def leading(cluster: Cluster) -> None:
+    """Wait until the controller is ready and leads: only who does has a committer, whose figures are shown."""
+
+    async def leads() -> bool:
+        pages = ("http://127.0.0.1:10660/readyz", "http://127.0.0.1:10660/metrics")
+        done = await cluster.lab.central_exec("curl", "-s", "-f", *pages, check=False)
+        return bool(done.returncode == 0 and "ovnbridge_committer_queue" in done.stdout)
+
+    await until(leads, timeout=60, what="the controller leads")

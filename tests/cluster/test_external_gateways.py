@@ -13,9 +13,8 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from cluster_harness import ROOT, Cluster
-from test_gateway_switch import tell
-from test_service_packets import ASK, pod, server
+from address_servers import ASK, pod, server
+from cluster_harness import ROOT, Cluster, tell
 
 from tests.support.manifests import apply
 from tests.support.waiting import until

@@ -14,11 +14,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
-from cluster_harness import Cluster
+from cluster_harness import Cluster, leading, tell
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
-from test_gateway_switch import tell
-from test_restart_and_drift import leading
 
 from tests.support.manifests import apply
 from tests.support.waiting import until

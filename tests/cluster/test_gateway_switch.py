@@ -9,11 +9,10 @@ import re
 import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 import msgspec
 import pytest
-from cluster_harness import Cluster
+from cluster_harness import Cluster, tell
 from ovnbridge_lab.role_processes import controller
 
 from tests.support.waiting import until
@@ -44,13 +43,6 @@ async def pods(cluster: Cluster) -> dict[str, tuple[str, str]]:
     await cluster.lab.wait_pods("default", timeout=60)
     found = (await cluster.get("pods", "-n", "default"))["items"]
     return {pod["metadata"]["name"]: (pod["status"]["podIP"], pod["spec"]["nodeName"]) for pod in found}
-
-
-def tell(process: asyncio.subprocess.Process, number: signal.Signals) -> None:
-    """A signal for what nsenter runs; it may have forked."""
-    children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
-    for pid in map(int, children or [process.pid]):
-        os.kill(pid, number)
 
 
 @asynccontextmanager

@@ -12,10 +12,9 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from cluster_harness import Cluster, running
+from cluster_harness import Cluster, leading, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.client import ApiError
-from test_restart_and_drift import leading
 
 from ovnbridge.model.resource import POD
 from tests.support import manifests

@@ -5,22 +5,11 @@ from __future__ import annotations
 import signal
 
 import pytest
-from cluster_harness import ROOT, Cluster
+from cluster_harness import ROOT, Cluster, leading
 
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
-
-
-async def leading(cluster: Cluster) -> None:
-    """Wait until the controller is ready and leads: only who does has a committer, whose figures are shown."""
-
-    async def leads() -> bool:
-        pages = ("http://127.0.0.1:10660/readyz", "http://127.0.0.1:10660/metrics")
-        done = await cluster.lab.central_exec("curl", "-s", "-f", *pages, check=False)
-        return bool(done.returncode == 0 and "ovnbridge_committer_queue" in done.stdout)
-
-    await until(leads, timeout=60, what="the controller leads")
 
 
 async def test_restart_writes_nothing(cluster: Cluster) -> None:

@@ -9,33 +9,15 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from address_servers import ASK, SERVER, pod, server
 from cluster_harness import Cluster
 from ovnbridge_lab import Lab, Network
 
-from tests.support import manifests
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 PORT, NODE_PORT, LOCAL_PORT, LONELY_PORT, HOST_PORT = 7000, 30777, 30778, 30779, 30780
-SERVER = """
-import os, socket, threading
-me = os.environ["IP"].encode()
-datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); datagrams.bind(("", 7000))
-streams = socket.create_server(("", 7000))
-def answer():
-    while True:
-        _, who = datagrams.recvfrom(99); datagrams.sendto(me + b" " + who[0].encode(), who)
-threading.Thread(target=answer, daemon=True).start()
-while True:
-    connection, who = streams.accept(); connection.sendall(me + b" " + who[0].encode()); connection.close()
-"""
-ASK = """
-import socket, sys
-try:
-    with socket.create_connection((sys.argv[1], int(sys.argv[2])), 2) as s: print(s.recv(99).decode())
-except OSError as error: print(type(error).__name__)
-"""
 SEND = """
 import socket, sys, time
 s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); s.bind(("", 7001)); s.connect((sys.argv[1], 7000))
@@ -56,16 +38,6 @@ ELSEWHERE = {
     "spec": {"podSelector": {"matchLabels": {"app": "elsewhere"}}},
 }
 """A policy that is about nobody here: the first one of a cluster must not cut others off from Services."""
-
-
-def pod(name: str, node: str, *command: str, **labels: str) -> dict[str, Any]:
-    address = {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}
-    container = {"image": "python", "command": list(command), "env": [address]}
-    return manifests.pod(name, node, labels=labels, container=container)
-
-
-def server(name: str, node: str, **labels: str) -> dict[str, Any]:
-    return pod(name, node, "/usr/bin/python3", "-c", SERVER, app="server", **labels)
 
 
 def service(name: str, selector: dict[str, str], node_port: int = 0, **spec: Any) -> dict[str, Any]:
@@ -169,12 +141,12 @@ async def test_the_client_is_seen_where_the_policy_promises_it(cluster: Cluster,
     assert await ask(cluster, "outside", node(cluster, 2), LOCAL_PORT) == (addresses["s2"], me)
     assert (await ask(cluster, "outside", node(cluster, 2), LONELY_PORT))[0] == "TimeoutError"
     assert (await ask(cluster, "client", addresses["all"]))[1] == addresses["client"]
-    for number, server in ((1, "s1"), (2, "s2")):
+    for number, backend in ((1, "s1"), (2, "s2")):
         found = await ask(cluster, "client", node(cluster, number), LOCAL_PORT)
-        assert found == (addresses[server], addresses["client"])
-    for here, there, server in ((1, 2, "s2"), (3, 1, "s1")):
+        assert found == (addresses[backend], addresses["client"])
+    for here, there, backend in ((1, 2, "s2"), (3, 1, "s1")):
         found = await ask(cluster, f"node{here}", node(cluster, there), LOCAL_PORT)
-        assert found == (addresses[server], node(cluster, here))
+        assert found == (addresses[backend], node(cluster, here))
     assert (await ask(cluster, "node3", node(cluster, 3), LOCAL_PORT))[1] == node(cluster, 3)
     for who, seen in (("node1", node(cluster, 1)), ("client", addresses["client"]), ("outside", me)):
         assert await ask(cluster, who, node(cluster, 2), HOST_PORT) == (node(cluster, 2), seen)
@@ -229,8 +201,8 @@ async def test_hosts_keep_their_backend_when_another_comes(cluster: Cluster, add
 
 async def test_inside_the_policy_local_means_the_same_node(cluster: Cluster, addresses: dict[str, str]) -> None:
     """Pods of one switch reach different backends; a node without one drops what is sent there."""
-    for who, server in (("client", "s1"), ("s1", "s1"), ("s2", "s2")):
-        assert {(await ask(cluster, who, addresses["near"]))[0] for _ in range(5)} == {addresses[server]}
+    for who, backend in (("client", "s1"), ("s1", "s1"), ("s2", "s2")):
+        assert {(await ask(cluster, who, addresses["near"]))[0] for _ in range(5)} == {addresses[backend]}
     assert (await ask(cluster, "client", addresses["near-one"]))[0] == addresses["s1"]
     assert (await ask(cluster, "s2", addresses["near-one"]))[0] == "TimeoutError"
 

@@ -14,10 +14,9 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from cluster_harness import Cluster
+from cluster_harness import Cluster, tell
 from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Lab, Network
-from test_gateway_switch import tell
 
 from tests.support.manifests import apply, ovn, pod
 from tests.support.waiting import until

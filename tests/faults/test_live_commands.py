@@ -2,27 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
-import json
-import sys
 from pathlib import Path
-from typing import Any
 
+from tests.faults.commands import command
 from tests.faults.harness import Harness
-from tests.faults.nursery import ROOT
 from tests.support.ovsdb import free_port, make_certificates
-
-
-async def command(harness: Harness, *arguments: str, nb: str = "") -> tuple[int, Any, str]:
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "ovnbridge", *arguments, "--output=json"),
-        *(f"--kubeconfig={harness._kubeconfig}", f"--nb={nb or harness.servers[0].remote}"),
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-        cwd=ROOT,
-    )
-    out, err = await process.communicate()
-    return process.returncode or 0, json.loads(out) if out else None, err.decode()
 
 
 async def test_live() -> None:

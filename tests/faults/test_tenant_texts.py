@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.faults.test_hostile_live import Stand
+from tests.faults.hostile_harness import Stand
 from tests.support.army import NOTES
 
 TEXTS = {"nul": "a\0b", "escape": "\x1b[31mred", "half": "💥"[:1], "huge": "sg," * 60_000, "long": "x" * 200_000}

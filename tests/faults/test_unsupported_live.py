@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from tests.faults.commands import command
 from tests.faults.harness import Harness
-from tests.faults.test_live_commands import command
 from tests.support.ovsdb import eventually
 
 

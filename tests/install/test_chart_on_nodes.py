@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import json
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from typing import Any
 
 import pytest
+from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other, rolled_out
 from ovnbridge_lab import Lab
-from test_kubectl_ko import IMAGE
 
 from tests.support.chart import CHART, HELM
 
@@ -22,19 +18,9 @@ pytestmark = [
     pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
 ]
 ROLE = "node-role.kubernetes.io"
-NODES = ("node1", "node2")
 SERVICES = "10.96.0.0/12"  # of the lab's API server, in place of the distribution's
 # Talos mounts /etc read-only and keeps /etc/cni writable. In a lab node, /etc/cni/net.d is a mount of its own.
 READ_ONLY_ETC = "mount -n --rbind /etc /etc && mount -n -o remount,bind,ro /etc && ! mkdir /etc/origin"
-
-
-@asynccontextmanager
-async def bare_nodes(name: str) -> AsyncIterator[Lab]:
-    """Start a control-plane node and a worker that have the image and no pod network."""
-    async with Lab(name, nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
-        await lab.load_images(IMAGE)
-        await lab.kubectl("label", "node", "node1", "kube-ovn/role-")
-        yield lab
 
 
 async def helm(lab: Lab, command: str, example: str, *arguments: str) -> str:
@@ -48,31 +34,6 @@ async def helm(lab: Lab, command: str, example: str, *arguments: str) -> str:
     output = (await process.communicate())[0].decode()
     assert process.returncode == 0, output + await lab.kubectl("get", "pods", "-A", "-o", "wide")
     return output
-
-
-async def get(lab: Lab, *words: str) -> Any:
-    return json.loads(await lab.kubectl("get", *words, "-o", "json"))
-
-
-async def rolled_out(lab: Lab) -> None:
-    """Wait for every replica. `helm --wait` accepts as many unready pods as a rolling update may have."""
-    for name in (await lab.kubectl("-n", "kube-system", "get", "deploy,ds", "-o", "name")).split():
-        await lab.kubectl("-n", "kube-system", "rollout", "status", name, "--timeout=240s", timeout=250)
-
-
-async def pods_reach_each_other(lab: Lab, prefix: str, subnet: str) -> None:
-    """Start a pod on each node, and ping each from the other."""
-    names = [f"{prefix}-{node}" for node in NODES]
-    for name, node in zip(names, NODES, strict=True):
-        overrides = json.dumps({"spec": {"nodeName": node, "tolerations": [{"operator": "Exists"}]}})
-        await lab.kubectl(
-            "run", name, "--image=busybox:1.37", f"--overrides={overrides}", "--command", "--", "sleep", "900"
-        )
-    await lab.kubectl("wait", "--for=condition=Ready", "pod", *names, "--timeout=180s", timeout=190)
-    for source, target in (names, reversed(names)):
-        address = (await get(lab, "pod", target))["status"]["podIP"]
-        assert address.startswith(subnet)
-        await lab.kubectl("exec", source, "--", "ping", "-c", "1", "-w", "20", address)
 
 
 async def controllers(lab: Lab) -> list[str]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import platform
 import re
 import subprocess
 import tarfile
@@ -14,11 +13,9 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
+from install_harness import IMAGE, ROOT
 from ovnbridge_lab import Lab
 
-ROOT = Path(__file__).parents[2]
-PROCESSOR = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), "")
-IMAGE = ROOT / "build" / "image" / f"ovnbridge-{PROCESSOR}.tar"
 SCHEMAS = Path("/usr/share/ovn")
 VALUES = ROOT / "charts" / "ovnbridge" / "examples" / "no-kernel-module.yaml"
 

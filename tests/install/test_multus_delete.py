@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
+from multus import BINARIES, install_multus
 from ovnbridge_lab import Lab
-from test_service_by_pod import BINARIES, install_multus
 
 from tests.support.attachments import ATTACHMENTS
 

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import json
-import shutil
 
 import pytest
+from install_harness import IMAGE
+from multus import BINARIES, SOCKET, install_multus
 from ovnbridge_lab import Lab
-from ovnbridge_lab.kubernetes import find_binaries
-from test_kubectl_ko import IMAGE
 
 from tests.support.attachments import ATTACHMENTS
 
-BINARIES = find_binaries(names=("multus",))
 pytestmark = [
     pytest.mark.real_nodes,
     pytest.mark.slow,
@@ -20,8 +18,6 @@ pytestmark = [
     pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
     pytest.mark.skipif(BINARIES is None, reason="no Multus: kubernetes/build.sh conformance"),
 ]
-SOCKET = "/run/openvswitch/kube-ovn-daemon.sock"
-"""Of the node agent, on any node but a lab's."""
 MACVLAN = {
     "cniVersion": "0.3.1",
     "type": "macvlan",
@@ -65,23 +61,6 @@ OBJECTS = [
         },
     },
 ]
-
-
-async def install_multus(lab: Lab, node: str) -> None:
-    """What Multus' DaemonSet does on a node (thin plug-in)."""
-    assert BINARIES is not None
-    configuration, plugins = lab.cni_directories(node)
-    shutil.copy(BINARIES / "multus", plugins / "multus")
-    wrapped = {
-        "cniVersion": "0.3.1",
-        "name": "multus-cni-network",
-        "type": "multus",
-        "kubeconfig": str(lab.remote.paths.nodes_kubeconfig),
-        "clusterNetwork": "/etc/cni/net.d/01-kube-ovn.conflist",
-    }
-    await lab.node_exec(node, "mkdir", "-p", "/run/openvswitch")
-    await lab.node_exec(node, "ln", "-sfn", str(lab.remote.paths.cni_socket(node)), SOCKET)
-    (configuration / "00-multus.conf").write_text(json.dumps(wrapped))
 
 
 async def test_the_pod_forwards_what_arrives_at_its_second_network() -> None:

@@ -15,9 +15,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 import yaml
+from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other, rolled_out
 from ovnbridge_lab.processes import run
-from test_chart_on_nodes import NODES, bare_nodes, get, pods_reach_each_other, rolled_out
-from test_kubectl_ko import IMAGE
 
 from tests.support import earlier_release
 from tests.support.chart import CHART, HELM

@@ -15,27 +15,26 @@ import pytest
 import pytest_asyncio
 from ovnbridge_lab import Lab, Network
 from ovnbridge_lab.emulation import kernel_datapath
-from ovnbridge_lab.processes import SLOWDOWN
 
+from tests.kernel.kernel_harness import (
+    CLUSTER_PORT,
+    LOCAL_PORT,
+    NODES,
+    OUTSIDE,
+    PATIENCE,
+    answered,
+    ask,
+    custom,
+    run,
+    server,
+    service,
+)
 from tests.support.manifests import apply, pod
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(1500)]
 FAMILIES = pytest.mark.parametrize("family", [0, 1], ids=["IPv4", "IPv6"])
-PATIENCE = 30 * SLOWDOWN
-NODES = {f"node{n}": (f"172.30.0.10{n}", f"fd00:172:30::10{n}") for n in (1, 2, 3)}
-OUTSIDE = ("203.0.113.10", "2001:db8:113::10")
 ROUTER = "172.30.0.1"
-CLUSTER_PORT, LOCAL_PORT = 30080, 30081
-SERVER = """
-import socket, sys
-server = socket.create_server(("", 80), family=socket.AF_INET6, dualstack_ipv6=True)
-while True:
-    connection, peer = server.accept()
-    with connection:
-        connection.recv(999)
-        connection.sendall(f"HTTP/1.0 200 OK\\r\\n\\r\\n{sys.argv[1]} {peer[0].removeprefix('::ffff:')}\\n".encode())
-"""
 REHASH = """
 import socket, sys
 for _ in range(20):
@@ -43,22 +42,6 @@ for _ in range(20):
         connection.sendall(b"GET / HTTP/1.0\\r\\n\\r\\n")
         print(connection.makefile().read().split()[-1])
 """
-
-
-def custom(kind, name, **spec):
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
-def server(name, node):
-    command = ["/usr/bin/python3", "-c", SERVER, name]
-    return pod(name, node, labels={"app": "server", "name": name}, container={"image": "python", "command": command})
-
-
-def service(name, selector, node_port=0, **spec):
-    port = {"port": 80, **({"nodePort": node_port} if node_port else {})}
-    spec |= {"type": "NodePort" if node_port else "ClusterIP", "ipFamilyPolicy": "RequireDualStack"}
-    spec |= {"selector": selector, "ports": [port]}
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -85,24 +68,6 @@ async def lab():
         )
         await lab.wait_pods("default", timeout=PATIENCE)
         yield lab
-
-
-async def run(lab, place, *command, timeout=30):
-    if place in (*NODES, "outside", "fabric"):
-        return await lab.node_exec(place, *command, check=False, timeout=timeout)
-    return await lab.exec(place, *command, check=False, timeout=timeout)
-
-
-async def ask(lab, place, address, port=80, times=1):
-    """The answers to some HTTP requests, each in a new connection, as lists of words."""
-    url = f"http://[{address}]:{port}/" if ":" in address else f"http://{address}:{port}/"
-    done = await run(lab, place, "curl", "-sg", "--noproxy", "*", "--max-time", "5", *[url] * times)
-    return [line.split() for line in done.stdout.splitlines()]
-
-
-async def answered(lab, place, address, port=80):
-    """The first answer, once OVN has the flows for it."""
-    return (await until(lambda: ask(lab, place, address, port), f"{place} reaches {address}:{port}", PATIENCE / 3))[0]
 
 
 async def pings(lab, place, address):

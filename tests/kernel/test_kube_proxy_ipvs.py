@@ -14,7 +14,7 @@ import pytest_asyncio
 from ovnbridge_lab import Lab, Network
 from ovnbridge_lab.emulation import kernel_datapath
 
-from tests.kernel.test_kernel_datapath import (
+from tests.kernel.kernel_harness import (
     CLUSTER_PORT,
     LOCAL_PORT,
     NODES,

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 from aiohttp import web
+from http_server import connected, server_context, serving
 from kube_harness import config, status
 from ovnbridge_lab.certificates import CertificateAuthority
-from test_kube_connection import connected, server_context, serving
 
 from ovnbridge.kube import access, login
 from ovnbridge.kube.connection import ApiError, Connection

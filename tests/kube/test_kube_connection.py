@@ -5,9 +5,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import re
-import ssl
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -15,6 +12,7 @@ from typing import Any
 import pytest
 import yaml
 from aiohttp import web
+from http_server import answer, connected, server_context, serving
 from kube_harness import config, pod_body, status
 from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.certificates import CertificateAuthority
@@ -23,37 +21,6 @@ from ovnbridge.kube import credentials as credentials_module
 from ovnbridge.kube import kubeconfig
 from ovnbridge.kube.connection import ApiError, Connection, encode
 from ovnbridge.model.resource import NODE, POD
-
-Handler = Callable[[web.Request], Any]
-
-
-@asynccontextmanager
-async def serving(handler: Handler, context: ssl.SSLContext | None = None) -> AsyncIterator[str]:
-    async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        result = handler(request)  # type: ignore[arg-type]
-        return await result if asyncio.iscoroutine(result) else result
-
-    runner = web.ServerRunner(web.Server(handle), shutdown_timeout=0.1)
-    await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
-    port = runner.addresses[0][1]
-    try:
-        yield f"{'https' if context else 'http'}://127.0.0.1:{port}"
-    finally:
-        await runner.cleanup()
-
-
-@asynccontextmanager
-async def connected(handler: Handler, user: dict[str, Any] | None = None, **options: Any) -> AsyncIterator[Connection]:
-    async with serving(handler) as url:
-        kubeconfig = config(url)
-        if user is not None:
-            kubeconfig["users"][0]["user"] = user
-        connection = await Connection.open(kubeconfig=kubeconfig, **options)
-        try:
-            yield connection
-        finally:
-            await connection.close()
 
 
 async def refusal(connection: Connection, **options: Any) -> ApiError:
@@ -114,13 +81,6 @@ async def test_names_with_colons_are_names(connection: Connection) -> None:
     with pytest.raises(ApiError) as caught:
         await connection.get(NODE, "", "system:node:n1")
     assert caught.value.status == 404
-
-
-def answer(code: int, body: Any, **headers: str) -> Handler:
-    names = {name.replace("_", "-"): value for name, value in headers.items()}
-    if isinstance(body, dict):
-        return lambda request: web.json_response(body, status=code, headers=names)
-    return lambda request: web.Response(body=body, status=code, headers=names)
 
 
 async def test_a_status_becomes_an_error() -> None:
@@ -393,14 +353,6 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> CertificateAuthority:
     made = CertificateAuthority(tmp_path_factory.mktemp("ca"))
     made.ensure()
     return made
-
-
-def server_context(authority: CertificateAuthority, *names: str) -> ssl.SSLContext:
-    made = authority.server("server", names)
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(authority.certificate))
-    context.load_cert_chain(made.certificate, made.key)
-    context.verify_mode = ssl.CERT_OPTIONAL
-    return context
 
 
 async def test_in_cluster(authority: CertificateAuthority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,8 +13,8 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 import yaml
+from http_server import answer, connected
 from ovnbridge_lab.api import ApiServer
-from test_kube_connection import answer, connected
 
 from ovnbridge.roles import requirements
 from ovnbridge.settings import Unusable

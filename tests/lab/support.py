@@ -6,6 +6,8 @@ import json
 import os
 import shutil
 import subprocess
+import sys
+import uuid
 from pathlib import Path
 from typing import Any
 
@@ -71,3 +73,15 @@ def leftovers(name: str) -> list[str]:
     found += [f"link {end}" for end in NAMES for prefix in ("u-", "x-") if f" {prefix}{end}" in links]
     found += [line for line in Path("/proc/self/mountinfo").read_text().splitlines() if "ovnbridge-lab" in line]
     return found
+
+
+# A shell's background jobs ignore interrupts, and so would everything that they start.
+COMMAND = ["env", "--default-signal=INT", sys.executable, "-m", "ovnbridge_lab"]
+
+
+def unique() -> str:
+    return f"t{uuid.uuid4().hex[:8]}"
+
+
+def command(*arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([*COMMAND, *arguments], capture_output=True, text=True)

@@ -10,7 +10,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import uuid
 from pathlib import Path
 
 import pytest
@@ -18,23 +17,13 @@ from ovnbridge_lab import Lab, LabError, Network
 from ovnbridge_lab.launch import end, parent_of, supervisor_pid
 from ovnbridge_lab.paths import LabPaths, lab_names
 
-from .support import leftovers, pod, until
+from .support import COMMAND, command, leftovers, pod, unique, until
 
-# A shell's background jobs ignore interrupts, and so would everything that they start.
-COMMAND = ["env", "--default-signal=INT", sys.executable, "-m", "ovnbridge_lab"]
 BARE = ["--no-controller", "--no-cni"]
-
-
-def unique() -> str:
-    return f"t{uuid.uuid4().hex[:8]}"
 
 
 def bare_lab(name: str | None = None, **options: object) -> Lab:
     return Lab(name or unique(), controller=False, cni=False, **options)  # type: ignore[arg-type]
-
-
-def command(*arguments: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([*COMMAND, *arguments], capture_output=True, text=True)
 
 
 async def assert_nothing_left(name: str) -> None:

@@ -6,7 +6,7 @@ import uuid
 
 from ovnbridge_lab import Lab, Network
 
-from .test_lifecycle import command
+from .support import command
 
 CASES = [
     ("203.0.113.10", "172.30.0.101", "10.16.0.9", "ip"),

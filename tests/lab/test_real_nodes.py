@@ -18,8 +18,7 @@ from ovnbridge_lab.paths import LabPaths
 
 from ovnbridge.model.resource import NODE, POD
 
-from .support import get_pod, leftovers, pod, until
-from .test_lifecycle import command, unique
+from .support import command, get_pod, leftovers, pod, unique, until
 
 pytestmark = [pytest.mark.real_nodes, pytest.mark.asyncio(loop_scope="module")]
 

@@ -14,7 +14,7 @@ from tests.oracle import database, left
 from tests.oracle.northbound import rows
 from tests.oracle.statement import statement
 from tests.oracle.world import OVN, PLURALS, Drawn, Json, Lease, World, name, spec, status
-from tests.pure.test_parity import PARITY, SCENARIOS
+from tests.support.parity import PARITY, SCENARIOS
 
 
 def users(scenario: str, known: dict[str, list[Json]]) -> World:

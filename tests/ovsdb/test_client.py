@@ -16,8 +16,9 @@ import pytest
 from ovnbridge.ovsdb import tables
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import NotConnected, OutcomeUnknown, TransactionError
-from ovnbridge.ovsdb.tables import Changes, SetDelta
+from ovnbridge.ovsdb.tables import SetDelta
 from ovnbridge.ovsdb.transport import Remote, TlsFiles
+from tests.ovsdb.switches import add, database, names, recorded, summary
 from tests.support.ovsdb import (
     NB_SCHEMA,
     Server,
@@ -30,43 +31,6 @@ from tests.support.ovsdb import (
     running,
 )
 from tests.support.relay import Proxy
-
-COLUMNS = {
-    "Logical_Switch": ("name", "ports", "external_ids"),
-    "Logical_Switch_Port": ("name", "addresses", "tag", "up", "external_ids", "no_such_column"),
-    "No_Such_Table": ("name",),
-}
-
-
-def database(*remotes: str, **options: Any) -> Database:
-    return Database(name="OVN_Northbound", remotes=remotes, columns=COLUMNS, **options)
-
-
-def names(db: Database, table: str = "Logical_Switch") -> list[str]:
-    return sorted(row["name"] for row in db.rows[table].values())
-
-
-def add(name: str) -> list[dict[str, Any]]:
-    return [{"op": "insert", "table": "Logical_Switch", "row": {"name": name}}]
-
-
-def recorded(db: Database) -> list[Changes]:
-    batches: list[Changes] = []
-    db.subscribe(batches.append)
-    return batches
-
-
-def summary(batch: Changes, table: str = "Logical_Switch") -> dict[str, list[str]]:
-    found: dict[str, list[str]] = {"inserted": [], "modified": [], "deleted": []}
-    for change in batch.get(table, {}).values():
-        if change.old is None:
-            assert change.new is not None
-            found["inserted"].append(change.new["name"])
-        elif change.new is None:
-            found["deleted"].append(change.old["name"])
-        else:
-            found["modified"].append(change.new["name"])
-    return {kind: sorted(rows) for kind, rows in found.items()}
 
 
 async def test_values_defaults_and_gating(nb: Server) -> None:

@@ -13,9 +13,8 @@ import pytest
 
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles
-from tests.ovsdb.test_client import add, names, recorded, summary
-from tests.ovsdb.test_committer import settled
-from tests.ovsdb.world import World, group, member, port, switch
+from tests.ovsdb.switches import add, names, recorded, summary
+from tests.ovsdb.world import World, group, member, port, settled, switch
 from tests.support.ovsdb import NB_SCHEMA, Cluster, Server, dump, eventually, free_port, make_certificates, running
 
 COLUMNS = {"Logical_Switch": ("name", "ports", "external_ids")}

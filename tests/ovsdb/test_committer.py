@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
 from ovnbridge.engine.diff import Mutate
@@ -11,13 +9,8 @@ from ovnbridge.engine.items import Member, Row
 from ovnbridge.model.ovn import NORTHBOUND, Key
 from ovnbridge.ovsdb.committer import Committer
 from ovnbridge.ovsdb.replica import RowKey
-from tests.ovsdb.world import World, acl, group, member, port, switch
+from tests.ovsdb.world import World, acl, group, member, port, settled, switch
 from tests.support.ovsdb import Server, dump, eventually, nbctl, running
-
-
-async def settled(world: World, deadline: float = 20.0) -> None:
-    async with asyncio.timeout(deadline):
-        await world.committer.settled()
 
 
 @pytest.mark.usefixtures("full_transactions")

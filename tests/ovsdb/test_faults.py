@@ -16,26 +16,14 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from ovnbridge.ovsdb.fence import Fence
-from ovnbridge.ovsdb.framing import Framer
-from tests.ovsdb.test_committer import settled
-from tests.ovsdb.world import World, acl, group, member, port, switch
-from tests.support.ovsdb import Server, directory, dump, eventually, nbctl
+from tests.ovsdb.switches import rows, transactions
+from tests.ovsdb.world import World, acl, group, member, port, settled, switch
+from tests.support.ovsdb import Server, directory, eventually, nbctl
 from tests.support.relay import Proxy
-
-Wire = dict[str, Any]
-
-
-def rows(nb: Server, table: str) -> list[Wire]:
-    return dump(nb.remote, "OVN_Northbound", table)
 
 
 def uuids(wire: list[Any]) -> set[str]:
     return {wire[1]} if wire[0] == "uuid" else {ref[1] for ref in wire[1]}
-
-
-def transactions(sent: bytes) -> list[list[Wire]]:
-    """The operations of every transaction that went through a proxy (one connection)."""
-    return [m["params"][1:] for m in Framer().feed(sent) if m.get("method") == "transact"]
 
 
 @pytest.mark.usefixtures("full_transactions")

@@ -11,9 +11,8 @@ from typing import Any
 import pytest
 
 from ovnbridge.engine.items import Row
-from tests.ovsdb.test_committer import settled
-from tests.ovsdb.test_faults import rows
-from tests.ovsdb.world import World, acl, group, port, switch
+from tests.ovsdb.switches import rows
+from tests.ovsdb.world import World, acl, group, port, settled, switch
 from tests.support.ovsdb import NB_SCHEMA, Server, eventually
 
 NOWHERE = "00000000-0000-4000-8000-00000000dead"

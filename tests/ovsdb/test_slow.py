@@ -9,10 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.ovsdb.test_client import database
-from tests.ovsdb.test_committer import settled
-from tests.ovsdb.test_faults import rows, transactions
-from tests.ovsdb.world import World, port, switch
+from tests.ovsdb.switches import database, rows, transactions
+from tests.ovsdb.world import World, port, settled, switch
 from tests.support.ovsdb import Server, eventually, nbctl, running
 from tests.support.relay import Proxy
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any
@@ -101,3 +102,8 @@ class World:
     def actual(self, table: str) -> dict[Key, dict[str, Any]]:
         rows = self.database.rows[table]
         return {key: rows[self.replica.uuid_of(Ref(table, key))] for key in self.replica.keys(table)}
+
+
+async def settled(world: World, deadline: float = 20.0) -> None:
+    async with asyncio.timeout(deadline):
+        await world.committer.settled()

@@ -58,3 +58,4 @@ def _rewrite(database: Path) -> None:
 
 
 PARITY = _without_policies(RECORDINGS)
+SCENARIOS = ("01-basics", "02-vpc", "03-services", "06-addresses", "07-underlay")

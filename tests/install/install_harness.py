@@ -1,0 +1,51 @@
+"""The built image, and real nodes on which to install it."""
+
+from __future__ import annotations
+
+import json
+import platform
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from ovnbridge_lab import Lab
+
+ROOT = Path(__file__).parents[2]
+PROCESSOR = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), "")
+IMAGE = ROOT / "build" / "image" / f"ovnbridge-{PROCESSOR}.tar"
+NODES = ("node1", "node2")
+
+
+@asynccontextmanager
+async def bare_nodes(name: str) -> AsyncIterator[Lab]:
+    """Start a control-plane node and a worker that have the image and no pod network."""
+    async with Lab(name, nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
+        await lab.load_images(IMAGE)
+        await lab.kubectl("label", "node", "node1", "kube-ovn/role-")
+        yield lab
+
+
+async def get(lab: Lab, *words: str) -> Any:
+    return json.loads(await lab.kubectl("get", *words, "-o", "json"))
+
+
+async def rolled_out(lab: Lab) -> None:
+    """Wait for every replica. `helm --wait` accepts as many unready pods as a rolling update may have."""
+    for name in (await lab.kubectl("-n", "kube-system", "get", "deploy,ds", "-o", "name")).split():
+        await lab.kubectl("-n", "kube-system", "rollout", "status", name, "--timeout=240s", timeout=250)
+
+
+async def pods_reach_each_other(lab: Lab, prefix: str, subnet: str) -> None:
+    """Start a pod on each node, and ping each from the other."""
+    names = [f"{prefix}-{node}" for node in NODES]
+    for name, node in zip(names, NODES, strict=True):
+        overrides = json.dumps({"spec": {"nodeName": node, "tolerations": [{"operator": "Exists"}]}})
+        await lab.kubectl(
+            "run", name, "--image=busybox:1.37", f"--overrides={overrides}", "--command", "--", "sleep", "900"
+        )
+    await lab.kubectl("wait", "--for=condition=Ready", "pod", *names, "--timeout=180s", timeout=190)
+    for source, target in (names, reversed(names)):
+        address = (await get(lab, "pod", target))["status"]["podIP"]
+        assert address.startswith(subnet)
+        await lab.kubectl("exec", source, "--", "ping", "-c", "1", "-w", "20", address)

@@ -1,0 +1,30 @@
+"""Installs Multus on a node of a lab."""
+
+from __future__ import annotations
+
+import json
+import shutil
+
+from ovnbridge_lab import Lab
+from ovnbridge_lab.kubernetes import find_binaries
+
+BINARIES = find_binaries(names=("multus",))
+SOCKET = "/run/openvswitch/kube-ovn-daemon.sock"
+"""Of the node agent, on any node but a lab's."""
+
+
+async def install_multus(lab: Lab, node: str) -> None:
+    """What Multus' DaemonSet does on a node (thin plug-in)."""
+    assert BINARIES is not None
+    configuration, plugins = lab.cni_directories(node)
+    shutil.copy(BINARIES / "multus", plugins / "multus")
+    wrapped = {
+        "cniVersion": "0.3.1",
+        "name": "multus-cni-network",
+        "type": "multus",
+        "kubeconfig": str(lab.remote.paths.nodes_kubeconfig),
+        "clusterNetwork": "/etc/cni/net.d/01-kube-ovn.conflist",
+    }
+    await lab.node_exec(node, "mkdir", "-p", "/run/openvswitch")
+    await lab.node_exec(node, "ln", "-sfn", str(lab.remote.paths.cni_socket(node)), SOCKET)
+    (configuration / "00-multus.conf").write_text(json.dumps(wrapped))

@@ -1,0 +1,1 @@
+"""Objects and starting states that several test modules share, by subject."""

@@ -1,0 +1,101 @@
+"""Services of type LoadBalancer get addresses of a pool, and a node that answers for each."""
+
+from __future__ import annotations
+
+import pytest
+
+from ovnbridge.compile.options import Options
+from ovnbridge.engine.items import Event
+from tests.support.cluster import Cluster, Json, node, subnet
+from tests.support.scenarios.nodes import ready
+from tests.support.scenarios.services import READY, A, B, endpoints, service
+
+POOL = subnet("public", cidrBlock="192.0.2.0/24", gateway="192.0.2.1", provider="lb.pool")
+IPPOOL = {
+    "kind": "IPPool",
+    "metadata": {"name": "few"},
+    "spec": {"subnet": "public", "ips": ["192.0.2.80..192.0.2.81"]},
+}
+BY_DEFAULT = Options(service_address_pool="public")
+
+
+def balanced(name: str = "web", /, *, notes: Json | None = None, **spec: object) -> Json:
+    return service(name, notes=notes, type="LoadBalancer", **spec)
+
+
+def given(cluster: Cluster, name: str = "web") -> str:
+    status = cluster.get("Service", f"app/{name}")["status"]["loadBalancer"]
+    return ",".join(entry["ip"] for entry in status.get("ingress") or ())
+
+
+def announcer(cluster: Cluster) -> str | None:
+    notes: dict[str, str] = cluster.get("Service", "app/web")["metadata"]["annotations"]
+    return notes.get("ovn.kubernetes.io/announced_by")
+
+
+@pytest.mark.parametrize(
+    ("flag", "made", "expected"),
+    [
+        ("public", balanced(), "192.0.2.2"),
+        ("", balanced(), ""),
+        ("", balanced(notes={"ovn.kubernetes.io/service_external_ip_from_subnet": "public"}), "192.0.2.2"),
+        ("", balanced(notes={"ovn.kubernetes.io/ip_pool": "few"}), "192.0.2.80"),
+        ("few", balanced(loadBalancerClass="kubeovn.io/pool"), "192.0.2.80"),
+        ("public", balanced(loadBalancerClass="example.org/theirs"), ""),
+        ("public", balanced(loadBalancerIP="192.0.2.99"), "192.0.2.99"),
+        ("public", service(type="NodePort"), ""),
+    ],
+)
+def test_where_the_address_comes_from(flag: str, made: Json, expected: str) -> None:
+    assert given(ready(POOL, IPPOOL, made, options=Options(service_address_pool=flag))) == expected
+
+
+def test_an_address_is_nobody_elses_and_is_free_afterwards() -> None:
+    cluster = ready(POOL, balanced(loadBalancerIP="192.0.2.50"), options=BY_DEFAULT)
+    cluster.apply(balanced("late", clusterIP="10.96.0.11", loadBalancerIP="192.0.2.50")).run()
+    assert (given(cluster), given(cluster, "late")) == ("192.0.2.50", "")
+    assert [e for e in cluster.state.reactor.items("Service", "app/late") if "192.0.2.50" in getattr(e, "message", "")]
+    cluster.delete("Service", "app/web").run()
+    assert given(cluster, "late") == "192.0.2.50"
+
+
+@pytest.mark.parametrize("flag", ["", "few"])
+def test_an_address_in_use_stays_whatever_becomes_of_its_pool(flag: str) -> None:
+    """Who comes later is told what is missing, and gets an address once it is there."""
+    notes = None if flag else {"ovn.kubernetes.io/ip_pool": "few"}
+    cluster = ready(POOL, IPPOOL, balanced(notes=notes), options=Options(service_address_pool=flag))
+    invalid = {**IPPOOL, "spec": {"subnet": "public", "ips": ["nonsense"]}}
+    for step in (lambda: cluster.apply(invalid), lambda: cluster.delete("IPPool", "few")):
+        step().run()
+        assert given(cluster) == "192.0.2.80"
+        assert cluster.get("IP", "lb.web.app")["spec"]["v4IpAddress"] == "192.0.2.80"
+    cluster.apply(balanced("late", notes=notes, clusterIP="10.96.0.11")).run()
+    (said,) = (item for item in cluster.state.reactor.items("Service", "app/late") if isinstance(item, Event))
+    assert (said.faults[0].waits, said.message) == (True, "IPPool 'few' does not exist or is not valid")
+    cluster.apply(IPPOOL).run()
+    assert (given(cluster), given(cluster, "late")) == ("192.0.2.80", "192.0.2.81")
+
+
+def test_an_address_of_another_load_balancer_stands() -> None:
+    """Kube-OVN notes the subnet around it on Services that MetalLB serves."""
+    theirs = balanced(notes={"ovn.kubernetes.io/service_external_ip_from_subnet": "public"})
+    theirs["status"] = {"loadBalancer": {"ingress": [{"ip": "192.0.2.200"}]}}
+    cluster = ready(POOL, theirs)
+    assert (given(cluster), announcer(cluster)) == ("192.0.2.200", None)
+
+
+def test_a_ready_node_answers_for_it() -> None:
+    """The same one while it is ready; with the policy Local one that has an endpoint."""
+    cluster = ready(POOL, balanced(), options=BY_DEFAULT)
+    first = announcer(cluster)
+    assert first in ("n-1", "n-2")
+    other = {"n-1": "n-2", "n-2": "n-1"}[first]
+    address = {"n-1": "192.168.0.11", "n-2": "192.168.0.12"}
+    cluster.apply(node(first, address[first], ready=False)).run()
+    assert announcer(cluster) == other
+    cluster.apply(node(first, address[first])).run()
+    assert announcer(cluster) == first
+    near = endpoints("web-1", (A, READY), (B, {"ready": False}))
+    near["endpoints"][0]["nodeName"], near["endpoints"][1]["nodeName"] = other, first
+    cluster.apply(near, balanced(externalTrafficPolicy="Local")).run()
+    assert announcer(cluster) == other
