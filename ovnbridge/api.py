@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from ovnbridge.compile import priorities, rows
 from ovnbridge.compile.addresses.claim import claimed
-from ovnbridge.compile.options import Options, external_id, options, ours
+from ovnbridge.compile.options import Options, external_id, options, options_of, ours
 from ovnbridge.compile.ownership import marked_with
+from ovnbridge.compile.subnets.view import subnet_holder
 from ovnbridge.engine.admission import DELETE, Check, Denial
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.feature import Fact, Feature, Kind, LeaseRecord
+from ovnbridge.engine.feature import Fact, Feature, Kind, LeaseRecord, Write
 from ovnbridge.engine.items import (
     Annotations,
     Event,
@@ -26,6 +27,7 @@ from ovnbridge.engine.items import (
     Status,
     warning,
 )
+from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.ipam import AddressRequest, Lease
@@ -40,7 +42,7 @@ from ovnbridge.settings import Flag
 __all__ = [
     "DELETE", "ActualRow", "AddressRequest", "Annotations", "Catalogue", "Check", "Denial", "Event", "Fact", "Fault",
     "Feature", "Finalizer", "Flag", "Hold", "Index", "Item", "Kind", "Labels", "Lease", "LeaseRecord", "Member",
-    "Object", "ObjectMeta", "Options", "Reader", "Ref", "Resource", "Result", "Role", "Row", "Shared", "Status",
-    "Struct", "Unit", "add_option", "claimed", "external_id", "marked_with", "options", "ours", "priorities", "rows",
-    "show", "warning",
+    "Object", "ObjectMeta", "Option", "Options", "Reader", "Ref", "Resource", "Result", "Role", "Row", "Shared",
+    "Status", "Struct", "Unit", "Write", "add_option", "claimed", "external_id", "marked_with", "options", "options_of",
+    "ours", "priorities", "rows", "show", "subnet_holder", "warning",
 ]  # fmt: skip

@@ -8,7 +8,69 @@ from __future__ import annotations
 from importlib.metadata import entry_points
 from typing import Final
 
-from ovnbridge.compile import BUILT_IN
-from ovnbridge.engine.feature import Features
+from ovnbridge.compile import announcement, grants, problem, unsupported
+from ovnbridge.compile.addresses import ippool
+from ovnbridge.compile.nodes import chassis, node
+from ovnbridge.compile.pods import address_pairs, pod, reservation
+from ovnbridge.compile.policies import admin_policy, match_names, network_policy, security_group
+from ovnbridge.compile.qos import shared_rate
+from ovnbridge.compile.services import (
+    external_address,
+    hairpin,
+    lb_pod,
+    permissions,
+    router_lb_rule,
+    service,
+    switch_lb_rule,
+    topology,
+    vpc_dns,
+)
+from ovnbridge.compile.subnets import provider_network, vlan
+from ovnbridge.compile.switches import status, switch, u2o
+from ovnbridge.compile.vpcs import defaults, egress, egress_events, external, interconnection, router, tunnel_keys
+from ovnbridge.compile.workloads import namespace, sticky, vip
+from ovnbridge.engine.feature import Feature, Features
+
+BUILT_IN: Final[tuple[Feature, ...]] = (
+    defaults.FEATURE,
+    router.FEATURE,
+    external.FEATURE,
+    u2o.FEATURE,
+    switch.FEATURE,
+    status.FEATURE,
+    vlan.FEATURE,
+    provider_network.FEATURE,
+    egress.FEATURE,
+    egress_events.FEATURE,
+    node.FEATURE,
+    chassis.FEATURE,
+    namespace.FEATURE,
+    grants.FEATURE,
+    pod.FEATURE,
+    network_policy.FEATURE,
+    security_group.FEATURE,
+    admin_policy.FEATURE,
+    sticky.FEATURE,
+    reservation.FEATURE,
+    ippool.FEATURE,
+    vip.FEATURE,
+    address_pairs.FEATURE,
+    service.FEATURE,
+    permissions.FEATURE,
+    topology.FEATURE,
+    hairpin.FEATURE,
+    external_address.FEATURE,
+    lb_pod.FEATURE,
+    switch_lb_rule.FEATURE,
+    vpc_dns.FEATURE,
+    router_lb_rule.FEATURE,
+    interconnection.FEATURE,
+    announcement.FEATURE,
+    shared_rate.FEATURE,
+    problem.FEATURE,
+    match_names.FEATURE,
+    tunnel_keys.FEATURE,
+    unsupported.FEATURE,
+)
 
 FEATURES: Final = Features((*BUILT_IN, *(point.load() for point in entry_points(group="ovnbridge.features"))))

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.engine.option import option_fields
 from ovnbridge.model import unsupported
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)")
@@ -68,6 +69,28 @@ class Flag(msgspec.Struct, frozen=True):
     env: str = ""
     choices: tuple[str, ...] = ()
     inert: str = ""
+
+
+_PARSERS: Final[Mapping[Any, Callable[[str], Any]]] = {
+    str: str,
+    int: int,
+    float: float,
+    bool: boolean,
+    tuple[str, ...]: comma_list,
+}
+
+
+def flags_from(struct: type[msgspec.Struct]) -> tuple[Flag, ...]:
+    """Return a flag for each field of `struct` that is marked with `Option`."""
+    return tuple(
+        Flag(one.flag, one.default, one.option.help, _PARSERS[one.type], one.option.env, one.option.choices)
+        for one in option_fields(struct)
+    )
+
+
+def values_for(struct: type[msgspec.Struct], settings: argparse.Namespace) -> dict[str, Any]:
+    """Return the parsed values of the flags of `struct`, by field name."""
+    return {one.name: getattr(settings, one.flag.replace("-", "_")) for one in option_fields(struct)}
 
 
 NOT_BUILT: Final = "not built yet"

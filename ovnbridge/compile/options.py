@@ -7,16 +7,19 @@ per `TABLE.column` into table `Schema` (feature gating on the schema).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, Protocol
+from typing import Annotated, Final, Protocol, TypeVar
 
 import msgspec
 
 from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.option import Option
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import shorten
 from ovnbridge.model.kube import ServiceCIDR
 from ovnbridge.model.names import distributed_group, subnet_node_group
 from ovnbridge.model.ovn import VENDOR
+
+_Own = TypeVar("_Own", bound=msgspec.Struct)
 
 PROTOCOLS: Final = ("tcp", "udp", "sctp")
 
@@ -35,70 +38,127 @@ STRICT: Final = "strict"
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """Controller flags that compile units depend on (same names and defaults)."""
+    """The flags that several features share. A flag of a single feature belongs in that feature's own struct."""
 
-    cluster_router: str = "ovn-cluster"
-    default_ls: str = "ovn-default"
-    default_cidr: str = "10.16.0.0/16"
-    default_gateway: str = ""
-    default_gateway_check: bool = True
-    default_exclude_ips: tuple[str, ...] = ()
-    default_logical_gateway: bool = False
-    default_u2o_interconnection: bool = False
-    default_provider_name: str = "provider"
-    default_interface_name: str = ""
-    default_exchange_link_name: bool = False
-    default_vlan_name: str = "ovn-vlan"
-    default_vlan_id: int = 1
-    enable_ecmp: bool = False
-    encrypted: bool = False
-    """Whether what nodes send each other through tunnels is encrypted."""
-    node_switch: str = "join"
-    node_switch_cidr: str = "100.64.0.0/16"
-    node_switch_gateway: str = ""
-    service_cidrs: tuple[str, ...] = ("10.96.0.0/12",)
-    kubernetes_service_host: str = ""
-    network_type: str = "geneve"
-    pod_nic_type: str = "veth-pair"
-    enable_lb: bool = True
-    ls_dnat_mod_dl_dst: bool = True
-    ls_ct_skip_dst_lport_ips: bool = True
-    skip_conntrack_dst_cidrs: str = ""
-    node_local_dns_ip: str = ""
-    prefer_local_backend: bool = False
-    external_gateway_switch: str = "external"
-    gateway_groups: str = PER_SUBNET
-    """How pods of distributed subnets are grouped by the node that they leave through: PER_SUBNET or PER_NODE."""
-    vpc_source_routes: bool = True
-    namespace: str = "kube-system"
-    """Where the controller runs, and what it makes."""
-    enable_lb_svc: bool = False
-    image: str = ""
-    """Of the pods that are made for Services: ovnbridge's own."""
-    service_address_pool: str = ""
-    """Subnet or IPPool for addresses of Services of type LoadBalancer that name none; "" for none."""
-    session_affinity: str = ""
-    """How OVN keeps a client on one backend: by a HASH of its address, or by remembering it until a TIMEOUT. "": what a
-    load balancer says stands, and a new one takes the hash."""
-    service_topology: str = TOPOLOGY_ALL
-    """Which Services get backends by node: all that ask, those with `internalTrafficPolicy: Local`, or none."""
-    bfd_min_tx: int = 100
-    bfd_min_rx: int = 100
-    detect_mult: int = 3
-    keep_vm_ip: bool = True
-    enable_eip_snat: bool = True
-    enable_np: bool = True
-    np_enforcement: str = "standard"
-    """`lax`: policies deny TCP, UDP and SCTP only."""
-    enable_anp: bool = False
-    enable_dns_name_resolver: bool = False
-    non_primary_cni_mode: bool = False
-    tenancy: str = OPEN
-    """What pods may choose for themselves: everything (OPEN), or what their namespace is entitled to (STRICT)."""
-    port_security: bool = False
-    """Whether every pod may send from its own addresses only; otherwise those with the annotation."""
+    cluster_router: Annotated[str, Option("name of the default VPC and its router")] = "ovn-cluster"
+    default_ls: Annotated[str, Option("name of the default subnet")] = "ovn-default"
+    default_cidr: Annotated[str, Option("CIDRs of the default subnet")] = "10.16.0.0/16"
+    default_gateway: Annotated[
+        str, Option("gateways of the default subnet; empty for the first address of each CIDR")
+    ] = ""
+    default_gateway_check: Annotated[bool, Option("check the default subnet's gateway when a pod starts")] = True
+    default_exclude_ips: Annotated[tuple[str, ...], Option("addresses excluded from the default subnet")] = ()
+    default_logical_gateway: Annotated[bool, Option("use a logical gateway if the default subnet is an underlay")] = (
+        False
+    )
+    default_u2o_interconnection: Annotated[bool, Option("connect an underlay default subnet to the overlay")] = False
+    default_provider_name: Annotated[str, Option("name of the default provider network")] = "provider"
+    default_interface_name: Annotated[str, Option("host interface of the default provider network")] = ""
+    default_exchange_link_name: Annotated[
+        bool, Option("swap the names of the default provider bridge and interface")
+    ] = False
+    default_vlan_name: Annotated[str, Option("name of the default Vlan")] = "ovn-vlan"
+    default_vlan_id: Annotated[int, Option("VLAN ID of the default Vlan")] = 1
+    enable_ecmp: Annotated[bool, Option("use ECMP for centralized gateways")] = False
+    encrypted: Annotated[bool, Option("encrypt tunnels between nodes with IPsec", flag="enable-ovn-ipsec")] = False
+    node_switch: Annotated[str, Option("name of the join subnet, which connects nodes to pods")] = "join"
+    node_switch_cidr: Annotated[str, Option("CIDRs of the join subnet")] = "100.64.0.0/16"
+    node_switch_gateway: Annotated[
+        str, Option("gateways of the join subnet; empty for the first address of each CIDR")
+    ] = ""
+    service_cidrs: Annotated[tuple[str, ...], Option("Service CIDRs", flag="service-cluster-ip-range")] = (
+        "10.96.0.0/12",
+    )
+    kubernetes_service_host: Annotated[
+        str, Option("address of the Kubernetes API server", env="KUBERNETES_SERVICE_HOST")
+    ] = ""
+    network_type: Annotated[
+        str, Option("tunnel type, or vlan for an underlay", choices=("geneve", "vxlan", "stt", "vlan"))
+    ] = "geneve"
+    pod_nic_type: Annotated[str, Option("type of pod interfaces")] = "veth-pair"
+    enable_lb: Annotated[bool, Option("implement Services with OVN load balancers")] = True
+    ls_dnat_mod_dl_dst: Annotated[bool, Option("NB_Global option of the same name in Kube-OVN's patched OVN")] = True
+    ls_ct_skip_dst_lport_ips: Annotated[bool, Option("NB_Global option of the same name in Kube-OVN's patched OVN")] = (
+        True
+    )
+    skip_conntrack_dst_cidrs: Annotated[str, Option("destination CIDRs that bypass conntrack")] = ""
+    node_local_dns_ip: Annotated[str, Option("addresses of the node-local DNS cache")] = ""
+    prefer_local_backend: Annotated[
+        bool, Option("prefer backends on the client's node", flag="enable-ovn-lb-prefer-local")
+    ] = False
+    external_gateway_switch: Annotated[str, Option("name of the default external subnet")] = "external"
+    gateway_groups: Annotated[
+        str,
+        Option(
+            "port groups and router policies of distributed gateways: one per subnet and node, as in Kube-OVN, or"
+            " one per node",
+            choices=(PER_SUBNET, PER_NODE),
+        ),
+    ] = PER_SUBNET
+    vpc_source_routes: Annotated[
+        bool,
+        Option(
+            "add a source route for each subnet of a custom VPC; OVN without Kube-OVN's patches prefers these to "
+            "default routes"
+        ),
+    ] = True
+    namespace: Annotated[
+        str,
+        Option(
+            "namespace of the leader-election Lease and of the workloads that the controller creates",
+            flag="pod-namespace",
+            env="POD_NAMESPACE",
+        ),
+    ] = "kube-system"
+    enable_lb_svc: Annotated[bool, Option("implement LoadBalancer Services with forwarding pods")] = False
+    image: Annotated[str, Option("image of the workloads that the controller creates")] = ""
+    service_address_pool: Annotated[
+        str, Option("default Subnet or IPPool for the addresses of LoadBalancer Services")
+    ] = ""
+    session_affinity: Annotated[
+        str,
+        Option(
+            "how ClientIP affinity is implemented: by a hash of the source address, or by OVN's affinity_timeout;"
+            " if unset, existing load balancers are left unchanged and new ones use the hash",
+            flag="service-affinity",
+            choices=("", HASH, TIMEOUT),
+        ),
+    ] = ""
+    service_topology: Annotated[
+        str,
+        Option(
+            "which Services get per-node backends: all that request them, only those with internalTrafficPolicy: "
+            "Local, or none; each endpoint change of such a Service causes a full recompute in ovn-northd",
+            choices=(TOPOLOGY_ALL, TOPOLOGY_LOCAL, TOPOLOGY_OFF),
+        ),
+    ] = TOPOLOGY_ALL
+    bfd_min_tx: Annotated[int, Option("minimum BFD transmit interval in ms")] = 100
+    bfd_min_rx: Annotated[int, Option("minimum BFD receive interval in ms")] = 100
+    detect_mult: Annotated[int, Option("BFD detection multiplier")] = 3
+    keep_vm_ip: Annotated[bool, Option("keep the addresses of KubeVirt virtual machines across restarts")] = True
+    enable_eip_snat: Annotated[bool, Option("enable the EIP and SNAT annotations of pods")] = True
+    enable_np: Annotated[bool, Option("enforce NetworkPolicies")] = True
+    np_enforcement: Annotated[
+        str, Option("NetworkPolicy enforcement; lax denies only TCP, UDP and SCTP", choices=("standard", "lax"))
+    ] = "standard"
+    enable_anp: Annotated[bool, Option("enforce AdminNetworkPolicies and the other cluster-wide policies")] = False
+    enable_dns_name_resolver: Annotated[bool, Option("allow domain names in cluster-wide policies")] = False
+    non_primary_cni_mode: Annotated[bool, Option("serve only secondary networks")] = False
+    tenancy: Annotated[
+        str,
+        Option(
+            "which subnets and addresses pods and Services may request: any (open, as in Kube-OVN), or only those"
+            " granted to their namespace (strict, for new clusters; see docs/security.md)",
+            choices=(OPEN, STRICT),
+        ),
+    ] = OPEN
+    port_security: Annotated[
+        bool, Option("enable port security for all pods, not only annotated ones (for new clusters)")
+    ] = False
     load_balancers: Mapping[str, str] = {}
-    """Default VPC load balancer by `tcp`, `tcp-session`, …; names from the flags."""
+    """Names of the default VPC's load balancers, by `tcp`, `tcp-session` and so on."""
+    features: tuple[msgspec.Struct, ...] = ()
+    """The values of the structs that features declare as `Feature.options`. Read them with `options_of`."""
 
     def __post_init__(self) -> None:
         """Bring addresses into the form in which they are compared."""
@@ -149,6 +209,11 @@ class _Row(Protocol):
 def options(reader: Reader) -> Options:
     """The controller's options."""
     return reader.get(Options, "") or Options()
+
+
+def options_of(reader: Reader, struct: type[_Own]) -> _Own:
+    """Return the values of a feature's own flags (`Feature.options`), or their defaults."""
+    return next((own for own in options(reader).features if type(own) is struct), None) or struct()
 
 
 def service_cidrs(reader: Reader) -> tuple[str, ...]:

@@ -34,6 +34,17 @@ class Kind(NamedTuple):
     labels: str = ""
 
 
+class Write(NamedTuple):
+    """The RBAC verbs that a feature needs on a kind outside `kubeovn.io`, whose kinds the controller may all write.
+
+    `status`: the feature patches the status subresource. A feature must also list the kind in `kinds`.
+    """
+
+    resource: Resource
+    verbs: tuple[str, ...] = ()
+    status: bool = False
+
+
 class Fact(NamedTuple):
     """What the World is told of existing rows.
 
@@ -54,7 +65,7 @@ class LeaseRecord(NamedTuple):
     `lease`: the `ipam.Lease` that an object records, or None.
     `shared_with`: the other owner that may hold the same addresses, or "".
 
-    Which kinds keep a subnet from being deleted is the subnet's own rule (`compile.subnet.HOLDERS`).
+    To block the deletion of the subnet as well, declare a `compile.subnets.view.subnet_holder` index.
     """
 
     kind: str
@@ -74,6 +85,7 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     owns is foreign: it is never touched, and `plan` lists it.
     `scopes`: by NB table, which of the feature's scopes a row is in, whoever owns the row. It stays as long as one of
     them is held (`items.Hold`). The second argument is the natural key of the row's parent.
+    `options`: a struct whose fields are the feature's flags (`engine/option.py`).
     """
 
     name: str
@@ -85,6 +97,8 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     scopes: Mapping[str, Scopes] = {}
     checks: tuple[Check, ...] = ()
     leases: tuple[LeaseRecord, ...] = ()
+    writes: tuple[Write, ...] = ()
+    options: type[msgspec.Struct] | None = None
 
 
 class Features:
@@ -105,6 +119,8 @@ class Features:
         self.facts = tuple(fact for feature in self.all for fact in feature.facts)
         self.checks = tuple(check for feature in self.all for check in feature.checks)
         self.leases = tuple(record for feature in self.all for record in feature.leases)
+        self.writes = tuple(write for feature in self.all for write in feature.writes)
+        self.options = tuple(dict.fromkeys(feature.options for feature in self.all if feature.options is not None))
         self.owned_tables = tuple(dict.fromkeys(table for feature in self.all for table in feature.owns))
         """NB tables in which rows may be ours."""
         self._owns = {table: [f.owns[table] for f in self.all if table in f.owns] for table in self.owned_tables}

@@ -38,13 +38,14 @@ def printed(*arguments):
     return json.loads(done.stdout)
 
 
-def test_the_feature(tmp_path):
+@pytest.mark.parametrize(("flags", "group"), [((), "team.red"), (("--team-prefix=crew",), "crew.red")])
+def test_the_feature(tmp_path, flags, group):
     (tmp_path / "objects").mkdir()
     team = {"apiVersion": "example.org/v1", "kind": "Team", "metadata": {"name": "red"}}
     (tmp_path / "objects/team.json").write_text(json.dumps(team))
     (tmp_path / "nb.json").write_text('{"NB_Global": [{}]}')
-    plan = printed("plan", f"--from-dir={tmp_path}/objects", f"--nb={tmp_path}/nb.json", "--output=json")
-    assert ("Port_Group", "team.red") in [(one.get("table"), one["key"]) for one in plan["operations"]]
+    plan = printed("plan", f"--from-dir={tmp_path}/objects", f"--nb={tmp_path}/nb.json", "--output=json", *flags)
+    assert ("Port_Group", group) in [(one.get("table"), one["key"]) for one in plan["operations"]]
 
 
 def test_the_role():

@@ -8,6 +8,9 @@ from pathlib import Path
 import pytest
 
 from ovnbridge import cli
+from ovnbridge.compile.options import Options
+from ovnbridge.engine.option import option_fields
+from ovnbridge.features import FEATURES
 from ovnbridge.roles import cni_flags, controller_flags
 from ovnbridge.settings import KLOG_FLAGS, Flag
 
@@ -33,6 +36,9 @@ BY_PATTERN = re.compile(r"cluster-.*-loadbalancer")
 )
 def test_flags_without_effect_say_so(role: str, flags: tuple[Flag, ...]) -> None:
     read = read_by(role)
+    if role == "controller":
+        declared = (field for struct in (Options, *FEATURES.options) for field in option_fields(struct))
+        read |= {field.flag for field in declared}
     unread = {flag.name for flag in flags if flag.name not in read and not BY_PATTERN.fullmatch(flag.name)}
     assert {flag.name for flag in flags if flag.inert} == unread, "give such a flag `inert`, or take that away"
 

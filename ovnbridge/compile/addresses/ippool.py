@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile import deletion
+from ovnbridge.compile.indexes import IPPOOLS_BY_SUBNET, IPS_BY_SUBNET, VIPS_BY_SUBNET
 from ovnbridge.compile.lease import POOL_SCOPE, lease_of, lease_value, vip_lease, vip_owner
 from ovnbridge.compile.options import external_id
 from ovnbridge.compile.ownership import marked_with
@@ -99,7 +100,7 @@ def _checked(reader: Reader, name: str) -> PoolFacts | Fault | None:
 
 def _elder_pools(reader: Reader, subnet: str) -> tuple[str, ...]:
     """A subnet's pools, the oldest first (memoised question)."""
-    pools = ((name, reader.get(IPPool, name)) for name in reader.by("ippool-subnet", subnet))
+    pools = ((name, reader.get(IPPool, name)) for name in reader.by(IPPOOLS_BY_SUBNET, subnet))
     found = [(pool.metadata.creation_timestamp, name) for name, pool in pools if pool is not None]
     return tuple(name for _, name in sorted(found))
 
@@ -148,10 +149,10 @@ def _holders(reader: Reader, subnet: str, spans: Sequence[_Span]) -> Iterator[st
         hosts = ((address.host_family(text), text) for text in (lease.v4, lease.v6) if address.host_family(text))
         return any(v == own and lo <= address.number_of(text) <= hi for own, text in hosts for v, lo, hi in spans)
 
-    for name in reader.by("ip-subnet", subnet):
+    for name in reader.by(IPS_BY_SUBNET, subnet):
         if (ip := lease_of(reader, name)) is not None and inside(lease_value(ip)):
             yield name
-    for name in reader.by("vip-subnet", subnet):
+    for name in reader.by(VIPS_BY_SUBNET, subnet):
         if (vip := reader.get(Vip, name)) is not None and (lease := vip_lease(vip)) is not None and inside(lease):
             yield vip_owner(name)
 
@@ -247,7 +248,7 @@ def _by_namespace(pool: IPPool) -> tuple[str, ...]:
 
 
 INDEXES = (
-    Index("ippool-subnet", "IPPool", _by_subnet),
+    Index(IPPOOLS_BY_SUBNET, "IPPool", _by_subnet),
     Index("ippool-namespaces", "IPPool", _by_namespace),
 )
 

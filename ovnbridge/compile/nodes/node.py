@@ -15,7 +15,7 @@ from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import port_group, router_policy, switch_port
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Item
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.ipam import AddressRequest, Mode
@@ -180,4 +180,5 @@ FEATURE = Feature(
         Index(_INTERNAL_IPS, "Node", lambda node: _addresses(node, "InternalIP")),
     ),
     owns={"Port_Group": marked_with("node"), "Logical_Router_Policy": marked_with("node")},
+    writes=(Write(NODE, ("patch",)),),
 )

@@ -42,7 +42,7 @@ from ovnbridge.compile.workloads.tenancy import (
 from ovnbridge.compile.workloads.vip import vip_with_port
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import STANDS, Annotations, Event, Fault, Hold, Item, Member, annotation_fault, warning
 from ovnbridge.ipam import AddressRequest
 from ovnbridge.model import address
@@ -415,4 +415,5 @@ FEATURE = Feature(
     indexes=(*nets.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
     owns={"Logical_Switch_Port": compiled_port},
     checks=(pod_check.CHECK,),
+    writes=(Write(POD, ("patch",)),),
 )

@@ -30,7 +30,7 @@ from ovnbridge.compile.policies.tiers import ADMIN, LAST, has_tiers, last_priori
 from ovnbridge.compile.rows import acl, port_group
 from ovnbridge.compile.selector import NOTHING, Selection, Terms, catalogues, satisfied, terms
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Event, Fault, Item, Object, Status, warning
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
@@ -367,4 +367,5 @@ FEATURE = Feature(
     ),
     units=tuple(map(_unit, _RESOURCES)),
     indexes=tuple(index for kind in _RESOURCES for index in _indexes(kind)),
+    writes=tuple(Write(resource, status=True) for resource in _RESOURCES.values()),
 )

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.rows import address_set
@@ -112,7 +113,7 @@ def places(reader: Reader, namespace: str) -> tuple[Place, ...]:
     """
     found: dict[str, set[int]] = {}
     coming = reader.query(namespace_subnets, namespace)[:1] if namespace else ()
-    for subnet in (*reader.by("policy-subnets", namespace), *coming):
+    for subnet in (*reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace), *coming):
         place = reader.query(subnet_place, subnet)
         found.setdefault(place.vpc, set()).update(place.families)
     return tuple(Place(vpc, tuple(sorted(families))) for vpc, families in sorted(found.items()))
@@ -217,4 +218,7 @@ def _names(selections: tuple[Selection, ...], net: Net, ports: dict[str, int], v
             yield set_of(selected, vpc, number)
 
 
-INDEXES: Final = (Catalogue("policy-subnets", "IP", _subnets), Catalogue("policy-ports", "Pod", _port_numbers))
+INDEXES: Final = (
+    Catalogue(SUBNETS_IN_USE_BY_NAMESPACE, "IP", _subnets),
+    Catalogue("policy-ports", "Pod", _port_numbers),
+)

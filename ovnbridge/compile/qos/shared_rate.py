@@ -11,7 +11,7 @@ from typing import Final
 
 from ovnbridge.compile.subnets.view import node_ready
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Item, annotation_fault, warning
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import shared_rate
@@ -133,4 +133,5 @@ FEATURE = Feature(
         _limited("Subnet"),
         Catalogue(_PLACES, "IP", _places),
     ),
+    writes=(Write(NODE, ("patch",)),),
 )

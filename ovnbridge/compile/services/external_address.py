@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
 from ovnbridge.compile.addresses.ippool import pool_facts
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import options
@@ -22,7 +23,7 @@ from ovnbridge.compile.services.lb_pod import served_by_pod
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import node_ready
 from ovnbridge.compile.workloads.tenancy import balancer_fault
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Fault, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
@@ -104,7 +105,7 @@ def _announcer(reader: Reader, service: Service) -> str:
 
 def _nodes_with_endpoints(reader: Reader, service: str) -> frozenset[str]:
     """Nodes on which a Service has a ready endpoint (memoised question)."""
-    slices = (reader.get(EndpointSlice, key) for key in reader.by("service-slices", service))
+    slices = (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
     endpoints = (endpoint for found in slices if found is not None for endpoint in found.endpoints or ())
     return frozenset(one.node_name for one in endpoints if one.node_name and one.conditions.ready is not False)
 
@@ -119,4 +120,5 @@ FEATURE = Feature(
         Kind(NODE, Node),
     ),
     units=(Unit("service-address", "Service", _service),),
+    writes=(Write(SERVICE, ("patch",), status=True),),
 )

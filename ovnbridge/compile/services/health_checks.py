@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.lease import vip_lease
 from ovnbridge.compile.options import external_id, has_column, unknown
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
@@ -94,7 +95,7 @@ def checks(reader: Reader, service: Service, balancer: str, vips: Iterable[str])
 def _pods(reader: Reader, service: Service) -> Iterator[tuple[str, str, str]]:
     """Address, port and subnet of each backend that is a pod, IPv4 only."""
     meta = service.metadata
-    for key in reader.by("service-slices", meta.key):
+    for key in reader.by(SLICES_BY_SERVICE, meta.key):
         found = permitted_slice(reader, key)
         for endpoint in (found.endpoints or ()) if found is not None else ():
             four = endpoint.addresses and host_family(endpoint.addresses[0]) == 4

@@ -12,11 +12,12 @@ from typing import Any, Final
 
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.deployment import deployment
+from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.workloads.networks import NETWORKS
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Absent, Fault, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
@@ -47,7 +48,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         return
     name, _, namespace = service.metadata.annotation(NOTE).partition(".")
     names = (f"{name}.{namespace}", f"{name}.{namespace}.{OVN_PROVIDER}")
-    found = [(provider, subnet) for provider in names for subnet in reader.by("subnet-provider", provider)]
+    found = [(provider, subnet) for provider in names for subnet in reader.by(SUBNETS_BY_PROVIDER, provider)]
     chosen = {service.metadata.annotation(annotation("logical_switch", provider)) for provider in names} - {""}
     found.sort(key=lambda one: one[1] not in chosen)
     if found and chosen and found[0][1] not in chosen:
@@ -152,4 +153,5 @@ FEATURE = Feature(
     kinds=(Kind(SERVICE, Service), Kind(POD, Pod), Kind(SUBNET, Subnet), DEPLOYMENTS),
     units=(Unit("service-pod", "Service", _service), Unit("service-pod-deployment", "Deployment", _left)),
     indexes=(Index(_INDEX, "Pod", _by_service),),
+    writes=(Write(SERVICE, status=True), Write(DEPLOYMENTS.resource, ("create", "patch", "delete"))),
 )

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.lease import eip_lease, lease_of
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import STRICT, options
@@ -231,7 +232,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if service is None or not _restricted(reader, key):
         return
     faults = list(_service_faults(reader, service))
-    for name in reader.by("service-slices", key):
+    for name in reader.by(SLICES_BY_SERVICE, key):
         faults += [_endpoint_fault(name, *first) for first in reader.query(_refused_endpoints, name)[:1]]
     if faults:
         # A grant can end each of them. `_check_service` refuses those that a write adds.

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE, SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
@@ -111,7 +112,7 @@ def _missing(note: str, what: str, otherwise: str) -> Placement:
 
 
 def _slices(reader: Reader, service: str) -> Iterator[EndpointSlice]:
-    found = (permitted_slice(reader, key) for key in reader.by("service-slices", service))
+    found = (permitted_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service))
     return (one for one in found if one is not None)
 
 
@@ -124,7 +125,7 @@ def _namespace_vpc(reader: Reader, namespace: str) -> str:
 
 def _own_vpcs(reader: Reader, namespace: str, endpoint: Endpoint) -> Iterator[str]:
     """VPCs in which the pods of a rule's namespace share a subnet with an address that the rule lists."""
-    for name in reader.by("policy-subnets", namespace) if endpoint.addresses else ():
+    for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace) if endpoint.addresses else ():
         view = reader.query(subnet_view, name)
         if view is not None and view.is_ovn and address.contains(view.cidr_block, endpoint.addresses[0]):
             yield view.vpc

@@ -13,6 +13,7 @@ from typing import Final
 from ovnbridge.compile.lease import eip_lease
 from ovnbridge.compile.services import rule_service as lb_service
 from ovnbridge.compile.services.placement import ROUTER_NOTE
+from ovnbridge.compile.services.rule_service import WRITES
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item
 from ovnbridge.engine.reader import Reader, Unit
@@ -101,4 +102,5 @@ FEATURE = Feature(
     ),
     units=(Unit("router-lb-rule", _KIND, _rule), Unit("router-lb-service", "Service", _service)),
     indexes=(Index("router-lb-rule-eip", _KIND, _by_eip),),
+    writes=WRITES,
 )

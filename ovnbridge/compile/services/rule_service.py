@@ -6,8 +6,9 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Protocol
 
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.options import unknown
-from ovnbridge.engine.feature import Kind
+from ovnbridge.engine.feature import Kind, Write
 from ovnbridge.engine.items import Absent, Annotations, Fault, Item, Object, Spec, Status, presentable, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.address import host_family
@@ -15,7 +16,7 @@ from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.loadbalancer import LBPort, LBRuleStatus, RouterLBRule, SwitchLBRule
 from ovnbridge.model.kube import SERVICE_NAME, Endpoints, EndpointSlice, Service
 from ovnbridge.model.names import annotation
-from ovnbridge.model.resource import ENDPOINTS
+from ovnbridge.model.resource import ENDPOINT_SLICE, ENDPOINTS, SERVICE
 
 MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
 MANAGER: Final = "kube-ovn-controller"
@@ -147,7 +148,7 @@ def _slices(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
             wanted[f"{service.metadata.namespace}/{body['metadata']['name']}"] = body
     for name, body in wanted.items():
         yield Object("EndpointSlice", name, body)
-    for name in reader.by("service-slices", key):
+    for name in reader.by(SLICES_BY_SERVICE, key):
         found = reader.get(EndpointSlice, name)
         if found is not None and name not in wanted and found.metadata.label(MANAGED_BY) == MANAGER:
             yield Absent("EndpointSlice", name)
@@ -217,3 +218,10 @@ def _port_name(port: LBPort) -> str:
 
 def _protocol(port: LBPort) -> str:
     return port.protocol.upper() or "TCP"
+
+
+WRITES: Final = (
+    Write(SERVICE, ("create", "patch", "delete")),
+    Write(ENDPOINTS, ("create", "delete")),
+    Write(ENDPOINT_SLICE, ("create", "delete")),
+)

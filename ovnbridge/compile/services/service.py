@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
 from ovnbridge.compile.services import health_checks as lb_health
 from ovnbridge.compile.services import topology as service_topology
@@ -16,7 +17,7 @@ from ovnbridge.compile.services.permissions import permitted_service, permitted_
 from ovnbridge.compile.services.placement import reported, vpc_of_service
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
@@ -52,7 +53,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         return
     vips = {vip: address.host_family(vip) or 4 for vip in _addresses(service)}
     session = service.spec.session_affinity == "ClientIP"
-    slices = [port for found in reader.by("service-slices", key) for port in reader.query(_slice_ports, found)]
+    slices = [port for found in reader.by(SLICES_BY_SERVICE, key) for port in reader.query(_slice_ports, found)]
     by_node = service_topology.vips(reader, service, vips)
     node_ports, timed = reader.query(_node_ports, key), reader.query(_timed, key)
     yield from (balancer.row(reader) for balancer in reader.query(_by_node, key))
@@ -163,7 +164,7 @@ def _has_own_time(service: Service) -> bool:
 
 def further_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
     """Load balancers that the switches of a VPC's pods need besides its six (memoised question)."""
-    by_node = (one for key in reader.by("near-services", "") for one in reader.query(_by_node, key))
+    by_node = (one for key in reader.by(TOPOLOGY_SERVICES, "") for one in reader.query(_by_node, key))
     timed = (one for key in reader.by("timed-services", "") for one in reader.query(_timed, key))
     outer = (one for key in reader.by("outer-services", "") for one in reader.query(_outer, key))
     nodes = reader.query(node_load_balancers) if vpc == options(reader).cluster_router else frozenset()
@@ -172,7 +173,9 @@ def further_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
 
 def node_load_balancers(reader: Reader) -> frozenset[str]:
     """Load balancers that the nodes' switch needs, and those of pods that reach nodes (memoised question)."""
-    return frozenset(one.name for key in reader.by("near-node-ports", "") for one in reader.query(_node_ports, key))
+    return frozenset(
+        one.name for key in reader.by(LOCAL_NODE_PORT_SERVICES, "") for one in reader.query(_node_ports, key)
+    )
 
 
 def _of_rule(
@@ -231,8 +234,9 @@ FEATURE = Feature(
     units=(Unit("service", "Service", _service),),
     owns={lb_health.CHECKS: lb_health.own},
     indexes=(
-        Index("service-slices", "EndpointSlice", service_of),
+        Index(SLICES_BY_SERVICE, "EndpointSlice", service_of),
         Index("outer-services", "Service", lambda service: ("",) if any(outer_addresses(service)) else ()),
         Index("timed-services", "Service", lambda service: ("",) if _has_own_time(service) else ()),
     ),
+    writes=(Write(SERVICE, ("patch",)),),
 )

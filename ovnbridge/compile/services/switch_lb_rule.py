@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE, VIPS_BY_ADDRESS
 from ovnbridge.compile.services import health_checks as lb_health
 from ovnbridge.compile.services import rule_service as lb_service
 from ovnbridge.compile.services.placement import ROUTER_NOTE, SWITCH_NOTE, placement, vpc_of_service
+from ovnbridge.compile.services.rule_service import WRITES
 from ovnbridge.compile.services.service import subnets_around
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.workloads.vip import SWITCH_LB
@@ -50,7 +52,7 @@ def _misplaced(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
     vpc, fault = reader.query(placement, key)
     if fault is not None:
         yield fault
-    if not reader.any("service-slices", key) or any(map(rule.metadata.annotation, (ROUTER_NOTE, SWITCH_NOTE))):
+    if not reader.any(SLICES_BY_SERVICE, key) or any(map(rule.metadata.annotation, (ROUTER_NOTE, SWITCH_NOTE))):
         return
     for endpoint in rule.spec.endpoints:
         if reader.query(subnets_around, endpoint) and not _subnets(reader, vpc, endpoint):
@@ -70,11 +72,11 @@ def _subnets(reader: Reader, vpc: str, host: str) -> list[str]:
 
 def _unanswered(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
     """Addresses that pods of the same subnet look for on their switch, where nobody answers for them."""
-    slices = (reader.get(EndpointSlice, name) for name in reader.by("service-slices", key))
+    slices = (reader.get(EndpointSlice, name) for name in reader.by(SLICES_BY_SERVICE, key))
     vpc = vpc_of_service(reader, key) if any(found is not None and found.endpoints for found in slices) else ""
     for vip in _vips(rule):
         for subnet in _subnets(reader, vpc, vip) if vpc else reader.query(subnets_around, vip):
-            held = [reader.get(Vip, key) for key in reader.by("vip-address", f"{subnet}|{vip}")]
+            held = [reader.get(Vip, key) for key in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{vip}")]
             if not any(found is not None and found.spec.type == SWITCH_LB for found in held):
                 message = f"{vip} is an address of subnet {subnet}: reserve it with a Vip of type {SWITCH_LB}"
                 yield Fault("spec.vip", message, waits=True)
@@ -106,4 +108,5 @@ FEATURE = Feature(
     ),
     units=(lb_health.UNIT, Unit("switch-lb-rule", _KIND, _rule), Unit("switch-lb-service", "Service", _service)),
     indexes=(lb_health.INDEX,),
+    writes=WRITES,
 )

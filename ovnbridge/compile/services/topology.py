@@ -13,6 +13,7 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES
 from ovnbridge.compile.nodes.chassis import CHASSIS, chassis_of
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import TOPOLOGY_ALL, TOPOLOGY_OFF, has_column, options, ours
@@ -150,7 +151,7 @@ def _endpoints(reader: Reader, service: Service, port: ServicePort, version: int
     """Those that are ready, and those that end and still answer."""
     ready: _Found = []
     last: _Found = []
-    for key in reader.by("service-slices", service.metadata.key):
+    for key in reader.by(SLICES_BY_SERVICE, service.metadata.key):
         found = permitted_slice(reader, key)
         if found is None or FAMILIES.get(found.address_type) != version:
             continue
@@ -172,7 +173,7 @@ def _zone(reader: Reader, node: str) -> str:
 
 def _variables(reader: Reader, name: str) -> Iterator[Item]:
     """A node gets its row with the first Service that has backends by node."""
-    chassis = reader.query(chassis_of, name) if reader.any("near-services", "") else ""
+    chassis = reader.query(chassis_of, name) if reader.any(TOPOLOGY_SERVICES, "") else ""
     if chassis and has_column(reader, VARIABLES, "variables") and options(reader).service_topology != TOPOLOGY_OFF:
         yield _row(chassis)
 
@@ -204,8 +205,8 @@ FEATURE = Feature(
     facts=(Fact(VARIABLES, _PRESENT, _present),),
     indexes=(
         Index("node-chassis", "Node", lambda node: (node.metadata.annotation(annotation("chassis")),)),
-        Index("near-services", "Service", lambda service: ("",) if _asks(service) else ()),
-        Index("near-node-ports", "Service", lambda service: ("",) if by_asked_node(service) else ()),
+        Index(TOPOLOGY_SERVICES, "Service", lambda service: ("",) if _asks(service) else ()),
+        Index(LOCAL_NODE_PORT_SERVICES, "Service", lambda service: ("",) if by_asked_node(service) else ()),
     ),
     owns={VARIABLES: ours},
 )

@@ -13,9 +13,10 @@ from typing import Any, Final
 
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.deployment import LABEL, deployment
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.options import Options, options, unknown
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Absent, Fault, Item, Object, Spec, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
@@ -87,7 +88,7 @@ def _obstacle(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str:
 
 def _ready(reader: Reader, service: str) -> set[str]:
     """Keys of the servers' pods that are ready: CoreDNS says so once it has read the cluster's Services."""
-    slices = (reader.get(EndpointSlice, key) for key in reader.by("service-slices", service))
+    slices = (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
     endpoints = [one for found in slices if found for one in found.endpoints or () if one.conditions.ready is not False]
     return {f"{one.target_ref.namespace}/{one.target_ref.name}" for one in endpoints if one.target_ref}
 
@@ -188,4 +189,5 @@ FEATURE = Feature(
         Unit("vpc-dns-rule", "SwitchLBRule", _left_rule),
     ),
     indexes=(Index("vpc-dns-vpc", _KIND, _by_vpc), Index("vpc-dns-resolving", "Node", _resolving)),
+    writes=(Write(DEPLOYMENTS.resource, ("create", "patch", "delete")),),
 )

@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 
+from ovnbridge.compile.indexes import ADDRESSED_IPS_BY_SUBNET, VIPS_BY_SUBNET, VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.subnets.spec import INVALID, SubnetProblem, accepted_spec, described
 from ovnbridge.engine.engine import Reader
@@ -27,7 +28,7 @@ def conflict(reader: Reader, name: str, spec: SubnetSpec) -> SubnetProblem | Non
 
 
 def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
-    if not spec.cidr_block and (users := [*reader.by("ip-addressed", name), *reader.by("vip-subnet", name)]):
+    if not spec.cidr_block and (users := [*reader.by(ADDRESSED_IPS_BY_SUBNET, name), *reader.by(VIPS_BY_SUBNET, name)]):
         message = f"cidrBlock cannot go while its addresses are in use by {', '.join(users[:3])}"
         yield Fault("spec.cidrBlock", message)
     for other in _overlapping(reader, spec, opts):
@@ -50,7 +51,7 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
 
 def _namespace(reader: Reader, namespace: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     if spec.vpc == opts.cluster_router:
-        for vpc in reader.by("vpc-namespaces", namespace):
+        for vpc in reader.by(VPCS_BY_NAMESPACE, namespace):
             if vpc != opts.cluster_router:
                 yield Fault("spec.namespaces", f"namespace {namespace} is bound to vpc {vpc}")
         return

@@ -8,12 +8,13 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.indexes import VLANS_BY_NETWORK
 from ovnbridge.compile.options import options
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.vlan import vlan_view
 from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Item, Spec, Status
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.underlay import (
@@ -46,7 +47,7 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
     if network is None:
         return
     yield from _consumed(reader, name, network.spec)
-    views = (reader.query(vlan_view, vlan) for vlan in reader.by("vlan-network", name))
+    views = (reader.query(vlan_view, vlan) for vlan in reader.by(VLANS_BY_NETWORK, name))
     vlans = [view.name for view in views if view is not None and not view.conflict]
     states = [state for node in reader.keys("Node") if (state := _state(reader, name, network.spec, node)) is not None]
     heard = any(state.ready is not None for state in states) or (not states and _tended(reader, name))
@@ -160,7 +161,7 @@ def _consumed(reader: Reader, name: str, spec: ProviderNetworkSpec) -> Iterator[
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     """A provider network with Vlans stays."""
-    users = reader.by("vlan-network", request.key)
+    users = reader.by(VLANS_BY_NETWORK, request.key)
     if request.operation == DELETE and users:
         yield Denial("", f"provider network {request.key} is in use by vlan {abridged(users)}", FORBIDDEN)
 
@@ -186,4 +187,5 @@ FEATURE = Feature(
     units=(Unit("provider-network", "ProviderNetwork", _provider_network),),
     indexes=INDEXES,
     checks=(Check("ProviderNetwork", _check),),
+    writes=(Write(NODE, ("patch",)),),
 )

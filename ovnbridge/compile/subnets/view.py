@@ -6,11 +6,18 @@ other objects.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from ovnbridge.compile.indexes import (
+    ADDRESSED_IPS_BY_SUBNET,
+    IPS_BY_SUBNET,
+    SUBNETS_BY_NAMESPACE,
+    SUBNETS_WITH_SELECTORS,
+)
 from ovnbridge.compile.lease import OWNER_NAMESPACE, eip_lease, own_lease
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.selector import matches
@@ -24,7 +31,7 @@ from ovnbridge.compile.subnets.spec import (
 )
 from ovnbridge.compile.subnets.vlan import Waiting, vlan_problem, vlan_view
 from ovnbridge.engine.engine import Reader
-from ovnbridge.engine.world import Index
+from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -36,8 +43,7 @@ from ovnbridge.model.names import MCAST_PREFIX, U2O_PREFIX, is_ovn, u2o_owner
 __all__ = ["CENTRALIZED", "DISTRIBUTED"]
 
 
-HOLDERS: Final = {"IP": "ip-subnet", "Vip": "vip-subnet", "OvnEip": "eip-subnet"}
-"""Kinds of objects that have addresses of subnets, with the index that finds them by their subnet."""
+_HOLDERS: Final = "subnet-holders"
 
 
 class SubnetView(msgspec.Struct, frozen=True, kw_only=True):
@@ -169,7 +175,20 @@ def closing(reader: Reader, name: str) -> bool:
 def leaving(reader: Reader, name: str) -> bool:
     """Whether a subnet is being deleted and nobody has an address of it: nothing of it is wanted any more (memoised
     question)."""
-    return reader.query(closing, name) and not any(reader.any(users, name) for users in HOLDERS.values())
+    return reader.query(closing, name) and not reader.any(IPS_BY_SUBNET, name) and not reader.any(_HOLDERS, name)
+
+
+def subnet_holder(kind: str, subnets: Callable[[Any], Iterable[str]]) -> Catalogue:
+    """Return an index for `Feature.indexes` by which an object of `kind` blocks the deletion of `subnets(object)`."""
+    return Catalogue(_HOLDERS, kind, lambda value: [(name, (kind, value.metadata.key)) for name in subnets(value)])
+
+
+def holders_of(reader: Reader, name: str) -> dict[str, list[str]]:
+    """Return the keys of the objects that block the deletion of a subnet, by kind."""
+    found = {"IP": ips} if (ips := reader.by(IPS_BY_SUBNET, name)) else {}
+    for kind, key in reader.by(_HOLDERS, name):
+        found.setdefault(kind, []).append(key)
+    return found
 
 
 def _names_of(reader: Reader, vpc: str) -> list[str]:
@@ -293,10 +312,10 @@ def _by_selector(subnet: Subnet) -> tuple[str, ...]:
 
 
 INDEXES = (
-    Index("ip-subnet", "IP", _by_holder),
-    Index("ip-addressed", "IP", _by_address),
-    Index("eip-subnet", "OvnEip", _by_external),
+    Index(IPS_BY_SUBNET, "IP", _by_holder),
+    Index(ADDRESSED_IPS_BY_SUBNET, "IP", _by_address),
+    subnet_holder("OvnEip", _by_external),
     Index("subnet-vpc", "Subnet", _by_vpc),
-    Index("subnet-namespaces", "Subnet", _by_namespace),
-    Index("subnet-selectors", "Subnet", _by_selector),
+    Index(SUBNETS_BY_NAMESPACE, "Subnet", _by_namespace),
+    Index(SUBNETS_WITH_SELECTORS, "Subnet", _by_selector),
 )

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.indexes import VLANS_BY_NETWORK
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import SubnetProblem
 from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
@@ -127,7 +128,7 @@ def _by_vlan(subnet: Subnet) -> tuple[str, ...]:
 
 INDEXES = (
     Index("vlan-tag", "Vlan", _by_tag),
-    Index("vlan-network", "Vlan", _by_network),
+    Index(VLANS_BY_NETWORK, "Vlan", _by_network),
     Index("subnet-vlan", "Subnet", _by_vlan),
 )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.indexes import PODS_BY_ADDRESS_PAIR, VIPS_BY_ADDRESS
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
@@ -73,10 +74,10 @@ def _parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
 
 def _paired(reader: Reader, subnet: str, wanted: str) -> Iterator[str]:
     """Pods whose annotation `aaps` names a Vip of a subnet with an address."""
-    for name in reader.by("vip-address", f"{subnet}|{wanted}"):
+    for name in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{wanted}"):
         vip = vip_of(reader, name)
         if vip is not None:
-            yield from reader.by("pod-aaps", f"{vip.spec.namespace}/{name}")
+            yield from reader.by(PODS_BY_ADDRESS_PAIR, f"{vip.spec.namespace}/{name}")
 
 
 def _port_vips(pod: Pod) -> Iterator[tuple[str, list[str]]]:

@@ -19,7 +19,6 @@ from ovnbridge.compile.problem import REFUSED, problem_key
 from ovnbridge.compile.problem import TABLE as ROW_PROBLEMS
 from ovnbridge.compile.subnets.spec import CENTRALIZED, INVALID, SubnetProblem, accepted_spec
 from ovnbridge.compile.subnets.view import (
-    HOLDERS,
     SubnetView,
     active_gateways,
     checked,
@@ -27,6 +26,7 @@ from ovnbridge.compile.subnets.view import (
     clusters_own,
     gateway_nodes,
     has_gateways,
+    holders_of,
     leaving,
 )
 from ovnbridge.compile.subnets.vlan import Waiting
@@ -106,7 +106,7 @@ def _held(reader: Reader, name: str) -> SubnetProblem | None:
         # To name some of thousands would cost a look at all of them for each that goes.
         told = f"more addresses than can be listed here: kubectl get ip,vip -l {LABEL_SUBNET}={label_value(name)}"
     else:
-        told = ", ".join(f"{kind} {key}" for kind, index in HOLDERS.items() for key in reader.by(index, name))
+        told = ", ".join(f"{kind} {key}" for kind, keys in holders_of(reader, name).items() for key in keys)
     return _later(DELETING, "", f"the subnet is being deleted, allocates no new address, and waits for {told}")
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from ovnbridge.compile import deletion, priorities
+from ovnbridge.compile.indexes import IPS_BY_SUBNET
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
 from ovnbridge.compile.policies import subnet_acls as subnet_acl
@@ -155,9 +156,8 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         if clusters_own(request.key, options(reader)):
             yield Denial("", f"the cluster cannot be without subnet {request.key}", FORBIDDEN)
             return
-        for kind, index in subnets.HOLDERS.items():
-            if used := reader.by(index, request.key):
-                yield Caution("", deletion.in_use(f"subnet {request.key}", kind.lower(), used))
+        for kind, used in subnets.holders_of(reader, request.key).items():
+            yield Caution("", deletion.in_use(f"subnet {request.key}", kind.lower(), used))
         return
     new = request.value
     if not isinstance(new, Subnet):
@@ -174,7 +174,7 @@ def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Ite
     router = options(reader).cluster_router
     if new.vpc != old.vpc and not (old.vpc == "" and new.vpc == router):
         yield Denial("spec.vpc", f"a subnet stays in its vpc; this one is in {old.vpc or router}")
-    used = reader.by("ip-subnet", name)
+    used = reader.by(IPS_BY_SUBNET, name)
     if used and new.gateway != old.gateway and new.gateway != _defaulted(old):
         yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {abridged(used)}")
 

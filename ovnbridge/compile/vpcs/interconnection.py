@@ -20,7 +20,7 @@ from ovnbridge.compile.ownership import name_of
 from ovnbridge.compile.rows import gateway_chassis, router_policy, router_port, uplink_port
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Fact, Feature, Kind
+from ovnbridge.engine.feature import Fact, Feature, Kind, Write
 from ovnbridge.engine.items import Hold, Item, Labels, Member
 from ovnbridge.model.address import family, normalise, overlaps, split
 from ovnbridge.model.crd.subnet import Subnet
@@ -185,4 +185,5 @@ FEATURE = Feature(
         "Logical_Switch": lambda row, _: (_LEARNED,) if _of_program(row) else (),
         "Logical_Router_Static_Route": lambda row, _: (_LEARNED,) if _of_program(row) else (),
     },
+    writes=(Write(NODE, ("patch",)),),
 )

@@ -8,6 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from ovnbridge.compile import deletion
+from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
 from ovnbridge.compile.rows import address_set, logical_router
@@ -161,7 +162,7 @@ def default_switch(reader: Reader, vpc: str) -> str:
 
 def vpc_of_namespace(reader: Reader, namespace: str) -> str:
     """The VPC that a namespace is bound to by `vpc.spec.namespaces`, else the default VPC (memoised question)."""
-    bound = reader.by("vpc-namespaces", namespace)
+    bound = reader.by(VPCS_BY_NAMESPACE, namespace)
     return bound[0] if bound else options(reader).cluster_router
 
 
@@ -201,7 +202,7 @@ def _group_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
     return (vpc_scope(bfd.port_of(row).removeprefix(bfd_port_name(""))),)
 
 
-INDEXES = (Index("vpc-namespaces", "Vpc", _namespaces),)
+INDEXES = (Index(VPCS_BY_NAMESPACE, "Vpc", _namespaces),)
 
 
 FEATURE = Feature(

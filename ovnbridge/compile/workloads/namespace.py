@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ovnbridge.compile.addresses.ippool import namespace_pools
+from ovnbridge.compile.indexes import SUBNETS_BY_NAMESPACE, SUBNETS_WITH_SELECTORS
 from ovnbridge.compile.options import options
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import default_switch, preferred_subnet, vpc_of_namespace
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Item
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Namespace
@@ -28,10 +29,10 @@ def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
         return ()
     opts = options(reader)
     bound: dict[str, None] = {}
-    for subnet in reader.by("subnet-namespaces", name):
+    for subnet in reader.by(SUBNETS_BY_NAMESPACE, name):
         bound[subnet] = None
     labels = namespace.metadata.all_labels()
-    for subnet in reader.by("subnet-selectors", ""):
+    for subnet in reader.by(SUBNETS_WITH_SELECTORS, ""):
         selecting = reader.get(Subnet, subnet)
         if selecting is not None and any(matches(s, labels) for s in selecting.spec.namespace_selectors):
             bound[subnet] = None
@@ -71,4 +72,5 @@ FEATURE = Feature(
     name="namespace",
     kinds=(Kind(NAMESPACE, Namespace),),
     units=(Unit("namespace", "Namespace", _namespace),),
+    writes=(Write(NAMESPACE, ("patch",)),),
 )

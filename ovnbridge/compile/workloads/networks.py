@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.compile.bounds import MOST_NETWORKS
+from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
@@ -241,7 +242,7 @@ def detached(notes: Mapping[str, str], nets: Iterable[Net]) -> dict[str, None]:
 
 def attached_subnet(reader: Reader, net: Net) -> str:
     """The subnet that a network's addresses come from when the pod names none, or ""."""
-    names = reader.by("subnet-provider", net.subnet_provider)
+    names = reader.by(SUBNETS_BY_PROVIDER, net.subnet_provider)
     return names[0] if names else ""
 
 
@@ -249,4 +250,4 @@ def _by_provider(subnet: Subnet) -> tuple[str, ...]:
     return (subnet.spec.provider,) if subnet.spec.provider not in ("", OVN_PROVIDER) else ()
 
 
-INDEXES = (Index("subnet-provider", "Subnet", _by_provider),)
+INDEXES = (Index(SUBNETS_BY_PROVIDER, "Subnet", _by_provider),)

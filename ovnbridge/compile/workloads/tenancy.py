@@ -14,6 +14,7 @@ from typing import Final
 from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.announcement import POLICIES
 from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.indexes import IPPOOLS_BY_SUBNET, VIPS_BY_ADDRESS
 from ovnbridge.compile.lease import vip_subnet
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.spec import described
@@ -165,7 +166,7 @@ def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of
         advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of Namespace {namespace}"
         return f"{host} is in excludeIps of subnet {subnet}: {advice}"
     version, number = address.host_family(host), address.number_of(host)
-    for name in reader.by("ippool-subnet", subnet):
+    for name in reader.by(IPPOOLS_BY_SUBNET, subnet):
         pool, facts = reader.get(IPPool, name), reader.query(pool_facts, name)
         foreign = pool is not None and pool.spec.namespaces and namespace not in pool.spec.namespaces
         if foreign and facts is not None and any(v == version and lo <= number <= hi for v, lo, hi in facts.ranges):
@@ -263,7 +264,7 @@ def further_problem(reader: Reader, namespace: str, view: SubnetView, texts: Ite
 
 def has_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
     """Return whether a Vip that the namespace may use has this address of a subnet."""
-    found = (reader.get(Vip, name) for name in reader.by("vip-address", f"{subnet}|{text}"))
+    found = (reader.get(Vip, name) for name in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{text}"))
     return any(v is not None and vip_subnet(v) == subnet and vip_entitled(v, namespace) for v in found)
 
 

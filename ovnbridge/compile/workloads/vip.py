@@ -11,6 +11,7 @@ from ovnbridge.compile import deletion
 from ovnbridge.compile.addresses import holders
 from ovnbridge.compile.addresses.claim import REFUSED, Claimed, claimed
 from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.indexes import PODS_BY_ADDRESS_PAIR, VIPS_BY_ADDRESS, VIPS_BY_SUBNET
 from ovnbridge.compile.lease import (
     GRANT,
     iptables_eip_lease,
@@ -25,7 +26,7 @@ from ovnbridge.compile.lease import (
 from ovnbridge.compile.options import ROUTER_MAC
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.subnets.view import SubnetView, subnet_holder, subnet_view
 from ovnbridge.compile.unsupported import with_condition
 from ovnbridge.compile.workloads.networks import allocated_providers, pod_nets
 from ovnbridge.compile.workloads.sticky import alive, holder
@@ -119,7 +120,7 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
 
 def _paired_pods(reader: Reader, name: str, vip: Vip) -> list[str]:
     """The live pods that may use the Vip's address by their annotation `aaps`."""
-    keys = reader.by("pod-aaps", f"{vip.spec.namespace}/{name}") if vip_lease(vip) is not None else ()
+    keys = reader.by(PODS_BY_ADDRESS_PAIR, f"{vip.spec.namespace}/{name}") if vip_lease(vip) is not None else ()
     return [key for key in keys if (pod := reader.get(Pod, key)) is not None and alive(pod)]
 
 
@@ -250,7 +251,7 @@ def _written(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) -> It
 
 def balanced(reader: Reader, subnet: str) -> tuple[str, ...]:
     """Load balancers' addresses in a subnet, for which the port towards its router answers (memoised question)."""
-    found = (vip_of(reader, name) for name in reader.by("vip-subnet", subnet))
+    found = (vip_of(reader, name) for name in reader.by(VIPS_BY_SUBNET, subnet))
     leases = (vip_lease(vip) for vip in found if vip is not None and vip.spec.type == SWITCH_LB)
     return tuple(sorted(text for lease in leases if lease is not None for text in (lease.v4, lease.v6) if text))
 
@@ -296,7 +297,7 @@ def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -
 def _parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:
     """Ports of the pods that may take the address: in the Vip's namespace, selected, and naming it in `aaps`."""
     wanted = dict(entry.replace(" ", "").partition(":")[::2] for entry in vip.spec.selector)
-    for key in reader.by("pod-aaps", f"{vip.spec.namespace}/{name}"):
+    for key in reader.by(PODS_BY_ADDRESS_PAIR, f"{vip.spec.namespace}/{name}"):
         pod = reader.get(Pod, key)
         if pod is None or not alive(pod) or pod.spec.host_network:
             continue
@@ -362,10 +363,11 @@ def _by_address(vip: Vip) -> tuple[str, ...]:
 
 
 INDEXES = (
-    Index("vip-subnet", "Vip", _by_subnet),
-    Index("vip-address", "Vip", _by_address),
+    Index(VIPS_BY_SUBNET, "Vip", _by_subnet),
+    subnet_holder("Vip", _by_subnet),
+    Index(VIPS_BY_ADDRESS, "Vip", _by_address),
     Index("pod-vip", "Pod", _by_vip),
-    Index("pod-aaps", "Pod", _by_pair),
+    Index(PODS_BY_ADDRESS_PAIR, "Pod", _by_pair),
 )
 
 
