@@ -24,6 +24,32 @@ class _Selection(NamedTuple):
     field_selector: str = ""
     label_selector: str = ""
 
+    @property
+    def name(self) -> str:
+        """The object name, if the selection is by name alone."""
+        field, _, value = self.field_selector.partition("=")
+        return value if field == "metadata.name" and "," not in value and not self.label_selector else ""
+
+
+class _Union:
+    """The sink of several reflectors of one kind, each of which selects another name."""
+
+    def __init__(self, sink: Sink[Any], siblings: list[Reflector[Any]], position: int) -> None:
+        self._sink = sink
+        self._siblings = siblings
+        self._position = position
+
+    def replace(self, resource: Resource, objects: dict[str, Any] | None) -> None:
+        """Pass on the listed objects together with those of the other reflectors."""
+        for position, other in enumerate(self._siblings):
+            if objects is not None and position != self._position:
+                objects = {**other.objects, **objects}
+        self._sink.replace(resource, objects)
+
+    def apply(self, resource: Resource, key: str, obj: Any | None) -> None:
+        """Pass on one change."""
+        self._sink.apply(resource, key, obj)
+
 
 class _Interest:
     """What the roles together want of one kind."""
@@ -31,7 +57,7 @@ class _Interest:
     def __init__(self, decoder: type[Any], transform: Callable[[Any], Any] | None, selection: _Selection) -> None:
         self.decoder = decoder
         self.transform = transform
-        self.selection = selection
+        self.selections = [selection]
         self.consistent = False
         self.optional = True
 
@@ -44,7 +70,7 @@ class Cache:
         self._sink = sink
         self._on_malformed = on_malformed
         self._interests: dict[Resource, _Interest] = {}
-        self._reflectors: dict[str, Reflector[Any]] = {}
+        self._reflectors: dict[str, list[Reflector[Any]]] = {}
         self._tasks: asyncio.TaskGroup | None = None
 
     def want(
@@ -61,6 +87,8 @@ class Cache:
     ) -> None:
         """Ask for a kind. Two askers with different selections get everything, since they share one World.
 
+        The exception is selection by name: each name gets a watch of its own.
+
         `consistent` and `optional` as in `Reflector`; the stricter asker wins.
         """
         selection = _Selection(namespace, field_selector, label_selector)
@@ -69,10 +97,12 @@ class Cache:
             interest = self._interests[resource] = _Interest(decoder, transform, selection)
         elif interest.decoder is not decoder or interest.transform is not transform:
             raise ValueError(f"{resource.kind} is wanted in two forms")
-        elif interest.selection != selection:
+        elif selection not in interest.selections:
             if resource.kind in self._reflectors:
                 raise ValueError(f"{resource.kind} is cached already, with another selection")
-            interest.selection = _Selection()
+            selections = [*interest.selections, selection]
+            names = {one.name for one in selections}
+            interest.selections = selections if "" not in names and len(names) == len(selections) else [_Selection()]
         interest.consistent |= consistent
         interest.optional &= optional
         if self._tasks is not None and resource.kind not in self._reflectors:
@@ -90,54 +120,59 @@ class Cache:
                 self._tasks = None
 
     def _start(self, resource: Resource, tasks: asyncio.TaskGroup) -> None:
-        tasks.create_task(self.reflector(resource).run(), name=f"reflector {resource.plural}")
+        for reflector in self._reflectors_of(resource):
+            tasks.create_task(reflector.run(), name=f"reflector {resource.plural}")
 
     def reflector(self, resource: Resource) -> Reflector[Any]:
         """The reflector of a wanted kind; its selection is final from now on."""
+        return self._reflectors_of(resource)[0]
+
+    def _reflectors_of(self, resource: Resource) -> list[Reflector[Any]]:
         known = self._reflectors.get(resource.kind)
         if known is None:
             interest = self._interests[resource]
-            known = self._reflectors[resource.kind] = Reflector(
-                connection=self._connection,
-                resource=resource,
-                decoder=interest.decoder,
-                sink=self._sink,
-                transform=interest.transform,
-                on_malformed=self._on_malformed,
-                consistent=interest.consistent,
-                optional=interest.optional,
-                namespace=interest.selection.namespace,
-                field_selector=interest.selection.field_selector,
-                label_selector=interest.selection.label_selector,
-            )
+            known = self._reflectors[resource.kind] = []
+            for position, selection in enumerate(interest.selections):
+                reflector = Reflector(
+                    connection=self._connection,
+                    resource=resource,
+                    decoder=interest.decoder,
+                    sink=self._sink if len(interest.selections) == 1 else _Union(self._sink, known, position),
+                    transform=interest.transform,
+                    on_malformed=self._on_malformed,
+                    consistent=interest.consistent,
+                    optional=interest.optional,
+                    namespace=selection.namespace,
+                    field_selector=selection.field_selector,
+                    label_selector=selection.label_selector,
+                )
+                known.append(reflector)
         return known
 
     async def synced(self) -> None:
         """Wait until every kind wanted so far has been listed."""
         for resource in list(self._interests):
-            await self.reflector(resource).synced.wait()
+            for reflector in self._reflectors_of(resource):
+                await reflector.synced.wait()
 
     def unsynced(self) -> list[str]:
         """Kinds that have not been listed yet: for /readyz."""
-        return [r.kind for r in self._interests if not self.reflector(r).synced.is_set()]
+        return [r.kind for r in self._interests if not all(one.synced.is_set() for one in self._reflectors_of(r))]
 
     def reflectors(self) -> Iterable[Reflector[Any]]:
         """All reflectors that run, for metrics."""
-        return self._reflectors.values()
+        return [reflector for reflectors in self._reflectors.values() for reflector in reflectors]
 
     def observe(self, kind: str, reply: bytes | dict[str, Any]) -> None:
-        """Take in the reply to a write, ahead of the watch."""
-        reflector = self._reflectors.get(kind)
-        if reflector is not None:
-            reflector.observe(reply)
+        """Take in the reply to a write, ahead of the watch. A kind with several watches waits for them."""
+        reflectors = self._reflectors.get(kind, ())
+        if len(reflectors) == 1:
+            reflectors[0].observe(reply)
 
     def get(self, kind: str, key: str) -> Any | None:
         """An object, or None."""
-        reflector = self._reflectors.get(kind)
-        return None if reflector is None else reflector.objects.get(key)
+        return next((one.objects[key] for one in self._reflectors.get(kind, ()) if key in one.objects), None)
 
     def version(self, kind: str, key: str) -> str:
         """An object's resourceVersion, empty when unknown."""
-        reflector = self._reflectors.get(kind)
-        version = None if reflector is None else reflector.versions.get(key)
-        return "" if version is None else str(version)
+        return next((str(one.versions[key]) for one in self._reflectors.get(kind, ()) if key in one.versions), "")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import groupby
 
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.writer import Writer
@@ -13,17 +14,22 @@ _PREFIX = "ovnbridge_kubernetes"
 
 def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
     """The reflectors' and, while there is one, the writer's figures."""
-    for reflector in cache.reflectors():
-        kind = {"kind": reflector.resource.kind}
-        yield Figure(f"{_PREFIX}_objects", "Objects in the cache", len(reflector.objects), kind)
-        yield Figure(f"{_PREFIX}_watch_connected", "Whether the watch works (0 or 1)", int(reflector.connected), kind)
-        for name, doc, value in (
-            ("lists", "Complete lists; each but the first follows a loss of continuity", reflector.lists),
-            ("watches", "Watch requests; each but the first resumes one that ended", reflector.watches),
-            ("watch_events", "Watch events, bookmarks included", reflector.events),
-            ("malformed_objects", "Versions of objects that could not be decoded", reflector.malformed),
+    for kind_name, group in groupby(cache.reflectors(), lambda reflector: reflector.resource.kind):
+        kind, watches = {"kind": kind_name}, list(group)
+        connected = all(one.connected for one in watches)
+        yield Figure(f"{_PREFIX}_objects", "Objects in the cache", sum(len(one.objects) for one in watches), kind)
+        yield Figure(f"{_PREFIX}_watch_connected", "Whether the watch works (0 or 1)", int(connected), kind)
+        for name, doc, counts in (
+            (
+                "lists",
+                "Complete lists; each but the first follows a loss of continuity",
+                [one.lists for one in watches],
+            ),
+            ("watches", "Watch requests; each but the first resumes one that ended", [one.watches for one in watches]),
+            ("watch_events", "Watch events, bookmarks included", [one.events for one in watches]),
+            ("malformed_objects", "Versions of objects that could not be decoded", [one.malformed for one in watches]),
         ):
-            yield Figure(f"{_PREFIX}_{name}_total", doc, value, kind, total=True)
+            yield Figure(f"{_PREFIX}_{name}_total", doc, sum(counts), kind, total=True)
     if writer is not None:
         yield from _writer(writer)
 

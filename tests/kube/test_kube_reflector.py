@@ -286,6 +286,21 @@ async def test_one_cache_for_many_askers(server: ApiServer, connection: Connecti
         assert cache.unsynced() == []
 
 
+async def test_selections_by_name_get_a_watch_each(connection: Connection) -> None:
+    await create_pods(connection, "a", "b", "c")
+    table = Table()
+    cache = Cache(connection=connection, sink=table)
+    for name in "abd":
+        cache.want(POD, Pod, field_selector=f"metadata.name={name}")
+    async with running(cache.run()):
+        await cache.synced()
+        assert table.names() == {"default/a", "default/b"}
+        await create_pods(connection, "e", "d")
+        await until(lambda: cache.get("Pod", "default/d"))
+        assert table.names() == {"default/a", "default/b", "default/d"}
+        assert cache.version("Pod", "default/b").isdigit()
+
+
 # ---- byte for byte
 
 
