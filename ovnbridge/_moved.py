@@ -79,6 +79,7 @@ MOVED = {
     "ovnbridge.compile.vpc_routes": "ovnbridge.compile.vpcs.routes",
     "ovnbridge.compile.workload": "ovnbridge.compile.workloads.sticky",
     "ovnbridge.controller.figures": "ovnbridge.controller.metrics",
+    "ovnbridge.kube.backoff": "ovnbridge.retry",
     "ovnbridge.kube.figures": "ovnbridge.kube.metrics",
     "ovnbridge.lab": "ovnbridge_lab",
     "ovnbridge.node.announcer": "ovnbridge.node.dataplane.announcer",

@@ -16,11 +16,11 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from ovnbridge.engine.items import Event
-from ovnbridge.kube.backoff import Backoff
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, encode, object_path
 from ovnbridge.kube.plan import timestamp
 from ovnbridge.model.resource import EVENT, Resource
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 

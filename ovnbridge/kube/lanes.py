@@ -12,8 +12,8 @@ import time
 from collections import deque
 from typing import NamedTuple, TypeAlias
 
-from ovnbridge.kube.backoff import Backoff
 from ovnbridge.kube.plan import Write
+from ovnbridge.retry import Backoff
 
 ObjectKey: TypeAlias = tuple[str, str]
 

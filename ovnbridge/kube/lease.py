@@ -22,12 +22,12 @@ from typing import Any
 
 import msgspec
 
-from ovnbridge.kube.backoff import Backoff
 from ovnbridge.kube.connection import ApiError, Connection, object_path
 from ovnbridge.kube.plan import micro_timestamp
 from ovnbridge.kube.wire import UNREADABLE, decode
 from ovnbridge.model.resource import LEASE
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 

@@ -18,7 +18,6 @@ from typing import Any, Generic, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
-from ovnbridge.kube.backoff import Backoff
 from ovnbridge.kube.connection import ApiError, Connection, encode
 from ovnbridge.kube.known import HasMetadata, Known, Rewound
 from ovnbridge.kube.wire import (
@@ -35,6 +34,7 @@ from ovnbridge.kube.wire import (
 from ovnbridge.model.crd.codec import Decoder
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 

@@ -19,7 +19,6 @@ from typing import Any
 import msgspec
 
 from ovnbridge.engine.items import Event, ObjectItem, Status
-from ovnbridge.kube.backoff import Backoff
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, delete_options, encode, object_path
 from ovnbridge.kube.events import EventPoster
 from ovnbridge.kube.lanes import Entry, Lanes, ObjectKey, Refusal
@@ -28,6 +27,7 @@ from ovnbridge.kube.repeats import Repeats
 from ovnbridge.kube.wire import UNREADABLE, Head, decode, heads
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 

@@ -1,7 +1,6 @@
-"""The node edge: everything that `ovnbridge` does on one machine.
+"""The node agent: connects pods and configures Open vSwitch and the kernel of one node.
 
-`cluster` holds the few Kubernetes objects that this node needs (fed by `kube/`), `ovs` the replica of the local Open
-vSwitch, `netlink` and `netns` the kernel. Pure decisions stand in `names`, `attachment` (what a pod's interface must
-look like) and `plan` (what the node itself must look like). Two things apply them: `cni/`, driven by requests of the
-container runtime, and `host`, driven by changes of any of the three sources.
+`cluster` caches the Kubernetes objects of this node, and `ovs` reads the local Open vSwitch database. `compile/` turns
+them into desired rows, which `dataplane/` reconciles. `cni/` serves the container runtime. `linux/` holds the blocking
+system calls. `agent` starts all of these.
 """

@@ -1,8 +1,7 @@
-"""One node's agent: host, CNI server, collector and reporter, started in the order in which they need each other.
+"""Creates the components of the node agent and starts them in dependency order.
 
-`roles/cni` gives it its sources (a cluster view that reflectors fill, a replica of the local Open vSwitch, a Kubernetes
-connection) and its settings. The runtime takes the network for ready when the configuration file appears, so that
-is the last step.
+`roles/cni` supplies the Kubernetes cache, the Open vSwitch replica, the API connection and the options. The CNI
+configuration file is installed last, because the runtime considers the network ready as soon as the file exists.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.node import kube_ovn_cleanup as predecessor
+from ovnbridge.node import kube_ovn_cleanup
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni import install
 from ovnbridge.node.cni.gc import Collector
@@ -37,7 +36,7 @@ from ovnbridge.observe.metrics import Metrics
 
 log = logger(__name__)
 
-# Kube-OVN's: 1 ms × 2^n.
+# The same buckets as in Kube-OVN: 1 ms × 2^n.
 _LATENCY_BUCKETS: Final = tuple(0.001 * 2**n for n in range(10))
 _WAITS: Final = {
     "address": "cni_wait_address_seconds_total",
@@ -45,11 +44,11 @@ _WAITS: Final = {
     "connectivity": "cni_wait_connectivity_seconds_total",
 }
 _PHASES: Final = {"decision": "address", "interface": "interface", "flows": "flows", "connectivity": "gateway"}
-"""What one ADD does after the other, as it is reported → as the metric calls it."""
+"""Maps each step of a CNI ADD to its value of the `phase` metric label."""
 
 
 class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """What the agent must know besides its sources."""
+    """The options of the node agent."""
 
     socket: str
     host: HostOptions
@@ -57,28 +56,28 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     detect_conflicts: bool = True
     configuration_source: Path = Path("/kube-ovn/01-kube-ovn.conflist")
     configuration: Path | None = None
-    """Where to install the network configuration once pods can be served; None for not at all."""
+    """Where to install the CNI configuration once the node can connect pods. None skips the installation."""
     plugin_source: Path | None = None
     plugin_directory: Path | None = None
-    """Where to install the plug-in; None for not at all."""
+    """Where to install the CNI plug-in. None skips the installation."""
     pod_ips: tuple[str, ...] = ()
     service_cidrs: tuple[str, ...] = ()
     mirror: str = "mirror0"
-    """Interface that copies of pods' packets go to."""
+    """The interface that receives mirrored pod traffic."""
     mirror_all: bool = False
     probe_relay: int = 0
-    """Port on the loopback interface for probes into custom VPCs; 0 for none."""
+    """The loopback port of the relay for kubelet probes into custom VPCs. 0 disables the relay."""
     learn_pod_macs: bool = False
     keys: Path = KEYS
-    """Where the keys of encrypted tunnels are."""
+    """The directory of the IPsec keys and certificates."""
     strongswan: Path = Path("/run/openvswitch/charon.vici")
-    """The socket of the daemon that works with them."""
+    """The VICI socket of strongSwan's daemon."""
     certificate_seconds: int = 63072000
-    """How long a certificate of encrypted tunnels is valid."""
+    """The validity of the node's IPsec certificate."""
 
 
 class Agent:
-    """See the module's docstring."""
+    """Owns and runs all components of one node."""
 
     def __init__(
         self,
@@ -170,10 +169,10 @@ class Agent:
         self.server = CniServer(self.service, observe=self._observe)
         self._serving = asyncio.Event()
         self.ready = asyncio.Event()
-        """Set when pods can be served and the runtime knows it."""
+        """Set when the node can connect pods and the CNI configuration is installed."""
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Run all components until cancelled."""
         options = self._options
         if options.plugin_directory is not None:
             await self._install_plugin(options.plugin_directory)
@@ -186,7 +185,7 @@ class Agent:
                     ("machine", self.machine.run),
                     ("underlay", self.underlay.run),
                     ("encryption", self.encryption.run),
-                    ("predecessor", self._replace_predecessor),
+                    ("predecessor", self._clean_up_kube_ovn),
                     ("gateway", self.gateway.run),
                     ("collector", self.collector.run),
                     ("traffic", self.traffic.run),
@@ -196,7 +195,7 @@ class Agent:
                     ("ready", self._become_ready),
                 ):
                     tasks.create_task(work(), name=name)
-                # DEL must work even while the node cannot serve an ADD.
+                # DEL must work even while the node is not ready for an ADD.
                 await self.switch.synced()
                 await self.server.start(options.socket)
                 self._serving.set()
@@ -205,20 +204,20 @@ class Agent:
             self.kernel.close()
 
     def alive(self) -> str | None:
-        """The liveness check: plug-ins find our socket."""
+        """Return the liveness failure, if any: the CNI socket was removed or replaced."""
         return "cni socket is gone" if self.ready.is_set() and not self.server.listening else None
 
     def not_ready(self) -> str | None:
-        """The readiness check."""
+        """Return why the agent is not ready, or None."""
         if self.ready.is_set():
             return self.encryption.problem or None
         return self.host.problems or "the node's network is not set up yet"
 
-    async def _replace_predecessor(self) -> None:
-        """What Kube-OVN has left goes when our own rules are there."""
+    async def _clean_up_kube_ovn(self) -> None:
+        """Remove Kube-OVN's iptables rules after ovnbridge's nftables rules are in place."""
         await self.machine.rules.settled.wait()
-        if done := await self.kernel.run(predecessor.clean):
-            log.info("rules of kube-ovn removed", what="; ".join(done))
+        if done := await self.kernel.run(kube_ovn_cleanup.clean):
+            log.info("removed the iptables rules of kube-ovn", what="; ".join(done))
 
     async def _become_ready(self) -> None:
         await self.host.configured.wait()
@@ -247,7 +246,7 @@ class Agent:
         if name := _WAITS.get(kind):
             self._metrics.count(name, f"Seconds that CNI requests waited for: {kind}", self._node, by=seconds)
         if phase := _PHASES.get(kind):
-            doc = "Time of connecting a pod, by what was done or waited for"
+            doc = "Duration of each phase of a CNI ADD"
             self._metrics.observe("ovnbridge_cni_phase_seconds", doc, seconds, {**self._node, "phase": phase})
 
     def _observe(self, path: str, status: int, seconds: float) -> None:

@@ -1,7 +1,7 @@
-"""The Kubernetes objects that this node needs: its pods, its Node, the subnets.
+"""Caches the Kubernetes objects that this node needs: its pods, its Node, Subnets and the kinds of its features.
 
-Fed by reflectors of `kube/` (this is their sink) with objects of this node only where a selector allows it. Waiting
-requests and the host's reconciler subscribe here; nobody polls.
+The reflectors of `kube/` write to this cache, and use a selector for this node where the API allows one. Pending CNI
+requests and the reconcilers subscribe to changes and do not poll.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ from ovnbridge.node.compile import FEATURES
 from ovnbridge.node.names import owners
 
 Listener = Callable[[str, str], None]
-"""Called with the plural of the kind and the key of a changed object; the key is empty when all may have changed."""
+"""Receives the plural of the kind and the key of a changed object. An empty key means that any object may have changed.
+"""
 
 PODS: Final = "pods"
 NODES: Final = "nodes"
@@ -29,15 +30,15 @@ SUBNETS: Final = "subnets"
 
 
 class ClusterView:
-    """Tables by kind, with change notification; the node's World has them too."""
+    """A cache of objects by kind that notifies subscribers and also fills the node's World."""
 
     def __init__(self, node_name: str, features: Features = FEATURES) -> None:
         self.node_name = node_name
         self.features = features
         self.world = World(features.indexes)
-        """What the units of `node/compile` read."""
+        """The input of the units in `node/compile`."""
         self.listed = asyncio.Event()
-        """Set when every kind that they read has been listed."""
+        """Set when every kind that the units read has been listed."""
         self._missing = {kind.resource.kind for kind in features.kinds}
         self.pods: Mapping[str, Pod] = {}
         self.subnets: Mapping[str, Subnet] = {}
@@ -49,19 +50,19 @@ class ClusterView:
 
     @property
     def node(self) -> Node | None:
-        """This node's object."""
+        """The Node object of this node."""
         return self._nodes.get(self.node_name)
 
     def replace(self, resource: Resource, objects: dict[str, Any] | None) -> None:
-        """All objects of a kind (reflector sink)."""
+        """Replace all objects of a kind. A reflector calls this after a list."""
         objects = objects or {}
         copy = dict(objects)
-        self.world.replace(resource.kind, {key: seen for key, obj in copy.items() if (seen := self._seen(obj))})
+        self.world.replace(resource.kind, {key: seen for key, obj in copy.items() if (seen := self._for_units(obj))})
         self._missing.discard(resource.kind)
         if not self._missing:
             self.listed.set()
         if resource.plural == PODS:
-            self.pods = {key: pod for key, pod in objects.items() if self._mine(pod)}
+            self.pods = {key: pod for key, pod in objects.items() if self._is_local(pod)}
             self.pods_synced.set()
         elif resource.plural == NODES:
             self._nodes = copy
@@ -69,32 +70,32 @@ class ClusterView:
         elif resource.plural == SUBNETS:
             self.subnets = copy
             self.subnets_synced.set()
-        self._tell(resource.plural, "")
+        self._notify(resource.plural, "")
 
     def apply(self, resource: Resource, key: str, obj: Any) -> None:
-        """One object changed or is gone (reflector sink)."""
-        changed = self.world.put(resource.kind, key, self._seen(obj))
+        """Store one changed object, or remove it if `obj` is None. A reflector calls this for a watch event."""
+        changed = self.world.put(resource.kind, key, self._for_units(obj))
         tables: dict[str, Any] = {PODS: self.pods, NODES: self._nodes, SUBNETS: self.subnets}
         table = tables.get(resource.plural)
         if table is None:
             if changed:
-                self._tell(resource.plural, key)
+                self._notify(resource.plural, key)
             return
-        if obj is None or (resource.plural == PODS and not self._mine(obj)):
+        if obj is None or (resource.plural == PODS and not self._is_local(obj)):
             if table.pop(key, None) is None:
                 return
         else:
             table[key] = obj
-        self._tell(resource.plural, key)
+        self._notify(resource.plural, key)
 
     def node_changed(self) -> None:
-        """Something else about this node is known now that decisions depend on."""
-        self._tell(NODES, self.node_name)
+        """Notify subscribers that the node's local state, such as its MTU, has changed."""
+        self._notify(NODES, self.node_name)
 
-    def _seen(self, obj: Any | None) -> Any | None:
-        """What units see: pods of this node only, and no counts of addresses, which change all the time."""
+    def _for_units(self, obj: Any | None) -> Any | None:
+        """Filter an object for the units: drop other nodes' pods, and a Subnet's frequently changing address counts."""
         if isinstance(obj, Pod):
-            return obj if self._mine(obj) else None
+            return obj if self._is_local(obj) else None
         if isinstance(obj, Subnet):
             status = SubnetStatus(
                 conditions=tuple(c for c in obj.status.conditions if c.type == "Validated"),
@@ -105,19 +106,19 @@ class ClusterView:
             return msgspec.structs.replace(obj, status=status)
         return obj
 
-    def _mine(self, pod: Pod) -> bool:
-        """A process with more roles may watch the pods of all nodes."""
+    def _is_local(self, pod: Pod) -> bool:
+        """Return whether a pod needs this node's network. A process with several roles may watch all pods."""
         return pod.spec.node_name == self.node_name and not pod.spec.host_network
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
-        """Hear of changes; the returned function ends that."""
+        """Register a listener and return a function that unregisters it."""
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener)
 
     def owners(self) -> set[str]:
-        """`namespace/name` of every pod and virtual machine that has something to run on this node."""
+        """Return `namespace/name` of every pod and virtual machine on this node."""
         return owners(self.pods.values())
 
-    def _tell(self, plural: str, key: str) -> None:
+    def _notify(self, plural: str, key: str) -> None:
         for listener in tuple(self._listeners):
             listener(plural, key)

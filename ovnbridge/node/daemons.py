@@ -1,6 +1,6 @@
-"""Asks this node's ovs-vswitchd and ovn-controller whether they work, for `ovnbridge status` and `doctor`.
+"""Checks the health of this node's ovs-vswitchd and ovn-controller, for `ovnbridge status` and `doctor`.
 
-Nothing in OVN's databases changes when ovn-controller dies: its chassis stays, and its ports stay up.
+The OVN databases do not show that ovn-controller has died: its chassis remains, and its ports stay up.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ _REPLY_BYTES: Final = 65536
 
 
 def run_directories(remote: str) -> tuple[Path, ...]:
-    """Where control sockets may be: beside the socket of Open vSwitch's database, or in OVN's own directory."""
+    """Return the directories of control sockets: that of the OVS database socket, and OVN's run directory."""
     beside = Path(remote.removeprefix("unix:")).parent if remote.startswith("unix:") else Path("/run/openvswitch")
     return beside, Path(os.environ.get("OVN_RUNDIR", "/run/ovn"))
 
 
 async def observe(directories: Sequence[Path]) -> list[Observation]:
-    """What is wrong with the two daemons now."""
+    """Return the current problems of the two daemons."""
     switch, controller = await asyncio.gather(
         _ask(directories, "ovs-vswitchd", "version"), _ask(directories, "ovn-controller", "connection-status")
     )
@@ -40,7 +40,7 @@ async def observe(directories: Sequence[Path]) -> list[Observation]:
 
 
 async def _ask(directories: Sequence[Path], daemon: str, command: str) -> str | None:
-    """The answer to a command of ovs-appctl; None when there is none."""
+    """Send a command to a daemon's control socket. Return the reply, or None if the daemon does not respond."""
     for directory in directories:
         try:
             path = directory / f"{daemon}.ctl"
@@ -63,7 +63,7 @@ async def _call(path: Path, command: str) -> str:
             try:
                 return str(json.loads(reply).get("result")).strip()
             except ValueError:
-                continue  # the rest is still to come
+                continue  # the reply is incomplete
         raise ConnectionResetError(path)
     finally:
         writer.close()

@@ -1,10 +1,7 @@
-"""Looks at this machine: chooses where tunnels end, and tells Kubernetes about it.
+"""Watches the host's network, chooses the tunnel address and MTU, and annotates the Node.
 
-Rows of Open vSwitch, links, routes and all other rules are the business of `machine`, which hears from here what the
-kernel notifies.
-
-Woken by the three sources: Kubernetes (`cluster`), the replica of the local Open vSwitch (`ovs`), the kernel
-(`host_kernel`). It changes nothing on the machine.
+Changes in Kubernetes, in the local Open vSwitch and in the kernel each trigger a pass. This module changes nothing on
+the host. It passes what it observes to `dataplane/machine`, which writes OVS rows, links, routes and rules.
 """
 
 from __future__ import annotations
@@ -19,8 +16,7 @@ from ovnbridge.model.names import NON_TUNNEL_IPS, VERSION_MISMATCH
 from ovnbridge.node import plan
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import reachability as probe
-from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux import reachability, snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.names import NODE_INTERFACE
@@ -28,17 +24,17 @@ from ovnbridge.node.ovs import Changes, LocalSwitch, changed_names
 from ovnbridge.node.plan import Encapsulation, NodePort, PlanError
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import Backoff, wait_for_event
 
 log = logger(__name__)
 
 _VERSION_MISMATCH: Final = "ovn-version-mismatch"
-"""Key in external_ids of Open_vSwitch; ovn-controller's container sets it (`ovn/versions.py`)."""
+"""The key in Open_vSwitch external_ids that ovn-controller's container sets (`ovn/versions.py`)."""
 CHASSIS: Final = "ovn.kubernetes.io/chassis"
-_RETRY_SECONDS: Final = (1.0, 30.0)
 
 
 class HostOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """Flags that decide how the node is set up."""
+    """The flags for the node's tunnels and `ovn0`."""
 
     iface: str = ""
     dpdk_iface: str = "br-phy"
@@ -48,16 +44,16 @@ class HostOptions(msgspec.Struct, frozen=True, kw_only=True):
     network_type: str = "geneve"
     encap_checksum: bool = True
     encrypted: bool = False
-    """Whether tunnels are encrypted, which takes room in each packet."""
+    """Whether tunnels use IPsec, which reduces the MTU."""
     host_tunnel_source: bool = False
     vxlan_tx_off: bool = False
     cluster_router: str = "ovn-cluster"
     primary: bool = True
-    """False when another CNI connects the pods' default interface: then the node condition is not ours."""
+    """False if another CNI provides the pods' default interface. That CNI then owns the node's condition."""
 
 
 class Host:
-    """See the module's docstring."""
+    """Tracks the host's tunnel address and the state of `ovn0`."""
 
     def __init__(
         self,
@@ -80,57 +76,49 @@ class Host:
         self._watched: set[int] = set()
         self._problems: dict[str, str] = {}
         self.port: NodePort | None = None
-        """`ovn0` as it is set up now."""
+        """The current configuration of `ovn0`."""
         self.configured = asyncio.Event()
-        """Set when `ovn0` was set up for the first time."""
+        """Set when `ovn0` has been configured for the first time."""
         cluster.subscribe(self._on_object)
         switch.subscribe(self._on_rows)
 
     @property
     def mtu(self) -> int:
-        """MTU of pods on this node, 0 while the tunnel interface is not known."""
+        """The pod MTU of this node, or 0 while the tunnel interface is unknown."""
         return self._encapsulation.mtu if self._encapsulation else 0
 
     @property
     def problems(self) -> str:
-        """What keeps the node from being set up, empty when nothing does."""
+        """The problems that block the node's setup, or ""."""
         return "; ".join(self._problems.values())
 
     async def run(self) -> None:
-        """Keep the node set up until cancelled."""
+        """Reconcile until cancelled."""
         await self._switch.synced()
         await asyncio.gather(self._cluster.node_synced.wait(), self._cluster.subnets_synced.wait())
-        with host_kernel.watching(self._concerned, self._dirty.set):
-            await self._keep()
+        with snapshot.watching(self._concerned, self._dirty.set):
+            await self._reconcile_loop()
 
-    async def _keep(self) -> None:
-        delay = _RETRY_SECONDS[0]
+    async def _reconcile_loop(self) -> None:
+        backoff = Backoff(first=1.0, longest=30.0, jitter=False)
         while True:
             self._dirty.clear()
             try:
                 await self.reconcile()
             except OSError as error:
                 self._problem("host", str(error))
-                await self._pause(delay)
-                delay = min(delay * 2, _RETRY_SECONDS[1])
+                await wait_for_event(self._dirty, backoff.next())
             else:
                 self._problem("host", "")
-                delay = _RETRY_SECONDS[0]
+                backoff.reset()
                 await self._dirty.wait()
-
-    async def _pause(self, seconds: float) -> None:
-        try:
-            async with asyncio.timeout(seconds):
-                await self._dirty.wait()
-        except TimeoutError:
-            pass
 
     def _on_object(self, plural: str, _key: str) -> None:
         if plural != PODS:
             self._dirty.set()
 
     def _on_rows(self, changes: Changes) -> None:
-        """Settings, bridges that come or go, ovn0; not the ports of pods."""
+        """Trigger a pass for changed settings, added or removed bridges, and `ovn0`. Ignore pod ports."""
         if (
             "Open_vSwitch" in changes
             or changed_names(changes, "Bridge", also_modified=False)
@@ -139,38 +127,38 @@ class Host:
             self._dirty.set()
 
     def _concerned(self, data: bytes) -> bool:
-        return host_kernel.concerns_host(data, self._watched, self._machine.links)
+        return snapshot.concerns_host(data, self._watched, self._machine.links)
 
     async def node_port_served(self, *, timeout: float) -> None:
-        """Wait until OVN serves `ovn0`, at most `timeout` seconds."""
+        """Wait at most `timeout` seconds until ovn-controller has installed the flows of `ovn0`."""
         await self._switch.until(lambda: self._switch.installed(NODE_INTERFACE), timeout=timeout)
 
-    # ---- one round
+    # ---- one pass
 
     async def reconcile(self) -> None:
-        """Look once. Raises OSError."""
+        """Run one pass. Raises OSError."""
         node = self._cluster.node
         if node is None:
             self._problem("node", f"node {self._cluster.node_name} is not known to Kubernetes")
             return
         self._problem("node", "")
-        state = await self._kernel.run(host_kernel.read)
+        state = await self._kernel.run(snapshot.read)
         self._tunnels(node, state)
         self._watch(state)
-        await self._announce(node)
+        await self._annotate_node(node)
         port = plan.node_port(node)
         self._problem("join", "" if port else f"node {node.metadata.name} has no join address yet")
         if port is None or self._encapsulation is None:
             return
         if NODE_INTERFACE not in state.links:
-            return  # vswitchd is about to make it, and the kernel will tell
+            return  # ovs-vswitchd will create it, and a netlink notification follows
         self._machine.survey(state.ips)
         if state.links[NODE_INTERFACE].up and state.ips.issuperset(port.ips):
             self.port = port
             self.configured.set()
 
     def _tunnels(self, node: Node, state: HostState) -> None:
-        """Choose where tunnels end; when that is impossible now, what was chosen before stands."""
+        """Choose the tunnel address. If that fails, keep the previous choice."""
         options = self._options
         try:
             chosen = plan.encapsulation(
@@ -201,35 +189,35 @@ class Host:
         names = {NODE_INTERFACE, self._encapsulation.interface if self._encapsulation else ""}
         self._watched = {link.index for name, link in state.links.items() if name in names}
 
-    async def _announce(self, node: Node) -> None:
-        """Annotate the Node with its chassis, a version mismatch, and the addresses that its tunnels do not have."""
-        notes = {VERSION_MISMATCH: self._switch.external_ids().get(_VERSION_MISMATCH, "")}
+    async def _annotate_node(self, node: Node) -> None:
+        """Annotate the Node with its chassis, any version mismatch, and its addresses that tunnels do not use."""
+        wanted = {VERSION_MISMATCH: self._switch.external_ids().get(_VERSION_MISMATCH, "")}
         if chassis := self._switch.external_ids().get("system-id"):
-            notes[CHASSIS] = chassis
+            wanted[CHASSIS] = chassis
         if self._encapsulation is not None:
             others = set(plan.internal_ips(node).values()) - {self._encapsulation.ip}
-            notes[NON_TUNNEL_IPS] = ",".join(sorted(others))
-        changed = {name: text or None for name, text in notes.items() if node.metadata.annotation(name) != text}
+            wanted[NON_TUNNEL_IPS] = ",".join(sorted(others))
+        changed = {name: text or None for name, text in wanted.items() if node.metadata.annotation(name) != text}
         if changed:
             await self._reporter.annotate_node(changed)
 
     def _problem(self, subject: str, text: str) -> None:
-        """Log a problem when it appears and when it is gone."""
+        """Log a problem when it appears and when it is resolved."""
         if text == self._problems.get(subject, ""):
             return
         if text:
             self._problems[subject] = text
-            # A new node waits for its address: every day's business, and its readiness says so.
-            (log.info if subject == "join" else log.warning)("host not as planned", subject=subject, problem=text)
+            # It is normal for a new node to wait for its address, and the readiness check reports it.
+            (log.info if subject == "join" else log.warning)("node setup is incomplete", subject=subject, problem=text)
         else:
             log.info("node problem resolved", subject=subject)
             del self._problems[subject]
 
 
 class GatewayWatch:
-    """Tells Kubernetes whether this node reaches the join gateway, and who waits for it.
+    """Pings the join gateway, and reports the result in `reachable` and the Node's NetworkUnavailable condition.
 
-    The data path sends no events, so this asks it: every second until the gateway answers, every five afterwards.
+    The datapath sends no events, so this polls: every second while the gateway is unreachable, otherwise every five.
     """
 
     _PERIOD: Final = 5.0
@@ -240,44 +228,44 @@ class GatewayWatch:
         self._cluster = cluster
         self._reporter = reporter
         self._report = report
-        self._told: tuple[bool, str] | None = None
+        self._reported: tuple[bool, str] | None = None
         self.reachable = asyncio.Event()
 
     async def run(self) -> None:
-        """Watch until cancelled."""
+        """Ping the gateway until cancelled."""
         await self._host.configured.wait()
         await self._host.node_port_served(timeout=self._PERIOD)
         failures = 0
         while True:
             assert self._host.port is not None
-            silent = [gateway for gateway in self._host.port.gateways if not await self._answers(gateway)]
-            if not silent:
+            unreachable = [gateway for gateway in self._host.port.gateways if not await self._answers(gateway)]
+            if not unreachable:
                 failures = 0
                 self.reachable.set()
                 text = f"ping check to gateway ip {','.join(self._host.port.gateways)} succeeded"
-                await self._tell(True, text)
+                await self._set_condition(True, text)
                 await asyncio.sleep(self._PERIOD)
                 continue
             failures += 1
             if failures == self._FAILURES:
                 self.reachable.clear()
-                await self._tell(False, f"ping check to gateway ip {','.join(silent)} failed")
+                await self._set_condition(False, f"ping check to gateway ip {','.join(unreachable)} failed")
 
     async def _answers(self, gateway: str) -> bool:
         try:
-            return await probe.ping(gateway, interface=NODE_INTERFACE, tries=1)
+            return await reachability.ping(gateway, interface=NODE_INTERFACE, tries=1)
         except OSError:
-            await asyncio.sleep(probe.RETRY_SECONDS)
+            await asyncio.sleep(reachability.RETRY_SECONDS)
             return False
 
-    async def _tell(self, available: bool, message: str) -> None:
+    async def _set_condition(self, available: bool, message: str) -> None:
         node = self._cluster.node
-        if not self._report or node is None or self._told == (available, message):
+        if not self._report or node is None or self._reported == (available, message):
             return
         status = {c.type: c.status for c in node.status.conditions or ()}.get("NetworkUnavailable")
-        if self._told is None and status == ("False" if available else "True"):
-            self._told = (available, message)  # said before a restart, and still true
+        if self._reported is None and status == ("False" if available else "True"):
+            self._reported = (available, message)  # the condition was set before a restart and is still correct
             return
         reason = "JoinSubnetGatewayReachable" if available else "JoinSubnetGatewayUnreachable"
         if await self._reporter.node_condition(node, available=available, reason=reason, message=message):
-            self._told = (available, message)
+            self._reported = (available, message)

@@ -1,7 +1,7 @@
-"""Removes the iptables rules and ipsets that Kube-OVN has left on a node that ovnbridge takes over.
+"""Removes Kube-OVN's iptables rules and ipsets from a node that migrates to ovnbridge.
 
-They would go on translating by sets that nobody keeps up to date. `agent` runs this once, when our own rules are in
-place; connections that are translated already stay so. Rules of others are not touched.
+They would keep applying NAT based on ipsets that are no longer updated. `agent` runs this once, after its own rules are
+in place. Existing connections keep their NAT, and other programs' rules are left unchanged.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from ovnbridge.node.dataplane.host_firewall import legacy_in_use
 
 _FAMILIES: Final = ("iptables", "ip6tables")
 _CHAIN: Final = re.compile(r":(OVN-\S+) ")
-_OURS: Final = re.compile(r"-j OVN-|--match-set ovn[46]0\S+ |--comment \"?ovn-subnet-gateway,")
+_KUBE_OVN_RULE: Final = re.compile(r"-j OVN-|--match-set ovn[46]0\S+ |--comment \"?ovn-subnet-gateway,")
 
 
 def clean() -> list[str]:
-    """Remove what is there; returns in words what was removed or could not be. Blocking."""
+    """Remove the rules and ipsets. Return a description of each removal or failure. Blocking."""
     sets = _run("ipset", "list", "-n")
     names = [name for name in (sets.stdout if sets else "").split() if re.match(r"ovn[46]0", name)]
     if sets is not None and not names:
-        return []  # on a node with many Services, listing kube-proxy's rules would take a while
+        return []  # skip iptables-save, which is slow with many kube-proxy rules
     done: list[str] = []
     for program in (f"{family}{end}" for end in ("", "-legacy") if not end or legacy_in_use() for family in _FAMILIES):
         saved = _run(f"{program}-save")
@@ -39,21 +39,21 @@ def clean() -> list[str]:
 
 
 def removal(saved: Iterable[str]) -> Iterator[str]:
-    """Input for `iptables-restore --noflush` that removes Kube-OVN's part of what `iptables-save` has printed."""
+    """Yield the `iptables-restore --noflush` input that removes Kube-OVN's rules from `iptables-save` output."""
     table, rules, chains = "", list[str](), list[str]()
     for line in saved:
         if line.startswith("*"):
             table, rules, chains = line, [], []
         elif found := _CHAIN.match(line):
             chains.append(found[1])
-        elif line.startswith("-A ") and not line.startswith("-A OVN-") and _OURS.search(line):
+        elif line.startswith("-A ") and not line.startswith("-A OVN-") and _KUBE_OVN_RULE.search(line):
             rules.append(f"-D{line[2:]}")
         elif line == "COMMIT" and (rules or chains):
             yield from (table, *rules, *(f"-F {chain}" for chain in chains), *(f"-X {chain}" for chain in chains), line)
 
 
 def _run(*command: str, text: str = "") -> subprocess.CompletedProcess[str] | None:
-    """A program's result, None when it is not installed."""
+    """Run a program. Return None if it is not installed."""
     if shutil.which(command[0]) is None:
         return None
     return subprocess.run(command, input=text, capture_output=True, text=True, timeout=60, check=False)

@@ -1,4 +1,4 @@
-"""Names that the node role gives to things or finds them by. Pure."""
+"""Derives the names of interfaces, ports and their owners. Pure."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ _VIRTUAL_MACHINE_SUFFIX: Final = ".kubernetes.io/virtualmachine"
 
 
 def nic_names(container_id: str, interface: str) -> tuple[str, str]:
-    """Host and container name of the pair that becomes `interface` of a sandbox.
+    """Return the host-side and container-side names of the veth pair for a sandbox's `interface`.
 
-    As Kube-OVN names them, so that interfaces made by it are found after a take-over. Where its rule would leave fewer
-    than four characters of the container id (interface names beyond eight), pods could meet in one name: there the
-    id part is a digest of both.
+    The names match Kube-OVN's, so its interfaces are found after a migration. For an interface name of over eight
+    characters, that rule keeps fewer than four characters of the container ID and could collide, so a digest of both is
+    used.
     """
     if interface == DEFAULT_INTERFACE:
         base = container_id[:_CONTAINER_ID_PART]
@@ -42,9 +42,9 @@ def nic_names(container_id: str, interface: str) -> tuple[str, str]:
 
 
 def port_name(pod: str, namespace: str, provider: str, interface: str = "") -> str:
-    """Name of the pod's logical switch port, which is the OVS interface's iface-id.
+    """Return the name of the pod's logical switch port, which is the OVS interface's iface-id.
 
-    `interface` is given only when several interfaces of the pod share one provider.
+    Pass `interface` only if several interfaces of the pod share one provider.
     """
     name = f"{pod}.{namespace}" if provider == OVN_PROVIDER else f"{pod}.{namespace}.{provider}"
     return f"{name}.{interface}" if interface else name
@@ -53,7 +53,7 @@ def port_name(pod: str, namespace: str, provider: str, interface: str = "") -> s
 def pod_ids(
     *, port: str, owner: str, namespace: str, netns: str, ips: Iterable[str] = (), encap_ip: str = ""
 ) -> dict[str, str]:
-    """`external_ids` of a pod's interface in Open vSwitch."""
+    """Return the `external_ids` of a pod's OVS interface."""
     ids = {
         "iface-id": port,
         "vendor": VENDOR,
@@ -67,19 +67,19 @@ def pod_ids(
 
 
 def pod_of(ids: Mapping[str, str]) -> str:
-    """`namespace/name` of the pod or virtual machine that an interface with these `external_ids` belongs to, or ""."""
+    """Return `namespace/name` of the pod or virtual machine that an interface's `external_ids` name, or ""."""
     name, namespace = ids.get("pod_name", ""), ids.get("pod_namespace", "")
     return f"{namespace}/{name}" if ids.get("vendor") == VENDOR and name and namespace else ""
 
 
 def provider_of(ids: Mapping[str, str]) -> str:
-    """What stands before `.kubernetes.io` in the annotations about an interface with these `external_ids`."""
+    """Return an interface's provider, which is the part of its annotation keys before `.kubernetes.io`."""
     port = f"{ids.get('pod_name', '')}.{ids.get('pod_namespace', '')}"
     return ids.get("iface-id", "").removeprefix(port).removeprefix(".") or OVN_PROVIDER
 
 
 def owners(pods: Iterable[Pod]) -> set[str]:
-    """`namespace/name` of pods, and of the virtual machines that they run."""
+    """Return `namespace/name` of the pods and of the virtual machines that they run."""
     found: set[str] = set()
     for pod in pods:
         meta = pod.metadata
@@ -91,12 +91,12 @@ def owners(pods: Iterable[Pod]) -> set[str]:
 
 
 def localnet_patch_port(subnet: str) -> str:
-    """The OVS patch port through which an underlay subnet reaches its physical network."""
+    """Return the name of the patch port that connects an underlay subnet's provider bridge to br-int."""
     return f"patch-localnet.{subnet}-to-br-int"
 
 
 def valid_link_name(name: str) -> bool:
-    """Whether the kernel takes `name` for a network interface."""
+    """Return whether the kernel accepts `name` as an interface name."""
     return (
         0 < len(name.encode()) <= _LINK_NAME_LIMIT
         and name not in (".", "..")

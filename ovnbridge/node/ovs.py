@@ -1,6 +1,6 @@
-"""Reads the replica of the local Open vSwitch, and lets callers wait for rows to appear.
+"""Reads the replica of the local Open vSwitch database, and lets callers wait for changes.
 
-Fed by the replica of the local database (`ovsdb/`, injected). `switch_keeper` writes.
+Writes go through `dataplane/ovs_reconciler`.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.tables import Rows
 
 INSTALLED: Final = "ovn-installed"
-"""In external_ids of an Interface: ovn-controller has programmed its flows."""
+"""The key that ovn-controller sets in an Interface's external_ids after it has installed the flows."""
 _WRITE_SECONDS: Final = 30.0
 
 Changes: TypeAlias = Mapping[str, Mapping[str, Any]]
-"""table → uuid → change with `old` (None for a new row) and `new` (None for one that is gone)."""
+"""Changes by table and UUID. `old` is None for an inserted row, and `new` is None for a deleted one."""
 
 
 class SwitchError(Exception):
-    """Open vSwitch did not do what was asked."""
+    """Open vSwitch did not apply a change."""
 
 
 class LocalSwitch:
-    """See the module's docstring."""
+    """A read-only view of the local Open vSwitch database."""
 
     def __init__(self, database: Database) -> None:
         self.database = database
@@ -40,29 +40,29 @@ class LocalSwitch:
 
     @property
     def rows(self) -> Rows:
-        """The replica."""
+        """The replicated rows."""
         return self.database.rows
 
     @property
     def ready(self) -> bool:
-        """Whether the replica is complete, and the switch has been told who it is.
+        """Whether the replica is synced and the switch has a system-id.
 
-        A new node's database is empty at first. What kind of switch it is, is said together with its identity.
+        A new node's database starts empty. The datapath type is set together with the system-id.
         """
         return self.database.synced.is_set() and bool(self.external_ids().get("system-id"))
 
     async def synced(self) -> None:
-        """Wait until it is `ready`."""
+        """Wait until `ready` is true."""
         await self.until(lambda: self.ready, timeout=None)
 
     def subscribe(self, listener: Callable[[Changes], None]) -> None:
-        """Call `listener` with what changed."""
+        """Call `listener` with each batch of changes."""
         self._listeners.append(listener)
 
-    # ---- what is there
+    # ---- lookups
 
     def interface(self, name: str) -> Mapping[str, Any] | None:
-        """The Interface row of that name."""
+        """Return the Interface row with this name."""
         table = self.rows.get("Interface", {})
         row = table.get(self._interfaces.get(name, ""))
         if row is not None and row["name"] == name:
@@ -75,15 +75,15 @@ class LocalSwitch:
         return None
 
     def bridge(self, name: str) -> Mapping[str, Any] | None:
-        """The Bridge row of that name."""
+        """Return the Bridge row with this name."""
         return next((row for row in self.rows.get("Bridge", {}).values() if row["name"] == name), None)
 
     def interfaces(self) -> Iterable[Mapping[str, Any]]:
-        """All Interface rows."""
+        """Return all Interface rows."""
         return self.rows.get("Interface", {}).values()
 
     def external_ids(self) -> Mapping[str, str]:
-        """external_ids of Open_vSwitch."""
+        """Return the external_ids of the Open_vSwitch row."""
         for row in self.rows.get("Open_vSwitch", {}).values():
             ids: Mapping[str, str] = row["external_ids"]
             return ids
@@ -98,7 +98,7 @@ class LocalSwitch:
         return self.external_ids().get("ovn-bridge-datapath-type") == "netdev"
 
     def bridges_by_port(self) -> dict[str, str]:
-        """Bridge of each port of bridges that Kube-OVN or we made for a physical network."""
+        """Map each port of a provider bridge, created by ovnbridge or Kube-OVN, to its bridge."""
         ports = self.rows.get("Port", {})
         return {
             ports[uuid]["name"]: bridge["name"]
@@ -111,14 +111,14 @@ class LocalSwitch:
     # ---- waiting
 
     async def expect(self, done: Callable[[], bool], what: str) -> None:
-        """Wait until the database has what units want of it. Raises SwitchError when it does not take it."""
+        """Wait until `done` confirms a desired change. Raises SwitchError on timeout or if disconnected."""
         if not self.ready:
             raise SwitchError("not connected to the local Open vSwitch database")
         if not await self.until(done, timeout=_WRITE_SECONDS):
-            raise SwitchError(f"the local Open vSwitch database has not taken the change of {what}")
+            raise SwitchError(f"the local Open vSwitch database did not commit the change of {what}")
 
     async def until(self, condition: Callable[[], bool], *, timeout: float | None) -> bool:
-        """Wait until `condition` holds; False when it did not in time."""
+        """Wait until `condition` holds. Return False on timeout."""
         if condition():
             return True
         event = asyncio.Event()
@@ -135,7 +135,7 @@ class LocalSwitch:
         return True
 
     def installed(self, name: str) -> bool:
-        """Whether ovn-controller has programmed the interface's flows."""
+        """Return whether ovn-controller has programmed the interface's flows."""
         row = self.interface(name)
         return row is not None and row["external_ids"].get(INSTALLED) == "true"
 
@@ -147,7 +147,7 @@ class LocalSwitch:
 
 
 def changed_names(changes: Changes, table: str, *, also_modified: bool = True) -> set[str]:
-    """Names of the rows of a table that came or went, or changed at all."""
+    """Return the names of a table's inserted and deleted rows and, with `also_modified`, of its modified rows."""
     found = set()
     for change in changes.get(table, {}).values():
         if also_modified or change.old is None or change.new is None:
@@ -157,14 +157,14 @@ def changed_names(changes: Changes, table: str, *, also_modified: bool = True) -
 
 
 async def appctl(*arguments: str) -> str:
-    """What vswitchd answers to a command of `ovs-appctl`. Raises OSError."""
-    # Our own vswitchd has a socket with a fixed name (`ovn/node.py`); ovs-appctl finds any other by its pid file.
+    """Run an `ovs-appctl` command against ovs-vswitchd and return its output. Raises OSError."""
+    # ovnbridge starts ovs-vswitchd with a fixed socket name (`ovn/node.py`). Any other is found by its PID file.
     fixed = Path(os.environ.get("OVS_RUNDIR", "/run/openvswitch"), "ovs-vswitchd.ctl")
     target, pipe = str(fixed) if fixed.exists() else "ovs-vswitchd", asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         "ovs-appctl", "-T30", "-t", target, *arguments, stdout=pipe, stderr=pipe
     )
-    said, error = await process.communicate()
+    output, error = await process.communicate()
     if process.returncode:
         raise OSError(f"ovs-appctl {arguments[0]}: {error.decode().strip() or 'no answer'}")
-    return said.decode()
+    return output.decode()

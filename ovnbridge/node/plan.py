@@ -1,7 +1,4 @@
-"""What this machine itself must look like: tunnel address and MTU, `ovn0`, host routes. Pure.
-
-`host` reads the kernel, the local Open vSwitch and Kubernetes, asks here, and applies the difference.
-"""
+"""Computes the host's network configuration: the tunnel address and MTU, `ovn0`, and host routes. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ IPNetwork: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 OVERHEAD: Final[Mapping[str, int]] = {"geneve": 100, "vlan": 100, "vxlan": 50, "stt": 72}
 _IPV6_OVERHEAD: Final = 20
 _ESP_OVERHEAD: Final = {"vxlan": 40, "stt": 40}
-"""Of AES-GCM in transport mode: 8 + 8 + 16 octets, and up to 5 to fill a word. Geneve's 100 have room for it."""
+"""The overhead of AES-GCM in transport mode: 8 + 8 + 16 bytes and up to 5 of padding. Geneve's 100 include it."""
 TUNNEL_INTERFACE: Final = "ovn.kubernetes.io/tunnel_interface"
 INTERCONNECTION_GATEWAY: Final = "ovn.kubernetes.io/ic-gw"
 
@@ -34,18 +31,18 @@ JOIN_ROUTE_METRIC_V6: Final = 256
 
 
 class PlanError(Exception):
-    """The node cannot be configured as things stand; the message says what is missing."""
+    """The node cannot be configured yet. The message names what is missing."""
 
 
 class HostAddress(msgspec.Struct, frozen=True):
-    """An address of a link of this machine, `ip/prefixlen`."""
+    """An address of a host link, as `ip/prefixlen`."""
 
     link: str
     address: str
 
 
 class HostLink(msgspec.Struct, frozen=True, kw_only=True):
-    """A link of this machine."""
+    """A network interface."""
 
     name: str
     index: int
@@ -59,7 +56,7 @@ class HostLink(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Route(msgspec.Struct, frozen=True):
-    """A route of a pod; an empty `dst` is the default route of the gateway's family."""
+    """A route of a pod. An empty `dst` is the default route of the gateway's family."""
 
     dst: str = ""
     gw: str = ""
@@ -77,7 +74,7 @@ class HostRoute(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Encapsulation(msgspec.Struct, frozen=True, kw_only=True):
-    """Where tunnels end on this node."""
+    """The node's tunnel interface and address, and the resulting pod MTU."""
 
     interface: str
     ip: str
@@ -85,22 +82,22 @@ class Encapsulation(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodePort(msgspec.Struct, frozen=True, kw_only=True):
-    """`ovn0`: the node's own port on the join switch."""
+    """The configuration of `ovn0`, the node's port on the join switch."""
 
     port: str
     mac: str
     addresses: tuple[str, ...]
-    """`ip/prefixlen` each."""
+    """The addresses as `ip/prefixlen`."""
     gateways: tuple[str, ...]
 
     @property
     def ips(self) -> tuple[str, ...]:
-        """The bare addresses."""
+        """The addresses without prefix lengths."""
         return tuple(a.partition("/")[0] for a in self.addresses)
 
 
 def tunnel_mtu(link_mtu: int, network_type: str, encap_ip: str, *, encrypted: bool = False) -> int:
-    """MTU of pods whose packets are tunnelled over a link of `link_mtu`. Raises PlanError."""
+    """Return the pod MTU for tunnels over a link with `link_mtu`. Raises PlanError."""
     if network_type not in OVERHEAD:
         raise PlanError(f"invalid network type {network_type}")
     overhead = OVERHEAD[network_type] + (_IPV6_OVERHEAD if ":" in encap_ip else 0)
@@ -108,7 +105,7 @@ def tunnel_mtu(link_mtu: int, network_type: str, encap_ip: str, *, encrypted: bo
 
 
 def internal_ips(node: Node) -> dict[int, str]:
-    """The node's InternalIP by family."""
+    """Return the node's InternalIP addresses by IP version."""
     found: dict[int, str] = {}
     for address in node.status.addresses or ():
         if address.type == "InternalIP" and (version := _version(address.address)):
@@ -131,9 +128,9 @@ def encapsulation(
     bridges: Mapping[str, str] | None = None,
     host_tunnel_source: bool = False,
 ) -> Encapsulation:
-    """Choose the tunnel interface and address. Raises PlanError when there is none.
+    """Choose the tunnel interface and address. Raises PlanError if there is none.
 
-    `bridges` maps a NIC that is a port of one of our bridges to that bridge, which then has its addresses.
+    `bridges` maps each NIC that is attached to a provider bridge to that bridge, which holds its addresses.
     """
     wanted = node.metadata.annotation(TUNNEL_INTERFACE) or iface
     if not wanted and node.metadata.label("ovn.kubernetes.io/ovs_dp_type") == "userspace":
@@ -169,7 +166,7 @@ def _named_link(wanted: str, links: Mapping[str, HostLink], bridges: Mapping[str
 def _tunnel_address(
     link: str, addresses: Sequence[HostAddress], preferred: Collection[str], *, host_tunnel_source: bool
 ) -> str:
-    """The address of a link that Kubernetes knows the node by, else the first."""
+    """Return the link's address that is an InternalIP of the node, or else its first usable address."""
     mine = [entry for entry in addresses if entry.link == link]
     for entry in sorted(mine, key=lambda entry: entry.address.partition("/")[0] not in preferred):
         address = ipaddress.ip_interface(entry.address)
@@ -182,7 +179,7 @@ def _tunnel_address(
 
 
 def _own_address(node: Node, pod_ip: str, addresses: Sequence[HostAddress]) -> tuple[str, str]:
-    """The node's address, and its link. POD_IP is as old as the agent: a node that has another one by now says so."""
+    """Return the node's address and its link. POD_IP is fixed at start, so a newer InternalIP is the fallback."""
     internal = internal_ips(node)
     wanted = [ip for ip in (pod_ip, internal.get(4), internal.get(6)) if ip]
     if not wanted:
@@ -195,7 +192,7 @@ def _own_address(node: Node, pod_ip: str, addresses: Sequence[HostAddress]) -> t
 
 
 def node_networks(node: Node | None) -> dict[str, str]:
-    """The node's further tunnel addresses by network name; what is malformed is left out."""
+    """Return the node's additional tunnel addresses by network name, skipping malformed ones."""
     text = node.metadata.annotation(annotation("node_networks")) if node else ""
     try:
         raw = msgspec.json.decode(text, type=dict[str, str]) if text else {}
@@ -211,7 +208,7 @@ def node_networks(node: Node | None) -> dict[str, str]:
 
 
 def open_vswitch_ids(encap: Encapsulation, networks: Mapping[str, str], *, checksum: bool) -> dict[str, str]:
-    """Entries of Open_vSwitch external_ids that are ours."""
+    """Return the tunnel settings for the external_ids of Open_vSwitch."""
     others = sorted({ip for ip in networks.values() if ip != encap.ip})
     return {
         "ovn-encap-csum": "true" if checksum else "false",
@@ -221,12 +218,12 @@ def open_vswitch_ids(encap: Encapsulation, networks: Mapping[str, str], *, check
 
 
 def gateway_ids(node: Node) -> dict[str, str]:
-    """Whether other clusters' packets may come through this node, an entry of the same."""
+    """Return the Open_vSwitch external_ids entry that marks the node as an interconnection gateway or not."""
     return {"ovn-is-interconn": str(node.metadata.label(INTERCONNECTION_GATEWAY) == "true").lower()}
 
 
 def node_port(node: Node) -> NodePort | None:
-    """`ovn0` as the controller's annotations want it; None while they are not complete."""
+    """Return the configuration of `ovn0` from the Node's annotations, or None while they are incomplete."""
 
     def value(name: str) -> str:
         return node.metadata.annotation(annotation(name))
@@ -250,7 +247,7 @@ def node_port(node: Node) -> NodePort | None:
 
 
 def link_local(mac: str) -> str:
-    """EUI-64 link-local address of a MAC, with prefix length."""
+    """Return the EUI-64 link-local address of a MAC, with its prefix length."""
     octets = [int(part, 16) for part in mac.split(":")]
     octets[0] ^= 2
     low = int.from_bytes(bytes([*octets[:3], 0xFF, 0xFE, *octets[3:]]), "big")
@@ -258,12 +255,12 @@ def link_local(mac: str) -> str:
 
 
 def validated(subnet: Subnet) -> bool:
-    """Whether the controller accepted the subnet."""
+    """Return whether the controller accepted the subnet."""
     return any(c.type == "Validated" and c.status == "True" for c in subnet.status.conditions)
 
 
 def routed_cidrs(subnets: Iterable[Subnet], *, cluster_router: str) -> list[str]:
-    """CIDRs that this node reaches through `ovn0`."""
+    """Return the CIDRs that this node reaches through `ovn0`."""
     found: set[str] = set()
     for subnet in subnets:
         spec = subnet.spec
@@ -283,7 +280,7 @@ def routed_cidrs(subnets: Iterable[Subnet], *, cluster_router: str) -> list[str]
 
 
 def host_routes(cidrs: Iterable[str], port: NodePort, node: Node, *, local_ips: Iterable[str]) -> list[HostRoute]:
-    """Routes that must be on `ovn0`."""
+    """Return the desired routes on `ovn0`."""
     own = internal_ips(node)
     local = frozenset(local_ips)
     join = {str(ipaddress.ip_interface(a).network): ipaddress.ip_interface(a) for a in port.addresses}

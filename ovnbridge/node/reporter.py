@@ -1,7 +1,6 @@
-"""The agent's writes to Kubernetes: pod events, where leases are used, Node annotations and the Node's condition.
+"""Performs the agent's writes to Kubernetes: events, the node of an IP object, and the Node's metadata and condition.
 
-Called by `cni/service` and `host`; writes through the connection of `kube/`, injected. What is about a pod never delays
-it: it goes through a bounded queue, and is dropped when the API server does not keep up.
+Events and IP object updates never delay a pod. They go through a bounded queue and are dropped if it is full.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _WARNINGS_SECONDS: Final = 2.0
 
 
 class Api(Protocol):
-    """What is needed of `kube.connection.Connection`."""
+    """The part of `kube.connection.Connection` that this module uses."""
 
     async def create(self, resource: Resource, namespace: str, body: Mapping[str, Any]) -> dict[str, Any]:
         """Create an object."""
@@ -36,12 +35,12 @@ class Api(Protocol):
     async def list(
         self, resource: Resource, namespace: str = "", *, params: Mapping[str, str | int] | None = None
     ) -> dict[str, Any]:
-        """A collection."""
+        """List objects."""
 
     async def patch(
         self, resource: Resource, namespace: str, name: str, patch: Any, *, kind: Any = "merge", subresource: str = ""
     ) -> dict[str, Any]:
-        """Change part of an object."""
+        """Patch an object."""
 
 
 class _Job(NamedTuple):
@@ -50,24 +49,26 @@ class _Job(NamedTuple):
 
 
 class Reporter:
-    """See the module's docstring."""
+    """Writes events and Node updates to the API server."""
 
     def __init__(self, api: Api, *, node_name: str, failures: tuple[type[Exception], ...]) -> None:
-        """`failures`: what the API raises."""
+        """`failures` lists the exception types that `api` raises."""
         self._api = api
         self._node_name = node_name
         self._failures: tuple[type[Exception], ...] = (*failures, TimeoutError)
         self._jobs: asyncio.Queue[_Job] = asyncio.Queue(_QUEUE)
 
     async def run(self) -> None:
-        """Write what is queued until cancelled."""
+        """Send the queued writes until cancelled."""
         while True:
             job = await self._jobs.get()
             try:
                 await job.work()
             except self._failures as error:
-                daily = isinstance(error, ApiError) and (error.namespace_ends or error.status == 404)  # a pod that went
-                (log.debug if daily else log.warning)("not written", what=job.what, error=error)
+                expected = isinstance(error, ApiError) and (
+                    error.namespace_ends or error.status == 404
+                )  # a deleted pod
+                (log.debug if expected else log.warning)("write to Kubernetes failed", what=job.what, error=error)
 
     def _queue(self, what: str, work: Callable[[], Awaitable[Any]]) -> None:
         try:
@@ -76,7 +77,7 @@ class Reporter:
             log.warning("write to Kubernetes dropped: the queue is full", what=what)
 
     def lease_used_here(self, lease: IP) -> None:
-        """Queue the correction of an IP object that names another node, as after a live migration."""
+        """Queue an update of an IP object that names another node, as after a live migration."""
         if lease.spec.node_name != self._node_name:
             name = lease.metadata.name
             self._queue(f"lease {name}", lambda: self._place_lease(name, lease.spec.subnet))
@@ -92,8 +93,9 @@ class Reporter:
         self._event(namespace, about, kind=kind, reason=reason, message=message)
 
     def node_event(self, *, reason: str, message: str) -> None:
-        """Queue a warning about this node."""
-        about = {"kind": "Node", "name": self._node_name, "uid": self._node_name}  # as kubelets write it
+        """Queue a Warning event about this node."""
+        # the kubelet also uses the name as UID
+        about = {"kind": "Node", "name": self._node_name, "uid": self._node_name}
         self._event("default", about, kind="Warning", reason=reason, message=message)
 
     def _event(self, namespace: str, about: Mapping[str, str], *, kind: str, reason: str, message: str) -> None:
@@ -116,7 +118,7 @@ class Reporter:
         self._queue(f"event {reason} of {namespace}/{about['name']}", lambda: self._api.create(EVENT, namespace, body))
 
     async def pod_warning(self, pod: Pod) -> str:
-        """The latest warning about a pod that is not our own, empty when none is known."""
+        """Return the latest Warning event of a pod that is from neither this agent nor the kubelet, or ""."""
         selector = f"involvedObject.uid={pod.metadata.uid},type=Warning"
         try:
             async with asyncio.timeout(_WARNINGS_SECONDS):
@@ -135,15 +137,15 @@ class Reporter:
         return max(texts)[1] if texts else ""
 
     async def annotate_node(self, values: Mapping[str, str | None]) -> bool:
-        """Set annotations of this node (None removes one); False when that failed."""
+        """Set annotations of this Node; None removes one. Return False on failure."""
         return await self._patch_node({"metadata": {"annotations": dict(values)}})
 
     async def mark_node(self, *, labels: Mapping[str, str | None], annotations: Mapping[str, str | None]) -> bool:
-        """Set labels and annotations of this node (None removes one); False when that failed."""
+        """Set labels and annotations of this Node; None removes one. Return False on failure."""
         return await self._patch_node({"metadata": {"labels": dict(labels), "annotations": dict(annotations)}})
 
     async def node_condition(self, node: Node, *, available: bool, reason: str, message: str) -> bool:
-        """Set the NetworkUnavailable condition; False when that failed."""
+        """Set the NetworkUnavailable condition. Return False on failure."""
         now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         status = "False" if available else "True"
         condition = {

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
-import random
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeAlias
@@ -35,6 +34,7 @@ from ovnbridge.ovsdb.schema import DatabaseSchema
 from ovnbridge.ovsdb.session import Session, sendable
 from ovnbridge.ovsdb.tables import Changes, RowChange, Rows, Tables
 from ovnbridge.ovsdb.transport import Remote, TlsFiles, connect
+from ovnbridge.retry import Backoff
 
 Listener: TypeAlias = Callable[[Changes], None]
 StateListener: TypeAlias = Callable[[str, str, str], None]
@@ -167,7 +167,7 @@ class Database:
 
     async def run(self) -> None:
         """Connect, replicate, reconnect, for ever. Cancel to stop."""
-        delay, loop = _FIRST_DELAY, asyncio.get_running_loop()
+        backoff, loop = Backoff(first=_FIRST_DELAY, longest=_LAST_DELAY), asyncio.get_running_loop()
         while True:
             for text, remote in zip(self._texts, self._remotes, strict=True):
                 generation, began = self.generation, loop.time()
@@ -183,9 +183,8 @@ class Database:
                 # It had worked for a while: someone else may be the leader at once. A server that takes us in and drops
                 # us again and again is not to load everything at that rate.
                 if self.generation != generation and loop.time() - began > _LAST_DELAY:
-                    delay = _FIRST_DELAY
-            await asyncio.sleep(delay * random.uniform(0.5, 1.0))
-            delay = min(delay * 2, _LAST_DELAY)
+                    backoff.reset()
+            await asyncio.sleep(backoff.next())
 
     # -- one connection
 

@@ -15,9 +15,9 @@ from typing import Final
 
 import orjson
 
-from ovnbridge.kube.backoff import Backoff
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import Backoff
 from ovnbridge.settings import Unusable
 
 log = logger(__name__)

@@ -419,5 +419,5 @@ async def test_uninstalling_returns_the_interface(lab: Lab) -> None:
     (database,) = lab.directory.glob("node1/**/conf.db")
     script = f"import pathlib, ovnbridge.node.uninstall as u; print(*u.return_interfaces(pathlib.Path('{database}')))"
     said = (await lab.node_exec("node1", sys.executable, "-c", script)).stdout
-    assert said == "br-net1: addresses and routes given back to eth1\n"
+    assert said == "br-net1: addresses and routes moved back to eth1\n"
     assert await holds(lab, "node1", "eth1")

@@ -72,10 +72,10 @@ run(SETUP)
 reached("198.51.100.1", "192.0.2.1", "203.0.113.1")
 
 # VLAN interfaces of the host go on beside the bridge; only a tag that pods are to use cannot be both's.
-assert uplink.refusal(link("nic"), {0, 20}) == ""
-assert "nic.10 of the host takes all frames with tag 10" in uplink.refusal(link("nic"), {0, 10})
-assert "belongs to a bond" in uplink.refusal(link("one"), {0})
-assert uplink.refusal(link("bond0"), {0}) == ""
+assert uplink.attach_error(link("nic"), {0, 20}) == ""
+assert "nic.10 receives all frames with tag 10" in uplink.attach_error(link("nic"), {0, 10})
+assert "is a member of a host bond" in uplink.attach_error(link("one"), {0})
+assert uplink.attach_error(link("bond0"), {0}) == ""
 lend("nic", "br-nic")
 lend("bond0", "br-bond")
 reached("198.51.100.1", "192.0.2.1", "203.0.113.1")

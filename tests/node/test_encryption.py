@@ -94,7 +94,7 @@ def test_strongswan_takes_the_tunnels(daemon: tuple[StrongSwan, int]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("userspace", "problem"), [(True, "a userspace datapath"), (False, "this kernel cannot encrypt packets")]
+    ("userspace", "problem"), [(True, "IPsec needs the kernel datapath"), (False, "this kernel cannot encrypt packets")]
 )
 async def test_a_node_that_cannot_encrypt_says_so(
     switch: Switch, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, userspace: bool, problem: str
@@ -104,7 +104,7 @@ async def test_a_node_that_cannot_encrypt_says_so(
         with contextlib.suppress(ToolError):
             check_kernel()
             pytest.skip("this kernel can")
-    monkeypatch.setattr(encryption, "_PATIENCE", 0.0)
+    monkeypatch.setattr(encryption, "_REPORT_AFTER_SECONDS", 0.0)
     async with Rig(switch, keys=tmp_path, encrypted=True) as rig:
         await eventually(lambda: rig.api.events)
         (event,) = rig.api.events

@@ -11,7 +11,7 @@ from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.items import Item
 from ovnbridge.node.compile.rows import health_port
 from ovnbridge.node.dataplane.health_ports import HealthPorts
-from ovnbridge.node.dataplane.reconciler import Keeper
+from ovnbridge.node.dataplane.reconciler import Reconciler
 
 
 async def answer(session: ClientSession, port: int, path: str = "/") -> tuple[int, str, object]:
@@ -32,20 +32,20 @@ async def test_load_balancers_learn_who_has_endpoints() -> None:
         other.close()
         taken.listen()
         desired, ports = DesiredStore(), HealthPorts()
-        keeper = Keeper(ports, desired, lambda table, row: True, always_read=True)
+        reconciler = Reconciler(ports, desired, lambda table, row: True, always_read=True)
 
         async def want(*items: Item) -> None:
             desired.set(UnitKey("unit", ""), items)
-            keeper.touch(desired.take_touched().rows)
-            await asyncio.wait_for(keeper.settled.wait(), 10)
+            reconciler.touch(desired.take_touched().rows)
+            await asyncio.wait_for(reconciler.settled.wait(), 10)
 
         async with ClientSession(connector=TCPConnector(force_close=True)) as session, asyncio.timeout(30):
-            running = asyncio.create_task(keeper.run())
+            running = asyncio.create_task(reconciler.run())
             await want(health_port(port, "shop/web", 2), health_port(later, "", 1))
             service = {"namespace": "shop", "name": "web"}
             told = {"service": service, "localEndpoints": 2, "serviceProxyHealthy": True}
             assert await answer(session, port) == (200, "2", told)
-            assert list(keeper.problems) == [("HealthPort", str(later))], "somebody else has it"
+            assert list(reconciler.problems) == [("HealthPort", str(later))], "somebody else has it"
             taken.close()
             while (await answer(session, later, "/healthz"))[0] != 200:
                 await asyncio.sleep(0.05)

@@ -27,7 +27,7 @@ from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
 from ovnbridge.node.dataplane.nftables import Nftables
-from ovnbridge.node.dataplane.reconciler import Keeper
+from ovnbridge.node.dataplane.reconciler import Reconciler
 
 ADDRESSES = ("192.0.2.1", "198.51.100.1")
 BUILT = Path(__file__).parents[2] / "build/image/amd64/debian"
@@ -138,13 +138,13 @@ async def test_the_nft_of_the_host_reads_the_rules_of_services(
     engine.settle()
     (tmp_path / "nft").write_text(f'#!/bin/sh\nexec {shlex.join(of_image("/usr/sbin/nft"))} "$@"\n')
     (tmp_path / "nft").chmod(0o755)
-    keeper = Keeper(Nftables(program=str(tmp_path / "nft")), engine.desired, lambda table, row: True)
+    reconciler = Reconciler(Nftables(program=str(tmp_path / "nft")), engine.desired, lambda table, row: True)
     with inside(namespaces[0]):
-        task = asyncio.create_task(keeper.run())
-        keeper.touch(engine.desired.take_touched().rows)
-        await asyncio.wait_for(keeper.settled.wait(), 10)
+        task = asyncio.create_task(reconciler.run())
+        reconciler.touch(engine.desired.take_touched().rows)
+        await asyncio.wait_for(reconciler.settled.wait(), 10)
         task.cancel()
-        assert not keeper.problems
+        assert not reconciler.problems
         listed = run("nft", "list", "ruleset")
     assert all(f"10.16.0.{n}:80" in listed for n in (2, 3, 4))
 

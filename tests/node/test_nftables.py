@@ -15,7 +15,7 @@ from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.items import Item
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, member, nft_map, nft_set
 from ovnbridge.node.dataplane.nftables import Nftables
-from ovnbridge.node.dataplane.reconciler import Keeper
+from ovnbridge.node.dataplane.reconciler import Reconciler
 
 HTTP, DNS = element("10.96.0.1", "tcp", 80), element("10.96.0.10", "udp", 53)
 CONTAINERS = ("chain", "map", "set")
@@ -57,21 +57,21 @@ def namespace() -> Iterator[str]:
 
 
 class Kept:
-    """A keeper of nftables with what one unit wants."""
+    """A reconciler of nftables with what one unit wants."""
 
     def __init__(self) -> None:
         self.desired = DesiredStore()
         self.nftables = Nftables()
-        self.keeper = Keeper(self.nftables, self.desired, lambda table, row: True)
+        self.reconciler = Reconciler(self.nftables, self.desired, lambda table, row: True)
 
     async def want(self, *items: Item) -> None:
         """The unit yields these items, and the kernel has them."""
         self.desired.set(UnitKey("unit", ""), items)
-        self.keeper.touch(self.desired.take_touched().rows)
-        await asyncio.wait_for(self.keeper.settled.wait(), 10)
+        self.reconciler.touch(self.desired.take_touched().rows)
+        await asyncio.wait_for(self.reconciler.settled.wait(), 10)
 
     async def __aenter__(self) -> Kept:
-        self._task = asyncio.create_task(self.keeper.run())
+        self._task = asyncio.create_task(self.reconciler.run())
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -87,7 +87,7 @@ def listed(kind: str, name: str) -> str:
 async def test_what_is_wanted_is_there(namespace: str) -> None:
     async with Kept() as kept:
         await kept.want(*WANTED)
-        assert not kept.keeper.problems
+        assert not kept.reconciler.problems
         assert "elements = { 10.16.0.0/16, 10.17.0.7 }" in listed("set", "pods")
         assert "10.96.0.1 . tcp . 80 : goto service-web" in listed("map", "services")
         assert "type nat hook postrouting priority srcnat - 5; policy accept; ip saddr @pods" in listed(
@@ -114,9 +114,9 @@ async def test_a_changed_definition_and_a_bad_row(namespace: str) -> None:
         assert "10.96.0.1 . 80 : goto service-web" in listed("map", "services")
         assert "10.17.0.7" in listed("set", "pods")
         kept.desired.set(UnitKey("bad", ""), (chain("bad", ["no such thing"]), chain("good", ["accept"])))
-        kept.keeper.touch(kept.desired.take_touched().rows)
-        await eventually(lambda: kept.keeper.problems, what="a refusal")
-        assert list(kept.keeper.problems) == [("NftChain", "bad")]
+        kept.reconciler.touch(kept.desired.take_touched().rows)
+        await eventually(lambda: kept.reconciler.problems, what="a refusal")
+        assert list(kept.reconciler.problems) == [("NftChain", "bad")]
         assert "accept" in listed("chain", "good"), "what is right is written"
 
 
@@ -125,10 +125,10 @@ async def test_nobody_is_fought_with(namespace: str, caplog: pytest.LogCaptureFi
     async with Kept() as kept:
         await kept.want(*WANTED)
         before = kept.nftables.transactions
-        while "do not stay" not in caplog.text:
+        while "keeps reverting" not in caplog.text:
             assert kept.nftables.transactions < before + 40
             run("nft", "flush", "set", "inet", "ovnbridge", "pods")
-            kept.keeper.look()
-            await asyncio.wait({asyncio.ensure_future(kept.keeper.settled.wait())}, timeout=0.5)
-        await asyncio.wait_for(kept.keeper.settled.wait(), 10)
+            kept.reconciler.look()
+            await asyncio.wait({asyncio.ensure_future(kept.reconciler.settled.wait())}, timeout=0.5)
+        await asyncio.wait_for(kept.reconciler.settled.wait(), 10)
         assert "10.17.0.7" in listed("set", "pods")

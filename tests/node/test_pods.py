@@ -361,7 +361,7 @@ async def test_nothing_is_left_of_a_failed_add(
         elif step == "gateway":
             notes["gateway"] = "10.16.255.254"
         elif step == "gateway-refused":
-            monkeypatch.setattr(probe, "_kick", _fail)
+            monkeypatch.setattr(probe, "_solicit", _fail)
         else:
             request = rig.request(sandbox, "p", netns="/tmp")
         rig.set_pod(pod_object("p", annotations=notes))

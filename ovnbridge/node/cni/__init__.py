@@ -1,5 +1,5 @@
-"""The CNI server: requests of the container runtime, through the shim, to the pod's interface and back.
+"""The CNI server, which handles the container runtime's requests that the plug-in forwards.
 
-`request` decodes what comes in and `result` shapes what goes out, `server` speaks HTTP on the unix socket, `service`
-carries a request out.
+`server` serves HTTP on a Unix socket, `request` decodes a request, `service` executes it, and `result` encodes the
+reply.
 """

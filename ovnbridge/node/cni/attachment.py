@@ -1,9 +1,10 @@
-"""What a pod's interface must look like: a pure function of the request, the pod, its subnet and this node.
+"""Computes the configuration of a pod interface from the request, the pod, its Subnet and the Node. Pure.
 
-Called by `cni/service` each time the pod, a subnet or the node changes while a request waits. The answer is an
-`Attachment` (everything is known), `Pending` (the controller has not decided yet), or a `CniError` (it never will be).
-Two rules differ from Kube-OVN's: a pod of another uid than the runtime's is not the pod that is asked
-for, and address and gateway families are matched instead of counted.
+`cni/decision` calls `decide` again whenever one of these changes. It returns an `Attachment`, or `Pending` while the
+controller has not annotated the pod. It raises `CniError` if the request can never succeed.
+
+Two rules differ from Kube-OVN: the pod's UID must match the UID in the request, and addresses and gateways are paired
+by IP family, not by count.
 """
 
 from __future__ import annotations
@@ -24,57 +25,57 @@ from ovnbridge.node.names import DEFAULT_INTERFACE, OVN_PROVIDER, port_name
 
 IPAddress: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
 _MOST_ROUTES = 256
-"""Of a pod's annotation; the kernel of the node holds them."""
+"""The limit for a pod's routes annotation. Routes use memory of the node's kernel."""
 _STATIC_POD_UIDS = ("kubernetes.io/config.hash", "kubernetes.io/config.mirror")
 
 
 class Pending(msgspec.Struct, frozen=True):
-    """Not decided yet; `stage` is Kube-OVN's name of the step that waits."""
+    """The configuration is not known yet. `stage` is Kube-OVN's name for the step that is waiting."""
 
     stage: str
     reason: str
 
 
 class Attachment(msgspec.Struct, frozen=True, kw_only=True):
-    """A pod interface, completely decided."""
+    """The complete configuration of a pod interface."""
 
     port: str
-    """The iface-id: name of the logical switch port."""
+    """The name of the logical switch port, which is also the iface-id."""
     owner: str
-    """Pod, or virtual machine, that the port belongs to."""
+    """The name of the pod or virtual machine that owns the port."""
     namespace: str
     pod_uid: str
     provider: str
     subnet: str
     mac: str
     addresses: tuple[Address, ...]
-    """With the gateway where this interface has the default route."""
+    """The addresses. They include the gateway if this interface has the default route."""
     gateways: tuple[str, ...] = ()
-    """Default routes to set, first the interconnection address of an underlay subnet."""
+    """The next hops of the default routes. With `u2oInterconnection`, these are the interconnection addresses."""
     probes: tuple[str, ...] = ()
-    """Gateways that must answer before the pod starts."""
+    """The gateways that must reply before the pod starts."""
     probe_required: bool = True
     routes: tuple[Route, ...] = ()
     mtu: int = 0
     encap_ip: str = ""
     localnet: str = ""
-    """Underlay subnet whose patch port must exist first."""
+    """The underlay subnet whose patch port must exist before the pod starts."""
     ovn: bool = True
-    """Whether the interface is ours; else another plug-in makes it and only asks for addresses."""
+    """Whether ovnbridge creates the interface. If not, another plug-in does and uses ovnbridge only for IPAM."""
     underlay: bool = False
     migrating: bool = False
     warnings: tuple[str, ...] = ()
 
     @property
     def ips(self) -> tuple[str, ...]:
-        """The bare addresses."""
+        """The addresses without prefix lengths."""
         return tuple(address.ip for address in self.addresses)
 
 
 def decide(
     request: Request, pod: Pod | None, subnets: Mapping[str, Subnet], node: Node | None, *, mtu: int
 ) -> Attachment | Pending:
-    """Decide the interface. Raises CniError when the request can never succeed."""
+    """Compute the configuration of the interface. Raises CniError if the request can never succeed."""
     fallback = _provider_subnet(request, subnets)
     if pod is None:
         return Pending("get-pod", f"pod {request.pod_key} is not known on this node")
@@ -82,7 +83,7 @@ def decide(
         return Pending("get-pod", f"pod {request.pod_key} has uid {pod.metadata.uid}, not {request.pod_uid}")
     if pod.metadata.deleting and pod.status.phase in ("Succeeded", "Failed"):
         raise CniError(INVALID_POD, f"pod {request.pod_key} has ended", stage="get-pod")
-    _refuse_unsupported(request)
+    _reject_unsupported(request)
     prefix = request.provider
     several = annotation("ip_address", f"{prefix}.{request.interface}") in pod.metadata.all_annotations()
     own = f"{prefix}.{request.interface}" if several else prefix
@@ -92,12 +93,13 @@ def decide(
 
     ip, cidr, mac = value("ip_address"), value("cidr"), value("mac_address")
     mac_only = not ip and not cidr and bool(mac)
-    if value("allocated") != "true" or not (ip or mac_only):  # until then users' wishes may stand there
+    # before allocation, these annotations may hold a user's request
+    if value("allocated") != "true" or not (ip or mac_only):
         return Pending("wait-address", f"no address allocated to pod {request.pod_key} provider {request.provider}")
     try:
         addresses = () if mac_only else _addresses(ip, cidr)
         gateways = () if mac_only else _family_match(value("gateway"), addresses)
-        mac = _mac(mac) if mac or not request.address_only else ""  # who makes the interface chooses its MAC
+        mac = _mac(mac) if mac or not request.address_only else ""  # with IPAM only, the main plug-in chooses the MAC
     except ValueError as error:
         return Pending("parse-address", f"invalid address annotations of pod {request.pod_key}: {error}")
     ovn = prefix.endswith(OVN_PROVIDER) and not request.address_only
@@ -149,7 +151,7 @@ def _in_subnet(
     provider_network: str,
     check: bool,
 ) -> Attachment | Pending:
-    """What the subnet adds: gateway check, MTU, tunnel address, underlay."""
+    """Add the settings that come from the Subnet: gateway check, MTU, tunnel address and underlay."""
     spec = subnet.spec
     underlay = bool(spec.vlan) and not spec.logical_gateway
     interconnection: tuple[str, ...] = ()
@@ -177,7 +179,7 @@ def _in_subnet(
 
 
 def connected_routes(attachment: Attachment) -> tuple[Route, ...]:
-    """All routes of the interface as the CNI result lists them: connected, default, extra."""
+    """Return the routes for the CNI result, in order: connected, default, additional."""
     if not attachment.ovn:
         return attachment.routes
     connected = tuple(Route(dst=str(ipaddress.ip_network(a.cidr, strict=False))) for a in attachment.addresses)
@@ -186,7 +188,7 @@ def connected_routes(attachment: Attachment) -> tuple[Route, ...]:
 
 
 def _provider_subnet(request: Request, subnets: Mapping[str, Subnet]) -> Subnet | None:
-    """Any subnet of the provider."""
+    """Return the first Subnet, by name, of a secondary network's provider. Raises CniError if there is none."""
     if request.provider == OVN_PROVIDER:
         return None
     bare = request.provider.removesuffix(f".{request.interface}")
@@ -197,11 +199,14 @@ def _provider_subnet(request: Request, subnets: Mapping[str, Subnet]) -> Subnet 
 
 
 def _same_pod(pod: Pod, uid: str) -> bool:
-    """Whether the runtime's uid means this pod; a static pod has its own, which its mirror carries as annotation."""
+    """Return whether the runtime's UID identifies this pod.
+
+    A static pod's UID is in an annotation of its mirror pod.
+    """
     return uid == pod.metadata.uid or any(pod.metadata.annotation(name) == uid for name in _STATIC_POD_UIDS)
 
 
-def _refuse_unsupported(request: Request) -> None:
+def _reject_unsupported(request: Request) -> None:
     if request.device_id:
         raise CniError(INVALID_CONFIG, "SR-IOV interfaces (deviceID) are not supported yet", stage="validate-request")
     if request.vhost_user_socket_volume:
@@ -228,7 +233,7 @@ def _addresses(ip: str, cidr: str) -> tuple[Address, ...]:
 
 
 def _family_match(gateway: str, addresses: Iterable[Address]) -> tuple[str, ...]:
-    """Gateways of the families that are assigned, as the kernel writes them: it is asked whether they answer."""
+    """Return the gateways of the assigned IP families, in the canonical form that the neighbour table uses."""
     wanted = {address.version for address in addresses}
     return tuple(str(ip) for ip in map(ipaddress.ip_address, _split(gateway)) if ip.version in wanted)
 
@@ -246,13 +251,13 @@ def _mac(text: str) -> str:
 
 
 def _routes(text: str, request: Request) -> tuple[tuple[Route, ...], tuple[str, ...]]:
-    """Request routes, then the annotation's; a route that the kernel could not take is skipped with a warning."""
+    """Return the routes of the request and of the annotation, and a warning for each invalid route that is skipped."""
     try:
         annotated = msgspec.json.decode(text, type=tuple[Route, ...]) if text else ()
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise CniError(INVALID_POD, "invalid routes", str(error), stage="parse-routes") from None
     if len(annotated) > _MOST_ROUTES:
-        message = f"{len(annotated)} routes, and at most {_MOST_ROUTES} are possible"
+        message = f"{len(annotated)} routes exceed the limit of {_MOST_ROUTES}"
         raise CniError(INVALID_POD, "invalid routes", message, stage="parse-routes")
     warnings = tuple(f"route {r.dst or 'default'} via {r.gw}: {p}" for r in annotated if (p := route_problem(r)))
     good = tuple(route for route in annotated if not route_problem(route))

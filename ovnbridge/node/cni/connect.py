@@ -1,7 +1,7 @@
-"""Connects a pod's interface: creates the veth pair and the OVS port, then waits for `ovn-installed` and the gateway.
+"""Connects a pod interface: creates the veth pair and the OVS port, then waits for `ovn-installed` and the gateway.
 
-Called by `service` for ADD. The link is configured in a worker thread while the port travels through OVS to
-ovn-controller; ADD goes on when both are done. On any failure what was made here is removed again.
+`service` calls this for ADD. A worker thread configures the link while Open vSwitch and ovn-controller process the new
+port. After a failure, the port and the link are removed, unless they worked before this request.
 """
 
 from __future__ import annotations
@@ -26,9 +26,7 @@ from ovnbridge.node.cni.request import (
 from ovnbridge.node.cni.result import Result
 from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import netns, packets
-from ovnbridge.node.linux import reachability as probe
-from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux import netns, packets, reachability, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.veth import Built, Interface
 from ovnbridge.node.names import localnet_patch_port, nic_names, pod_ids
@@ -41,7 +39,7 @@ T = TypeVar("T")
 
 
 def interface_of(request: Request, attachment: Attachment, *, software_checksum: bool) -> Interface:
-    """The link that an attachment needs."""
+    """Return the veth configuration for an attachment."""
     host, alias = nic_names(request.container_id, request.interface)
     return Interface(
         name=request.interface,
@@ -58,11 +56,11 @@ def interface_of(request: Request, attachment: Attachment, *, software_checksum:
 
 
 class Doubted(Exception):
-    """What was to be connected is not to be as it was decided."""
+    """The IP object does not confirm the attachment that was being connected."""
 
 
 class Connector:
-    """See the module's docstring."""
+    """Creates pod interfaces and waits until they carry traffic."""
 
     def __init__(
         self,
@@ -91,12 +89,13 @@ class Connector:
         waiting: Waiting,
         doubt: asyncio.Task[str] | None = None,
     ) -> Result:
-        """Make the interface and wait until it works; `ended` is set when the pod is gone.
+        """Create the interface and wait until it works.
 
-        `doubt`, if given, ends with what speaks against the attachment, or "". Raises CniError, and Doubted.
+        `ended` is set when the pod is deleted. `doubt` is a concurrent check of the IP object; a non-empty result
+        raises Doubted. Other failures raise CniError.
         """
         wanted = interface_of(request, attachment, software_checksum=self._switch.userspace)
-        self._refuse_foreign(request, attachment, wanted.host)
+        self._reject_name_collision(request, attachment, wanted.host)
         keep = self._switch.installed(wanted.host)
         try:
             with self._timed("interface"):
@@ -104,11 +103,11 @@ class Connector:
             keep = keep and not built.created
             waiting.what = f"ovn-controller has not installed the flows of interface {wanted.host}"
             with self._timed("flows"):
-                await self._served(attachment, wanted)
+                await self._wait_for_flows(attachment, wanted)
             if built.created:
                 await self._verify_unused(request, attachment, wanted, built)
                 self._kernel.later(packets.announce, request.netns, wanted.name, built.mac, attachment.ips)
-            await self._gateways(request, attachment, wanted, built, ended, waiting)
+            await self._check_gateways(request, attachment, wanted, built, ended, waiting)
         except BaseException:
             if not keep:
                 await self._undo(wanted.host)
@@ -131,28 +130,36 @@ class Connector:
         finally:
             self._waited(phase, time.monotonic() - started)
 
-    def _refuse_foreign(self, request: Request, attachment: Attachment, host: str) -> None:
-        """Two sandboxes may come to one host name (few characters of the id remain in it): not at the first's cost."""
+    def _reject_name_collision(self, request: Request, attachment: Attachment, host: str) -> None:
+        """Reject the request if another live sandbox uses this host interface name.
+
+        Names can collide, because they contain only a prefix of the container ID.
+        """
         row = self._switch.interface(host)
         if row is None:
             return
         ids = row["external_ids"]
-        theirs = (ids.get("pod_namespace"), ids.get("pod_name"), ids.get("pod_netns"))
-        if theirs != (attachment.namespace, attachment.owner, request.netns) and netns.exists(ids.get("pod_netns", "")):
-            owner = f"{theirs[0]}/{theirs[1]}"
+        existing = (ids.get("pod_namespace"), ids.get("pod_name"), ids.get("pod_netns"))
+        if existing != (attachment.namespace, attachment.owner, request.netns) and netns.exists(
+            ids.get("pod_netns", "")
+        ):
+            owner = f"{existing[0]}/{existing[1]}"
             raise CniError(TRY_AGAIN_LATER, f"interface {host} belongs to pod {owner}", stage="configure-nic")
 
     async def _build(
         self, request: Request, attachment: Attachment, wanted: Interface, doubt: asyncio.Task[str] | None
     ) -> Built:
-        """Link and port at the same time; the port as soon as the host end exists and nothing speaks against it."""
+        """Configure the link and add the OVS port concurrently.
+
+        The port is added as soon as the host end exists and the IP object has confirmed the attachment.
+        """
         loop = asyncio.get_running_loop()
         paired = asyncio.Event()
 
         def on_pair() -> None:
             loop.call_soon_threadsafe(paired.set)
 
-        building = asyncio.create_task(self._kernel.run(pod_link.build, wanted, request.netns, on_pair))
+        building = asyncio.create_task(self._kernel.run(veth.build, wanted, request.netns, on_pair))
         waiting = asyncio.create_task(paired.wait())
         try:
             await asyncio.wait((building, waiting), return_when=asyncio.FIRST_COMPLETED)
@@ -161,7 +168,7 @@ class Connector:
             if paired.is_set():
                 await self._ports.add(wanted.host, _ids(request, attachment))
             return await building
-        except (netns.NamespaceGone, pod_link.LinkTaken, OSError) as error:
+        except (netns.NamespaceGone, veth.LinkTaken, OSError) as error:
             raise CniError(
                 FAILED, "failed to configure the pod's interface", str(error), stage="configure-nic"
             ) from None
@@ -176,8 +183,8 @@ class Connector:
             elif not building.cancelled():
                 building.exception()
 
-    async def _served(self, attachment: Attachment, wanted: Interface) -> None:
-        """Wait for OVN's word that packets flow."""
+    async def _wait_for_flows(self, attachment: Attachment, wanted: Interface) -> None:
+        """Wait until ovn-controller has installed the port's flows and, for an underlay, the patch port."""
 
         def installed_or_broken() -> bool:
             row = self._switch.interface(wanted.host)
@@ -199,24 +206,24 @@ class Connector:
                 raise CniError(PORT_NOT_READY, message, stage="configure-nic")
 
     async def _verify_unused(self, request: Request, attachment: Attachment, wanted: Interface, built: Built) -> None:
-        """On a physical network somebody else may use the address; inside OVN nobody can."""
+        """Check for address conflicts on an underlay network. In an overlay, IPAM guarantees unique addresses."""
         if not (self._detect_conflicts and attachment.underlay) or attachment.migrating:
             return
         try:
             for ip in attachment.ips:
                 if ":" not in ip:
-                    mac = await probe.address_conflict(self._kernel, request.netns, wanted.name, built.mac, ip)
+                    mac = await reachability.address_conflict(self._kernel, request.netns, wanted.name, built.mac, ip)
                     if mac is not None:
                         message = f"IP address {ip} has already been used by host with MAC {mac}"
                         raise CniError(ADDRESS_CONFLICT, message, stage="configure-nic")
-            refused = await probe.duplicate_addresses(self._kernel, request.netns, built.index)
+            duplicates = await reachability.duplicate_addresses(self._kernel, request.netns, built.index)
         except (netns.NamespaceGone, OSError) as error:
             raise CniError(FAILED, "address conflict check failed", str(error), stage="configure-nic") from None
-        if refused:
-            message = f"ip address(es) {','.join(refused)} on interface {wanted.name} are not in preferred state"
+        if duplicates:
+            message = f"ip address(es) {','.join(duplicates)} on interface {wanted.name} are not in preferred state"
             raise CniError(ADDRESS_CONFLICT, message, stage="configure-nic")
 
-    async def _gateways(
+    async def _check_gateways(
         self,
         request: Request,
         attachment: Attachment,
@@ -228,24 +235,26 @@ class Connector:
         if not attachment.probes:
             return
         waiting.what = f"no answer from gateway {' or '.join(attachment.probes)} to {','.join(attachment.ips)}"
-        # One try takes a second: the last one must have ended when the ADD must.
+        # Each attempt takes a second, and the last one must end before the ADD's deadline.
         tries = max(1, min(self._gateway_tries, int(waiting.left) - 1)) if attachment.probe_required else 1
         try:
             with self._timed("connectivity"):
-                asked = probe.gateways_answer(self._kernel, request.netns, built.index, attachment.probes, tries=tries)
-                silent = await _unless(ended, asked)
+                check = reachability.gateways_answer(
+                    self._kernel, request.netns, built.index, attachment.probes, tries=tries
+                )
+                unreachable = await _unless(ended, check)
         except (netns.NamespaceGone, OSError) as error:
             raise CniError(FAILED, "gateway check failed", str(error), stage="configure-nic") from None
-        if silent is None:
+        if unreachable is None:
             raise CniError(INVALID_POD, f"gateway check canceled: pod {request.pod_key} ended", stage="configure-nic")
-        if silent and attachment.probe_required:
-            gateway, count = next(iter(silent.items()))
+        if unreachable and attachment.probe_required:
+            gateway, count = next(iter(unreachable.items()))
             network = ",".join(attachment.ips)
             message = f"network {network} with gateway {gateway} is not ready for interface {wanted.name}"
             raise CniError(GATEWAY_UNREACHABLE, f"{message} after {count} checks", stage="configure-nic")
 
     async def _undo(self, host: str) -> None:
-        """Remove port and link, to the end even when cancelled again."""
+        """Remove the port and the link. The removal completes even if the caller is cancelled again."""
         task = asyncio.create_task(self._remove(host), name=f"undo {host}")
         while not task.done():
             try:
@@ -259,7 +268,7 @@ class Connector:
         except SwitchError as error:
             log.warning("port not removed", interface=host, error=error)
         try:
-            await self._kernel.run(pod_link.remove, host)
+            await self._kernel.run(veth.remove, host)
         except OSError as error:
             log.warning("link not removed", interface=host, error=error)
 
@@ -276,7 +285,7 @@ def _ids(request: Request, attachment: Attachment) -> dict[str, str]:
 
 
 async def _unless(ended: asyncio.Event, work: Coroutine[Any, Any, T]) -> T | None:
-    """The result of `work`, or None when the pod ended first."""
+    """Return the result of `work`, or None if the pod is deleted first."""
     task = asyncio.create_task(work)
     end = asyncio.create_task(ended.wait())
     try:

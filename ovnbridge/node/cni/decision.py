@@ -1,8 +1,8 @@
-"""Waits until it is decided what a pod's interface must look like.
+"""Waits until the configuration of a pod interface is known and verified.
 
-Subscribed to `cluster` while a request waits; asks `attachment.decide` again whenever the pod, a subnet or the node
-changes, and the ledger whether it is so: with the controller away, whoever may create pods could write any address to
-them in advance. Explains in the error what was missing when time is up.
+`attachment.decide` runs again whenever the pod, a Subnet or the Node changes. Its result is verified against the IP
+object, because a user who may create pods can set any address annotation while the controller is down. On timeout, the
+error names the missing input.
 """
 
 from __future__ import annotations
@@ -26,14 +26,15 @@ from ovnbridge.node.cni.request import (
 from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.reporter import Reporter
+from ovnbridge.retry import Backoff, wait_for_event
 
-_FIRST_PAUSE, _LAST_PAUSE = 0.1, 2.0
-"""Seconds until the ledger is asked again: a node hears of changes of pods, and of none of the ledger."""
+_FIRST_PAUSE, _LAST_PAUSE = 0.2, 2.0
+"""Seconds between reads of the IP object. The node watches pods but not IP objects, so it must poll."""
 _SEE_LOGS: Final = "please see kube-ovn-controller logs to find errors"
 
 
 class Decider:
-    """See the module's docstring."""
+    """Resolves a CNI request to a verified `Attachment`."""
 
     def __init__(
         self,
@@ -45,7 +46,7 @@ class Decider:
         limits: tuple[float, float],
         waited: Callable[[str, float], None],
     ) -> None:
-        """`limits`: seconds to wait for the pod to be known, and for its address."""
+        """`limits` holds the timeouts, in seconds, for the pod to appear and for its address."""
         self._cluster = cluster
         self._reporter = reporter
         self._ledger = ledger
@@ -55,12 +56,12 @@ class Decider:
 
     @property
     def ready(self) -> bool:
-        """Whether everything that a decision needs is known."""
+        """Whether the pods, the Subnets and the node's MTU are known."""
         cluster = self._cluster
         return cluster.pods_synced.is_set() and cluster.subnets_synced.is_set() and self._mtu() > 0
 
     def decide(self, request: Request) -> Attachment | Pending:
-        """Decide with what is known now. Raises CniError."""
+        """Compute the configuration from the current cache. Raises CniError."""
         if not self.ready:
             return Pending("get-node", "the node's network is not set up yet")
         cluster = self._cluster
@@ -68,7 +69,7 @@ class Decider:
         return attachment.decide(request, pod, cluster.subnets, cluster.node, mtu=self._mtu())
 
     async def wait(self, request: Request, waiting: Waiting) -> Attachment:
-        """Wait for the decision. Raises CniError when it does not come in time or never will."""
+        """Wait for a verified configuration. Raises CniError on timeout or if the request can never succeed."""
         event = asyncio.Event()
 
         def changed(plural: str, key: str) -> None:
@@ -77,7 +78,7 @@ class Decider:
 
         unsubscribe = self._cluster.subscribe(changed)
         started = last = time.monotonic()
-        seen, doubts = False, 0
+        seen, backoff = False, Backoff(first=_FIRST_PAUSE, longest=_LAST_PAUSE, jitter=False)
         try:
             while True:
                 event.clear()
@@ -86,8 +87,7 @@ class Decider:
                     problem = await self.doubt(decision)
                     if not problem:
                         return decision
-                    decision, doubts = Pending("wait-address", problem), doubts + 1
-                    pause = min(_FIRST_PAUSE * (1 << min(doubts, 10)), _LAST_PAUSE)
+                    decision, pause = Pending("wait-address", problem), backoff.next()
                 else:
                     pause = self._address_seconds
                 waiting.what = decision.reason
@@ -96,18 +96,18 @@ class Decider:
                     raise CniError(INVALID_POD, f"pod {request.pod_key} was deleted", stage="get-pod")
                 seen = seen or pod is not None
                 limit = self._pod_seconds if decision.stage == "get-pod" else self._address_seconds
-                await _until(event, min(started + limit, time.monotonic() + pause))
+                await wait_for_event(event, max(0.0, min(started + limit - time.monotonic(), pause)))
                 now = time.monotonic()
                 self._count(decision, now - last)
                 last = now
                 if now >= started + limit and not event.is_set():
-                    raise await self._too_late(request, decision)
+                    raise await self._timeout_error(request, decision)
         finally:
             unsubscribe()
             self._waited("decision", time.monotonic() - started)
 
     async def doubt(self, decided: Attachment) -> str:
-        """Why the ledger does not confirm what the pod's annotations say, or ""."""
+        """Return why the IP object does not confirm the pod's annotations, or "" if it does."""
         lease = await self._ledger.confirm(decided)
         if isinstance(lease, str):
             return lease
@@ -119,7 +119,7 @@ class Decider:
         if kind:
             self._waited(kind, seconds)
 
-    async def _too_late(self, request: Request, pending: Pending) -> CniError:
+    async def _timeout_error(self, request: Request, pending: Pending) -> CniError:
         pod = self._cluster.pods.get(request.pod_key)
         details = await self._reporter.pod_warning(pod) if pod is not None else ""
         if pending.stage == "wait-address":
@@ -131,11 +131,3 @@ class Decider:
         if pending.stage == "get-pod":
             return CniError(TRY_AGAIN_LATER, f"get pod {request.pod_key} failed", pending.reason, stage=pending.stage)
         return CniError(TRY_AGAIN_LATER, pending.reason, details, stage=pending.stage)
-
-
-async def _until(event: asyncio.Event, deadline: float) -> None:
-    try:
-        async with asyncio.timeout(max(0.0, deadline - time.monotonic())):
-            await event.wait()
-    except TimeoutError:
-        pass

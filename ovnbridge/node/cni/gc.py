@@ -1,7 +1,7 @@
-"""Removes interfaces of pods that are gone without a DEL: the runtime forgot, or the node was down.
+"""Removes the interfaces of pods that ended without a CNI DEL, for example while the node was down.
 
-Woken by changes of `cluster` and `ovs`. An interface is removed when nobody has owned it for a while, so that a pod
-which the API server has just not told us about is safe.
+Changes of pods and of OVS interfaces trigger a pass. An interface is removed only after a grace period, which protects
+a pod that has not reached the cache yet.
 """
 
 from __future__ import annotations
@@ -12,8 +12,7 @@ from typing import Any, Final
 
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import netns
-from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux import netns, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import pod_of
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError
@@ -32,7 +31,7 @@ def orphans(
     active: set[str],
     namespace_exists: Callable[[str], bool],
 ) -> set[str]:
-    """Interfaces of ours without a pod, or without a sandbox, that no request is about. Pure but for the question."""
+    """Return the pod interfaces that have lost their pod, link or sandbox and have no request in progress."""
     found = set()
     for row in interfaces:
         owner = pod_of(row["external_ids"])
@@ -45,7 +44,7 @@ def orphans(
 
 
 class Collector:
-    """See the module's docstring."""
+    """The garbage collector for pod interfaces."""
 
     def __init__(
         self,
@@ -58,7 +57,7 @@ class Collector:
         grace: float = GRACE_SECONDS,
         may_run: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
-        """`active` tells host interfaces that requests are about. `may_run` asks the API server about a pod."""
+        """`active` returns the host interfaces with a request in progress. `may_run` checks a pod on the API server."""
         self._may_run = may_run
         self._cluster = cluster
         self._switch = switch
@@ -72,7 +71,7 @@ class Collector:
         switch.subscribe(self._on_rows)
 
     def ask(self) -> None:
-        """Look now."""
+        """Trigger a pass."""
         self._wake.set()
 
     def _on_object(self, plural: str, _key: str) -> None:
@@ -84,12 +83,12 @@ class Collector:
             self._wake.set()
 
     async def run(self) -> None:
-        """Collect until cancelled."""
+        """Collect orphaned interfaces until cancelled."""
         await asyncio.gather(self._switch.synced(), self._cluster.pods_synced.wait())
         while True:
             self._wake.clear()
             left = await self._round()
-            # A round looks at all pods, and each pod that comes wakes us several times.
+            # Limit the rate: a pass reads all pods, and each new pod triggers several passes.
             await asyncio.sleep(min(_REST_SECONDS, self._grace / 10))
             try:
                 async with asyncio.timeout(left):
@@ -98,7 +97,7 @@ class Collector:
                 continue
 
     async def _round(self) -> float | None:
-        """Remove what has been an orphan long enough; seconds until the next one is due."""
+        """Remove the orphans whose grace period is over. Return the seconds until the next one is due."""
         now = asyncio.get_running_loop().time()
         exists = {
             path: netns.exists(path)
@@ -109,7 +108,7 @@ class Collector:
             self._switch.interfaces(),
             self._cluster.owners(),
             active=self._active(),
-            # An interface made without a path says nothing about its sandbox.
+            # If an interface has no namespace path, assume that its sandbox exists.
             namespace_exists=lambda path: exists.get(path, True),
         )
         self._since = {name: self._since.get(name, now) for name in found}
@@ -125,7 +124,7 @@ class Collector:
         return max(0.0, min(waiting)) if waiting else None
 
     async def _only_missing_from_cache(self, name: str) -> bool:
-        """Whether an interface works, its sandbox exists, and the API server does not confirm that its pod is gone."""
+        """Return whether the link and the sandbox exist and the API server does not confirm that the pod is gone."""
         row = self._switch.interface(name)
         if row is None or self._may_run is None or "No such device" in (row.get("error") or ""):
             return False
@@ -135,7 +134,7 @@ class Collector:
     async def _remove(self, name: str) -> None:
         try:
             await self._ports.remove(name)
-            await self._kernel.run(pod_link.remove, name)
+            await self._kernel.run(veth.remove, name)
         except (SwitchError, OSError) as error:
             log.warning("orphaned interface not removed", interface=name, error=error)
             return

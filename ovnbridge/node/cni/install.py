@@ -1,6 +1,6 @@
-"""Puts the CNI plug-in and its configuration where the container runtime looks for them. Blocking.
+"""Installs the CNI plug-in and its configuration on the host. Blocking.
 
-Everything appears in one step: a temporary file beside the target, then a rename.
+Each file is written under a temporary name and then renamed, so the runtime never reads a partial file.
 """
 
 from __future__ import annotations
@@ -21,17 +21,18 @@ CONFIG_MODE: Final = 0o600
 BINARY_MODE: Final = 0o755
 PLUGIN_NAME: Final = "kube-ovn"
 STANDARD: Final = ("loopback", "portmap", "macvlan", "ipvlan")
-"""Plug-ins of the CNI project that Kube-OVN brings too: our configuration, the runtime and Multus name them."""
+"""The reference CNI plug-ins that Kube-OVN also installs. The default configuration, the runtime and Multus use them.
+"""
 STANDARD_DIRECTORY: Final = Path("/usr/lib/cni")
-"""The image has static builds there. Debian's package `containernetworking-plugins` uses the same directory."""
+"""Where the image has static builds of them. Debian's `containernetworking-plugins` uses the same directory."""
 
 
 class InstallError(Exception):
-    """Something that is to be installed does not exist."""
+    """A file to install does not exist."""
 
 
 def default_shim() -> Path | None:
-    """The plug-in binary: beside the package, or in the build directory of a source tree."""
+    """Find the plug-in binary in the package or in the build directory of a source tree."""
     package = Path(__file__).resolve().parents[2]
     for path in (package / "bin" / PLUGIN_NAME, package.parent / "build" / "cni-shim" / PLUGIN_NAME):
         if path.is_file():
@@ -40,7 +41,7 @@ def default_shim() -> Path | None:
 
 
 def install_plugin(source: Path, directory: Path) -> bool:
-    """Install the plug-in binary; False when it is there already. Raises InstallError, OSError."""
+    """Install the plug-in binary. Return False if it is already up to date. Raises InstallError, OSError."""
     try:
         content = source.read_bytes()
     except FileNotFoundError:
@@ -55,7 +56,7 @@ def install_plugin(source: Path, directory: Path) -> bool:
 
 
 def install_standard_plugins(directory: Path, source: Path = STANDARD_DIRECTORY) -> list[str]:
-    """Install those of `STANDARD` that `source` has and the host lacks; returns their names. Raises OSError."""
+    """Install the `STANDARD` plug-ins that the host lacks, and return their names. Raises OSError."""
     missing = [name for name in STANDARD if (source / name).is_file() and not (directory / name).exists()]
     for name in missing:
         _remove_leftovers(directory / name)
@@ -64,10 +65,10 @@ def install_standard_plugins(directory: Path, source: Path = STANDARD_DIRECTORY)
 
 
 def install_configuration(source: Path, target: Path, *, socket: str, binaries: Path | None = None) -> bool:
-    """Install the network configuration, ours when `source` does not exist; an existing one only gets its mode.
+    """Install the CNI configuration from `source`, or the default one if `source` does not exist.
 
-    Chained plug-ins that the directory `binaries` does not have are left out: with one of them missing the runtime
-    starts no pod at all. True when it was written. Raises OSError.
+    An existing file is kept, and only its mode is corrected. Chained plug-ins that are missing from `binaries` are
+    omitted, because the runtime could otherwise start no pod. Returns whether the file was written. Raises OSError.
     """
     _remove_leftovers(target)
     if target.exists():
@@ -92,13 +93,13 @@ def install_configuration(source: Path, target: Path, *, socket: str, binaries: 
 
 
 def _without_missing(content: bytes, binaries: Path) -> tuple[bytes, list[str]]:
-    """A configuration without the plug-ins that nothing can execute, and their names; ours always stays."""
+    """Return the configuration without the chained plug-ins that are not installed, and their names."""
     try:
         configuration = json.loads(content)
         plugins = configuration["plugins"]
         missing = [p["type"] for p in plugins if p["type"] != PLUGIN_NAME and not (binaries / p["type"]).is_file()]
     except (ValueError, KeyError, TypeError):
-        return content, []  # the administrator's own; the runtime says what is wrong with it
+        return content, []  # a custom file: the runtime reports its errors
     if not missing:
         return content, []
     configuration["plugins"] = [plugin for plugin in plugins if plugin["type"] not in missing]
@@ -106,7 +107,7 @@ def _without_missing(content: bytes, binaries: Path) -> tuple[bytes, list[str]]:
 
 
 def default_configuration(socket: str) -> bytes:
-    """The configuration that Kube-OVN's image carries."""
+    """Return the default CNI configuration, which equals the one in Kube-OVN's image."""
     plugins = [
         {"type": PLUGIN_NAME, "server_socket": socket},
         {"type": "portmap", "capabilities": {"portMappings": True}},
@@ -115,7 +116,7 @@ def default_configuration(socket: str) -> bytes:
 
 
 def enable_forwarding(pod_ips: Iterable[str]) -> list[str]:
-    """Let the node route for its pods, for the families that it has; returns what could not be set."""
+    """Enable IP forwarding for the families of `pod_ips`. Return the sysctls that could not be set."""
     wanted: dict[str, str] = {}
     for ip in pod_ips:
         if ":" in ip:
@@ -126,7 +127,7 @@ def enable_forwarding(pod_ips: Iterable[str]) -> list[str]:
     for name, value in wanted.items():
         path = Path("/proc/sys/net", name)
         try:
-            # Loose mode (2) accepts what pods send, and the agent sets it for `u2oInterconnection`.
+            # Keep loose mode (2): it accepts pod traffic, and the agent sets it for `u2oInterconnection`.
             if path.read_text().strip() not in (value, "2"):
                 path.write_text(value)
         except OSError as error:
@@ -151,7 +152,7 @@ def _write(target: Path, content: bytes, mode: int) -> None:
 
 
 def _remove_leftovers(target: Path) -> None:
-    """Temporary files of an installation that was interrupted."""
+    """Remove the temporary files of an interrupted installation."""
     for path in glob.glob(f"{glob.escape(str(target))}.tmp.*"):
         with contextlib.suppress(OSError):
             os.unlink(path)

@@ -1,7 +1,7 @@
-"""CNI requests as typed values: decoded from the shim's protocol or from Kube-OVN's own, checked, never trusted.
+"""Decodes and validates CNI requests, from ovnbridge's plug-in (the shim) or from Kube-OVN's.
 
-Fed by `server`; `service` works only with `Request`. Whatever is wrong with the input ends in a `CniError` with the
-code that the CNI specification has for it.
+`server` passes the raw input, and `service` sees only `Request`. Invalid input raises a `CniError` with the error code
+from the CNI specification.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _PROVIDER: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._\-]{0,251}[A-Za-z0-9])?"
 
 
 class CniError(Exception):
-    """A request that fails; the runtime sees code, message and details."""
+    """A failed request. The runtime receives the code, the message and the details."""
 
     def __init__(self, code: int, message: str, details: str = "", *, stage: str = "") -> None:
         super().__init__(message)
@@ -51,11 +51,11 @@ class CniError(Exception):
         self.message = message
         self.details = details
         self.stage = stage
-        """Where it failed, for the pod's event."""
+        """The step that failed, which appears in the pod's event."""
 
 
 class Dns(msgspec.Struct, frozen=True):
-    """`dns` of a network configuration and of a result."""
+    """The `dns` field of a network configuration or a result."""
 
     nameservers: tuple[str, ...] = ()
     domain: str = ""
@@ -64,7 +64,7 @@ class Dns(msgspec.Struct, frozen=True):
 
 
 class PreviousResult(msgspec.Struct, frozen=True):
-    """`prevResult`: what the plug-ins before this one in the chain have set up."""
+    """The `prevResult` field: the result of the earlier plug-ins in the chain."""
 
     interfaces: tuple[dict[str, Any], ...] | None = None
     ips: tuple[dict[str, Any], ...] | None = None
@@ -73,7 +73,7 @@ class PreviousResult(msgspec.Struct, frozen=True):
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """One request about one interface of one sandbox."""
+    """A CNI request for one interface of one sandbox."""
 
     command: str
     container_id: str = ""
@@ -96,7 +96,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def sandbox(self) -> tuple[str, str]:
-        """What the request is about: container id and interface name."""
+        """The container ID and the interface name, which together identify the attachment."""
         return self.container_id, self.interface
 
     @property
@@ -106,7 +106,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def address_only(self) -> bool:
-        """Whether another plug-in makes the interface and asks only for addresses (IPAM mode)."""
+        """Whether another plug-in creates the interface and calls this one only for IPAM."""
         return self.cni_type != PLUGIN_TYPE
 
 
@@ -156,7 +156,7 @@ _decode_legacy = msgspec.json.Decoder(_Legacy).decode
 
 
 def cni_version_of(body: bytes) -> str:
-    """The version to answer in; what cannot be read is answered as the oldest that has error objects."""
+    """Return the CNI version for the reply. The fallback for an unreadable or unsupported version is 0.3.1."""
     try:
         version = msgspec.json.decode(body)["cniVersion"]
     except (msgspec.DecodeError, UnicodeDecodeError, KeyError, TypeError, IndexError, RecursionError):
@@ -165,7 +165,7 @@ def cni_version_of(body: bytes) -> str:
 
 
 def parse_args(text: str) -> dict[str, str]:
-    """CNI_ARGS, `KEY=value;…`. Raises CniError for anything else."""
+    """Parse CNI_ARGS (`KEY=value;…`). Raises CniError if it is malformed."""
     pairs: dict[str, str] = {}
     for part in text.split(";"):
         if not part:
@@ -178,7 +178,7 @@ def parse_args(text: str) -> dict[str, str]:
 
 
 def from_shim(headers: Mapping[str, str], body: bytes) -> Request:
-    """The request of our shim: environment in headers, network configuration in the body. Raises CniError."""
+    """Decode a request of the shim: CNI variables in the headers, the configuration in the body. Raises CniError."""
     command = headers.get("Cni-Command", "")
     if command not in COMMANDS:
         raise CniError(INVALID_ENVIRONMENT, f"unknown CNI_COMMAND {command[:32]!r}")
@@ -217,14 +217,14 @@ def from_shim(headers: Mapping[str, str], body: bytes) -> Request:
             vhost_user_socket_volume=conf.vhost_user_socket_volume_name,
             vhost_user_socket=conf.vhost_user_socket_name,
             vhost_user_consumption=conf.vhost_user_socket_consumption,
-            # As an IPAM plug-in we get the main plug-in's configuration, and that one passes the result on.
+            # An IPAM plug-in receives the main plug-in's configuration, and the main plug-in forwards prevResult.
             previous=None if delegated else conf.previous,
         )
     )
 
 
 def from_legacy(command: str, body: bytes) -> Request:
-    """A request of Kube-OVN's own plug-in, which stays on hosts during a take-over. Raises CniError."""
+    """Decode a request of Kube-OVN's plug-in, which is still on the host during a migration. Raises CniError."""
     wire = _decode(_decode_legacy, body, "request")
     return _checked(
         Request(
@@ -278,7 +278,7 @@ def _checked(request: Request) -> Request:
 
 
 def route_problem(route: Route) -> str:
-    """What is wrong with a route, empty when nothing is."""
+    """Return why a route is invalid, or "" if it is valid."""
     try:
         gateway = ipaddress.ip_address(route.gw) if route.gw else None
         destination = ipaddress.ip_network(route.dst, strict=False) if route.dst else None

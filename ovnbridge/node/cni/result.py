@@ -1,4 +1,4 @@
-"""What goes back to the runtime: results in the shape of each CNI version, errors, Kube-OVN's own reply. Pure."""
+"""Encodes results and errors for each CNI version and for Kube-OVN's plug-in. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ovnbridge.node.cni.request import CniError, Dns, PreviousResult, Route
 
 
 class Address(msgspec.Struct, frozen=True):
-    """One address of the interface: `ip` alone, the subnet's `cidr`, and the gateway when it is the default route's."""
+    """One address of an interface, with its subnet's CIDR. `gateway` is set only for the default route."""
 
     ip: str
     cidr: str
@@ -19,17 +19,17 @@ class Address(msgspec.Struct, frozen=True):
 
     @property
     def version(self) -> int:
-        """4 or 6."""
+        """The IP version, 4 or 6."""
         return ipaddress.ip_address(self.ip).version
 
     @property
     def with_prefix(self) -> str:
-        """`ip/prefixlen`."""
+        """The address as `ip/prefixlen`."""
         return f"{self.ip}/{ipaddress.ip_network(self.cidr, strict=False).prefixlen}"
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):
-    """A pod interface that is ready."""
+    """The result of a successful ADD."""
 
     interface: str
     mac: str
@@ -41,7 +41,7 @@ class Result(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def to_cni(result: Result, version: str) -> dict[str, Any]:
-    """The CNI result object for `version`."""
+    """Return the CNI result object for `version`."""
     routes = [_route(route) for route in _routes(result)]
     if version in ("0.1.0", "0.2.0"):
         return _oldest(result, version, routes)
@@ -81,7 +81,7 @@ def chained(reply: dict[str, Any], previous: PreviousResult | None) -> dict[str,
 
 
 def to_legacy(result: Result) -> dict[str, Any]:
-    """The reply that Kube-OVN's plug-in understands."""
+    """Return the result in the format of Kube-OVN's plug-in."""
     addresses = []
     for address in result.addresses:
         entry = {"protocol": f"IPv{address.version}", "ip": address.ip, "cidr": address.cidr}
@@ -99,12 +99,12 @@ def to_legacy(result: Result) -> dict[str, Any]:
 
 
 def error_to_cni(error: CniError, version: str) -> dict[str, Any]:
-    """The CNI error object."""
+    """Return the CNI error object."""
     return {"cniVersion": version, "code": error.code, "msg": error.message, "details": error.details}
 
 
 def error_text(error: CniError) -> str:
-    """Message and details in one line, for protocols that have one field."""
+    """Join the message and the details, for protocols with a single error field."""
     return f"{error.message}: {error.details}" if error.details else error.message
 
 

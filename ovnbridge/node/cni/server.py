@@ -1,7 +1,7 @@
-"""HTTP on the unix socket: the shim's protocol and Kube-OVN's own, both mapped to `Request`s for `service`.
+"""Serves the HTTP protocols of the shim and of Kube-OVN's plug-in on a Unix socket.
 
-Whatever comes in, an answer goes out that the asking plug-in can show to a human; nothing from the wire reaches further
-than `request`.
+Both are decoded into a `Request`, so unvalidated input never reaches `service`. Every failure is returned as an error
+message that the plug-in can print.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ Observe = Callable[[str, int, float], None]
 
 
 class CniServer:
-    """Serves one socket; see the module's docstring."""
+    """The HTTP server on the CNI socket."""
 
     def __init__(self, service: CniService, *, observe: Observe = lambda _path, _status, _seconds: None) -> None:
-        """`observe` hears path, status and seconds of each request."""
+        """`observe` receives the path, the status and the duration in seconds of each request."""
         self._service = service
         self._observe = observe
         self._runner: web.AppRunner | None = None
@@ -50,14 +50,14 @@ class CniServer:
 
     @property
     def listening(self) -> bool:
-        """Whether the socket that plug-ins find is ours."""
+        """Whether the socket file exists and belongs to this server."""
         try:
             return self._runner is not None and os.stat(self._path).st_ino == self._inode
         except OSError:
             return False
 
     async def start(self, path: str) -> None:
-        """Serve at `path`, replacing whatever socket is there in one step. Raises OSError."""
+        """Listen at `path`, atomically replacing any existing socket. Raises OSError."""
         app = web.Application(client_max_size=BODY_LIMIT)
         app.router.add_post("/cni/v1", self._timed(self._cni))
         app.router.add_post("/api/v1/add", self._timed(self._legacy_add))
@@ -70,7 +70,7 @@ class CniServer:
         log.info("cni server listening", socket=path)
 
     async def stop(self) -> None:
-        """Stop serving and remove the socket, unless a successor has replaced it."""
+        """Stop serving and remove the socket, unless another agent has replaced it."""
         if self.listening:
             with contextlib.suppress(OSError):
                 os.unlink(self._path)
@@ -93,11 +93,11 @@ class CniServer:
         body = b""
         try:
             body = await _body(http)
-            return await self._carry_out(from_shim(http.headers, body))
+            return await self._dispatch(from_shim(http.headers, body))
         except CniError as error:
             return _json(error_to_cni(error, cni_version_of(body)), status=500)
 
-    async def _carry_out(self, request: Request) -> web.Response:
+    async def _dispatch(self, request: Request) -> web.Response:
         if request.command == "ADD":
             reply = to_cni(await self._service.add(request), request.cni_version)
             return _json(chained(reply, request.previous))
@@ -144,7 +144,7 @@ def _json(value: Any, status: int = 200) -> web.Response:
 
 
 def _bind(path: str) -> tuple[socket.socket, int]:
-    """A listening socket under a temporary name, renamed into place: plug-ins never meet a missing or dead one."""
+    """Listen under a temporary name and rename the socket, so that a plug-in never finds it missing or closed."""
     temporary = f"{path}.{os.getpid()}"
     os.makedirs(os.path.dirname(path) or ".", exist_ok=True)
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)

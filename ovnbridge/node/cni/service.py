@@ -1,8 +1,8 @@
-"""Carries CNI requests out: waits for the decision, makes the interface, waits until OVN serves it, answers.
+"""Executes CNI requests.
 
-Fed by `server`. Everything that takes time is an event: the pod's annotations arrive in `cluster`, `ovn-installed`
-appears in `ovs`, the gateway's reply wakes `probe`. One request at a time for a sandbox's interface; a DEL
-interrupts the ADD before it. An ADD that fails leaves nothing behind.
+An ADD waits for the pod's annotations, creates the interface, and waits for `ovn-installed` and the gateway. Requests
+for the same interface of a sandbox run one at a time, and a DEL cancels a pending ADD. A failed ADD removes what it
+created.
 """
 
 from __future__ import annotations
@@ -35,8 +35,7 @@ from ovnbridge.node.cni.result import Result
 from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import netns
-from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux import netns, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
@@ -50,7 +49,7 @@ REDACTED: Final = "<redacted>"
 
 
 class _Sandbox:
-    """Requests about one interface of one sandbox."""
+    """Serializes the requests for one interface of one sandbox."""
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
@@ -59,21 +58,24 @@ class _Sandbox:
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """How long an ADD waits, in seconds. A kubelet gives up after 4 minutes, or 2 with some runtimes, and what the ADD
-    had to say is lost then; it tries again by itself."""
+    """The timeouts of an ADD, in seconds.
+
+    The kubelet abandons a request after 4 minutes (2 with some runtimes), and the ADD's error message is then lost. The
+    total is therefore shorter. The kubelet retries a failed ADD.
+    """
 
     pod: float = 5.0
     address: float = 60.0
     port: float = 30.0
     gateway_tries: int = 200
-    """One each second, as long as there is time."""
+    """The number of gateway checks, one each second, within the total timeout."""
     add: float = 110.0
     tell: float = 10.0
-    """After so long an event on the pod says what is waited for."""
+    """The delay after which an event on the pod reports what the ADD is waiting for."""
 
 
 class CniService:
-    """See the module's docstring."""
+    """Implements ADD, DEL, CHECK, STATUS and GC."""
 
     def __init__(
         self,
@@ -91,10 +93,13 @@ class CniService:
         collect: Callable[[], None] = lambda: None,
         connected: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
-        """`mtu` tells the node's pod MTU, 0 while it is unknown; `waited` hears seconds by what they were spent on
-        (address, route; and of each ADD decision, interface, flows, connectivity); `collect` is asked to look for
-        interfaces without a pod; `connected` is told the key of a pod that has a new interface, before the ADD is
-        answered."""
+        """Store the dependencies and the callbacks.
+
+        - `mtu` returns the pod MTU of this node, or 0 while it is unknown.
+        - `waited` receives a step and its duration: address, route, decision, interface, flows or connectivity.
+        - `collect` triggers the garbage collector.
+        - `connected` receives the key of a pod with a new interface, before the ADD returns.
+        """
         self._cluster = cluster
         self._switch = switch
         self._ports = ports
@@ -117,7 +122,7 @@ class CniService:
         self._sandboxes: dict[tuple[str, str], _Sandbox] = {}
 
     def active(self) -> set[str]:
-        """Host interfaces that a request is about just now."""
+        """Return the host interfaces that have a request in progress."""
         return {nic_names(*key)[0] for key in self._sandboxes}
 
     # ---- requests
@@ -134,7 +139,7 @@ class CniService:
                 finally:
                     sandbox.adding = None
         except CniError as error:
-            self._failed(request, "PodNetworkConfigureFailed", error)
+            self._report_failure(request, "PodNetworkConfigureFailed", error)
             raise
         finally:
             self._leave(request, sandbox)
@@ -147,7 +152,7 @@ class CniService:
         return result
 
     async def delete(self, request: Request) -> None:
-        """Disconnect the pod; what does not exist is gone already. Raises CniError."""
+        """Disconnect the pod. A missing interface is not an error. Raises CniError."""
         started = time.monotonic()
         sandbox = self._enter(request)
         try:
@@ -157,7 +162,7 @@ class CniService:
                 if not request.address_only:
                     await self._delete(request)
         except CniError as error:
-            self._failed(request, "PodNetworkRemoveFailed", error)
+            self._report_failure(request, "PodNetworkRemoveFailed", error)
             raise
         finally:
             self._leave(request, sandbox)
@@ -165,7 +170,7 @@ class CniService:
         log.info("cni del done", pod=request.pod_key, interface=request.interface, seconds=round(seconds, 3))
 
     async def check(self, request: Request) -> None:
-        """Verify that the interface is as ADD made it. Raises CniError with what is wrong."""
+        """Verify that the interface is still as ADD configured it. Raises CniError with the differences."""
         sandbox = self._enter(request)
         try:
             async with sandbox.lock:
@@ -178,21 +183,21 @@ class CniService:
             self._leave(request, sandbox)
 
     def status(self) -> None:
-        """Whether an ADD could be served now. Raises CniError when not."""
+        """Raise CniError if the node cannot serve an ADD now."""
         if not self._switch.ready:
             raise CniError(PLUGIN_NOT_AVAILABLE, "not connected to the local Open vSwitch database")
         if not self._decider.ready:
             raise CniError(PLUGIN_NOT_AVAILABLE, "not synchronised with the Kubernetes API server")
 
     def collect_garbage(self) -> None:
-        """Look for interfaces of pods that do not exist; never trusts the runtime's list with other networks' pods."""
+        """Trigger the garbage collector. The runtime's list of attachments is ignored: it covers only one network."""
         self._collect()
 
     # ---- ADD
 
     async def _add(self, request: Request) -> Result:
         limits = self._limits
-        waiting = Waiting(tell=lambda what: self._waits(request, what), after=limits.tell, seconds=limits.add)
+        waiting = Waiting(tell=lambda what: self._report_waiting(request, what), after=limits.tell, seconds=limits.add)
         try:
             async with asyncio.timeout(limits.add):
                 done = await self._connect_at_once(request, waiting)
@@ -206,11 +211,14 @@ class CniService:
             waiting.over()
         for warning in attachment.warnings:
             log.warning("route skipped", pod=request.pod_key, problem=warning)
-        return result  # without an event: the pod's annotations say it
+        return result  # success needs no event: the pod's annotations show the result
 
     async def _connect_at_once(self, request: Request, waiting: Waiting) -> tuple[Attachment, Result] | None:
-        """Connect a new sandbox of a pod whose annotations say all: the ledger is asked while the link is made, and
-        until it has confirmed them the link leads nowhere. None when there is something to wait for."""
+        """Take the fast path for a new sandbox whose pod is already annotated.
+
+        The IP object is read while the link is created, and the OVS port is added only after it confirms the
+        annotations. Returns None if the request must wait.
+        """
         started = time.monotonic()
         decided = self._decider.decide(request)
         host, _ = nic_names(request.container_id, request.interface)
@@ -238,7 +246,7 @@ class CniService:
             return await self._connector.connect(request, attachment, ended, waiting, doubt)
 
     async def _address_only(self, request: Request, attachment: Attachment) -> Result:
-        """IPAM mode: another plug-in makes the interface; if it is to have the default route, make room for that."""
+        """Answer an IPAM-only request. If it includes a default route, remove the existing default routes first."""
         families = {
             socket.AF_INET6 if ":" in route.gw or ":" in route.dst else socket.AF_INET
             for route in attachment.routes
@@ -246,7 +254,7 @@ class CniService:
         }
         if families:
             try:
-                await self._kernel.run(pod_link.drop_default_routes, request.netns, sorted(families))
+                await self._kernel.run(veth.drop_default_routes, request.netns, sorted(families))
             except (netns.NamespaceGone, OSError) as error:
                 raise CniError(
                     FAILED, "failed to remove default routes", str(error), stage="remove-default-route"
@@ -263,7 +271,7 @@ class CniService:
 
     @contextmanager
     def _pod_ended(self, request: Request, attachment: Attachment) -> Iterator[asyncio.Event]:
-        """Set when the pod is gone or going, so that nothing need be waited for any more."""
+        """Yield an event that is set when the pod is deleted, replaced or terminating."""
         ended = asyncio.Event()
 
         def changed(plural: str, key: str) -> None:
@@ -286,15 +294,15 @@ class CniService:
             return
         try:
             await self._ports.remove(host)
-            await self._kernel.run(pod_link.remove, host)
+            await self._kernel.run(veth.remove, host)
         except (SwitchError, OSError) as error:
             raise CniError(TRY_AGAIN_LATER, "del nic failed", str(error), stage="delete-nic") from None
 
     def _of_another_sandbox(self, request: Request, host: str) -> bool:
-        """Whether the interface of that name is in use elsewhere: few characters of the id may remain in a name."""
+        """Return whether another live sandbox uses this interface name, which holds only a container ID prefix."""
         row = self._switch.interface(host)
-        theirs = row["external_ids"].get("pod_netns", "") if row is not None else ""
-        return bool(request.netns and theirs and theirs != request.netns and netns.exists(theirs))
+        existing = row["external_ids"].get("pod_netns", "") if row is not None else ""
+        return bool(request.netns and existing and existing != request.netns and netns.exists(existing))
 
     async def _check(self, request: Request, attachment: Attachment) -> None:
         wanted = interface_of(request, attachment, software_checksum=self._switch.userspace)
@@ -314,7 +322,7 @@ class CniService:
             if not self._switch.installed(wanted.host):
                 found.append(f"{wanted.host} is not programmed by ovn-controller")
         try:
-            found += await self._kernel.run(pod_link.problems, wanted, request.netns)
+            found += await self._kernel.run(veth.problems, wanted, request.netns)
         except (netns.NamespaceGone, OSError) as error:
             found.append(str(error))
         if found:
@@ -322,13 +330,13 @@ class CniService:
                 CHECK_FAILED, f"interface {request.interface} of pod {request.pod_key} is wrong", "; ".join(found)
             )
 
-    # ---- book-keeping
+    # ---- events and locking
 
-    def _waits(self, request: Request, what: str) -> None:
-        """An ADD takes long: the pod's owner is told why, long before it fails."""
+    def _report_waiting(self, request: Request, what: str) -> None:
+        """Emit an event that explains a slow ADD, well before it times out."""
         pod = self._cluster.pods.get(request.pod_key)
         if pod is not None and not pod.metadata.deleting:
-            message = f"interface={request.interface} after={self._limits.tell:g}s {self._public(request, what)}"
+            message = f"interface={request.interface} after={self._limits.tell:g}s {self._redact(request, what)}"
             self._pod_event(request, pod.metadata.uid, "Warning", "PodNetworkWaiting", message)
 
     def _enter(self, request: Request) -> _Sandbox:
@@ -341,21 +349,21 @@ class CniService:
         if sandbox.users == 0:
             del self._sandboxes[request.sandbox]
 
-    def _failed(self, request: Request, reason: str, error: CniError) -> None:
+    def _report_failure(self, request: Request, reason: str, error: CniError) -> None:
         text = f"{error.message}: {error.details}" if error.details else error.message
         pod = self._cluster.pods.get(request.pod_key)
         if request.command == "ADD" and self._decider.ready and self._gone(request, pod):
-            log.info("cni add ended with its pod", pod=request.pod_key, outcome=text)
+            log.info("cni add abandoned: the pod was deleted", pod=request.pod_key, outcome=text)
             return
         log.warning("cni request failed", command=request.command, pod=request.pod_key, error=text)
         if error.code == INTERRUPTED or not (request.pod and request.namespace):
             return
-        message = f"stage={error.stage or 'configure-nic'} error={self._public(request, text)}"
+        message = f"stage={error.stage or 'configure-nic'} error={self._redact(request, text)}"
         self._pod_event(request, pod.metadata.uid if pod else request.pod_uid, "Warning", reason, message)
 
     @staticmethod
-    def _public(request: Request, text: str) -> str:
-        """A text without what only concerns the node."""
+    def _redact(request: Request, text: str) -> str:
+        """Redact node-local details, such as the container ID and paths, from the text of an event."""
         for secret in (request.container_id, request.netns, request.device_id, *nic_names(*request.sandbox)):
             text = text.replace(secret, REDACTED) if secret else text
         return text
@@ -365,12 +373,12 @@ class CniService:
 
     @staticmethod
     def _gone(request: Request, pod: Pod | None) -> bool:
-        """Whether the pod that a request is for was deleted meanwhile: every day's business, nothing to act upon."""
+        """Return whether the request's pod was deleted or replaced, which makes a failure expected."""
         return pod is None or pod.metadata.deleting or request.pod_uid not in ("", pod.metadata.uid)
 
 
 async def _outcome(task: asyncio.Task[T]) -> T:
-    """The task's result; its cancellation by a DEL is an error of the request, ours is ours."""
+    """Return the task's result. Cancellation by a DEL raises CniError; cancellation of the caller propagates."""
     try:
         return await asyncio.shield(task)
     except asyncio.CancelledError:

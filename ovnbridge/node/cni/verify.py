@@ -1,9 +1,8 @@
-"""What the address ledger (the IP objects) says of a pod's interface.
+"""Verifies a pod's annotations against its IP object, which only the controller can create.
 
-Annotations alone are the word of whoever wrote them.
-
-Asked by `cni/decision` once for each interface that is to be made; a pod of this node costs one GET, which is also how
-`reporter` learns that a lease names another node. Watching the IP objects would cost each node what all nodes do.
+Any user who may create or edit a pod can set its annotations, so they are not trusted alone. `cni/decision` reads the
+IP object with one GET for each new interface. That read also shows whether the object names another node. A watch would
+instead send every node the changes of all nodes.
 """
 
 from __future__ import annotations
@@ -24,23 +23,23 @@ _REMEMBERED: Final = 1000
 
 
 class Api(Protocol):
-    """What is needed of `kube.connection.Connection`."""
+    """The part of `kube.connection.Connection` that this module uses."""
 
     async def get(self, resource: Resource, namespace: str, name: str) -> dict[str, Any]:
-        """One object."""
+        """Read one object."""
 
 
 class Ledger:
-    """Confirms what a pod's annotations say."""
+    """Reads IP objects (the ledger) to verify pod annotations."""
 
     def __init__(self, api: Api, *, failures: tuple[type[Exception], ...]) -> None:
-        """`failures`: what the API raises."""
+        """`failures` lists the exception types that `api` raises."""
         self._api = api
         self._failures: tuple[type[Exception], ...] = (*failures, TimeoutError)
-        self._known: dict[str, tuple[str, IP]] = {}  # port → uid of the pod, and the lease that it started with
+        self._known: dict[str, tuple[str, IP]] = {}  # port → pod UID and the IP object last verified
 
     async def pod_may_run(self, key: str, node: str) -> bool:
-        """Read a pod (`namespace/name`) past the cache. False only if it is gone or belongs to another node."""
+        """Read a pod (`namespace/name`) from the API server. Return False only if it is gone or on another node."""
         namespace, _, name = key.partition("/")
         try:
             pod = await self._api.get(POD, namespace, name)
@@ -49,9 +48,10 @@ class Ledger:
         return bool(pod.get("spec", {}).get("nodeName") == node)
 
     async def confirm(self, attachment: Attachment) -> IP | str:
-        """The lease of a pod's interface, or why the ledger does not confirm what the pod's annotations say.
+        """Return the interface's IP object, or the reason why it does not confirm the annotations.
 
-        A pod that has started here with it may start again while the API server is away, after a crash of its sandbox.
+        While the API server is unreachable, the last verified object of the same pod is used. A crashed sandbox can
+        therefore restart during an outage.
         """
         name, uid = attachment.port, attachment.pod_uid
         try:
@@ -73,24 +73,24 @@ class Ledger:
 
 
 def contradiction(attachment: Attachment, lease: IP) -> str:
-    """Where a pod's annotations say something else than its lease, or ""."""
+    """Return how the pod's annotations differ from its IP object, or "" if they agree."""
     spec, name = lease.spec, lease.metadata.name
     if lease.metadata.deleting:
         return f"IP object {name} is being deleted"
-    said: Mapping[str, tuple[object, object]] = {
+    compared: Mapping[str, tuple[object, object]] = {
         "pod": (f"{attachment.namespace}/{attachment.owner}", f"{spec.namespace}/{spec.pod_name}"),
-        # Only networks of OVN have their subnet in the annotations.
+        # Only OVN networks have the subnet in the annotations.
         "subnet": (attachment.subnet if attachment.ovn else spec.subnet, spec.subnet),
         "addresses": (_values(attachment.ips), _values((spec.v4_ip_address, spec.v6_ip_address))),
-        # Whose addresses alone are managed here has no MAC in the ledger.
+        # IPAM-only networks have no MAC address in their IP object.
         "MAC": (attachment.mac if spec.mac_address else "", spec.mac_address.lower()),
     }
-    wrong = [field for field, (annotated, leased) in said.items() if annotated != leased]
+    wrong = [field for field, (annotated, leased) in compared.items() if annotated != leased]
     return f"{' and '.join(wrong)} in the pod's annotations differ from IP object {name}" if wrong else ""
 
 
 def _values(texts: tuple[str, ...]) -> set[object]:
-    """Addresses, however they are written; what is none is itself."""
+    """Parse addresses so that their notation does not matter. Invalid ones stay strings."""
     found: set[object] = set()
     for text in filter(None, texts):
         try:

@@ -1,6 +1,7 @@
-"""What an ADD waits for: told on the pod after some seconds, and in the error when time is up.
+"""Tracks what a CNI ADD is waiting for.
 
-Each step of `service` says what it waits for now; the person who looks at a pod that does not start reads it there.
+Each step of the ADD updates the description. It appears in an event on the pod after a delay, and in the error on
+timeout.
 """
 
 from __future__ import annotations
@@ -11,25 +12,24 @@ from collections.abc import Callable
 
 
 class Waiting:
-    """One ADD's."""
+    """The deadline of one ADD, and a description of the step that it is waiting for."""
 
     def __init__(self, *, tell: Callable[[str], None], after: float, seconds: float) -> None:
-        """`tell` is called once with what is waited for, when the ADD takes longer than `after` seconds; `seconds` is
-        all the time that it has."""
+        """`tell` receives the description once, if the ADD takes over `after` seconds. `seconds` is the timeout."""
         self.what = ""
-        self._tell = tell
+        self._report = tell
         self._ends = time.monotonic() + seconds
         self._timer = asyncio.get_running_loop().call_later(after, self._late)
 
     @property
     def left(self) -> float:
-        """Seconds until the ADD must have ended."""
+        """The seconds until the deadline."""
         return self._ends - time.monotonic()
 
     def over(self) -> None:
-        """The ADD has ended."""
+        """Cancel the timer, because the ADD has ended."""
         self._timer.cancel()
 
     def _late(self) -> None:
         if self.what:
-            self._tell(self.what)
+            self._report(self.what)

@@ -1,7 +1,8 @@
-"""World → desired rows of this node's Open vSwitch and kernel: one module per subject, pure like the controller's.
+"""Computes the desired rows of this node's Open vSwitch and kernel from the World. Pure.
 
-A feature is one module that exports `FEATURE` (`engine/feature.py`) and one line in `BUILT_IN`. `rows` makes the rows;
-`node/dataplane/machine.py` runs the units. Nothing here may load the controller's rules.
+Each feature is a module that exports `FEATURE` (see `engine/feature.py`) and is listed in `BUILT_IN`. `rows` has the
+row constructors, and `node/dataplane/machine.py` runs the units. This package must not import the controller's
+`compile`.
 """
 
 from __future__ import annotations
@@ -42,6 +43,6 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
 )
 
 FEATURES: Final = Features(BUILT_IN)
-"""All features of every node."""
+"""The features that every node runs."""
 WITHOUT_KUBE_PROXY: Final = Features((*BUILT_IN, service.FEATURE, service_address.FEATURE))
-"""Those of a node that serves Services itself."""
+"""The features of a node that replaces kube-proxy."""

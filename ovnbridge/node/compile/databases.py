@@ -1,7 +1,7 @@
-"""Drops pods' connections to the ports of OVN's databases on any node, with or without TLS.
+"""Drops connections from pods to the OVN database ports on any node, with or without TLS.
 
-What pods send to a node comes out of its `ovn0`: at the node that is meant, or, for addresses of a node that OVN does
-not know, at the pod's own.
+Such a packet enters a host through `ovn0`. That is the destination node or, for a node address that OVN does not know,
+the pod's own node, which would forward it.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from ovnbridge.node.compile.subnets import FAMILIES
 from ovnbridge.node.names import NODE_INTERFACE
 
 _PORTS: Final = f'iifname "{NODE_INTERFACE}" tcp dport {{ 6641-6644, 16642 }}'
-"""NB and SB for clients, the same for raft members, SB for nodes with certificates (`ovnbridge/ovn/databases.py`)."""
-_REFUSED: Final = 'counter drop comment "databases of OVN are not for pods"'
+"""The NB and SB client ports, their Raft ports, and the SB port for nodes with certificates (`ovn/databases.py`)."""
+_DROP: Final = 'counter drop comment "databases of OVN are not for pods"'
 
 
 def _databases(reader: Reader, _: str) -> Iterator[Item]:
-    yield chain("databases", [f"{_PORTS} {_REFUSED}"], hook="filter input -150")
-    if options(reader).primary:  # else there are no such sets
-        others = [f"{_PORTS} {word} daddr @nodes{ending} {_REFUSED}" for ending, word in FAMILIES]
+    yield chain("databases", [f"{_PORTS} {_DROP}"], hook="filter input -150")
+    if options(reader).primary:  # the `nodes` sets exist only on a primary network
+        others = [f"{_PORTS} {word} daddr @nodes{ending} {_DROP}" for ending, word in FAMILIES]
         yield chain("databases-elsewhere", others, hook="filter forward -150")
 
 

@@ -1,7 +1,7 @@
-"""`externalEgressGateway`: pods leave through a next hop outside, with their own addresses.
+"""Implements `externalEgressGateway`: pods reach the outside through an external next hop, without SNAT.
 
-Packets from the subnet look into a route table of its own, whose default route leads to that next hop. Only gateway
-nodes of a centralized subnet, or the nodes of a distributed one's pods, get to see such packets.
+An ip rule sends the subnet's packets to a separate route table, whose default route is that next hop. Such packets
+reach only the gateway nodes of a centralized subnet, or the pod's own node in a distributed one.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
             continue
         yield rows.rule(found.cidr, table=table, priority=priority)
         yield rows.route("::/0" if found.family == "6" else "0.0.0.0/0", table=table, gateway=hops[found.family])
-        # What a Service's rules on this node have sent to other pods does not leave the cluster.
+        # Packets that this node's Service rules have redirected to pods must stay in the cluster.
         for cidr in reader.query(routed):
             if family(cidr) == found.family:
                 yield rows.route(cidr, table=table, gateway=join[found.family])

@@ -1,8 +1,7 @@
-"""Traffic that this node forwards for pods: accepts in the host's firewall, counters, MSS clamp, sysctls.
+"""Lets the node forward pod traffic: host firewall exceptions, counters, MSS clamping and sysctls.
 
-An accept in a table of ours does not overrule a drop in another one (a packet passes when every table lets it pass). So
-the accept must stand in the chains of those who drop by default: Docker and ufw (iptables' FORWARD and INPUT) and
-firewalld. These chains are theirs; we want one rule in each that exists.
+An accept in ovnbridge's table does not override a drop in another table. An accept rule is therefore added to each
+existing chain of the firewalls that drop by default: Docker and ufw (iptables FORWARD and INPUT), and firewalld.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.plan import internal_ips
 
 LEAVING, ARRIVING = "leaving", "arriving"
-"""Sets that count packets from and to each subnet."""
+"""The sets that count the packets from and to each subnet."""
 
 _FIREWALLS: Final = (
     ("ip", "filter", "INPUT", "FORWARD"),
@@ -35,7 +34,7 @@ _FIREWALLS: Final = (
 )
 _SYSCTLS: Final = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
 _NODE_LINK: Final = "NodeLink"
-"""World table with the index of ovn0, once ovs-vswitchd has created it."""
+"""The World table with the ifindex of ovn0, present after ovs-vswitchd has created it."""
 _FROM, _TO = f'iifname "{NODE_INTERFACE}"', f'oifname "{NODE_INTERFACE}"'
 
 
@@ -52,21 +51,21 @@ def _forwarding(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _sysctls(reader: Reader, _: str) -> Iterator[Item]:
-    """The node forwards the families of its own addresses.
+    """Keep forwarding enabled for the IP families of the node's addresses.
 
-    On a hardened host each `sysctl --system` turns that off, and no pod would reach the outside any more.
+    On a hardened host, each `sysctl --system` disables it, which would break all pod egress.
     """
     node = this_node(reader)
     if node is not None and options(reader).primary:
         yield from (sysctl(_SYSCTLS[version], "1") for version in internal_ips(node))
         if reader.get(_NODE_LINK, ""):
-            # Replies from other nodes arrive on ovn0 too, which strict mode drops. The kernel uses the larger of this
-            # value and that of `all`, so only loose mode (2) holds whatever a distribution sets there.
+            # Replies from other nodes also arrive on ovn0, and strict mode drops them. The kernel uses the larger of
+            # this value and that of `all`, so only loose mode (2) works with every distribution's setting.
             yield sysctl(f"net.ipv4.conf.{NODE_INTERFACE}.rp_filter", "2")
 
 
 def _asymmetric(reader: Reader, name: str) -> Iterator[Item]:
-    """With `u2oInterconnection`, a pod's packets reach the node on any NIC, and the route back leads to ovn0."""
+    """Set loose rp_filter for `u2oInterconnection`: pod packets arrive on any NIC, but the return route is ovn0."""
     subnet = reader.get(Subnet, name)
     if subnet is not None and subnet.spec.u2o_interconnection and options(reader).primary:
         yield sysctl("net.ipv4.conf.all.rp_filter", "2")

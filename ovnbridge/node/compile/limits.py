@@ -1,6 +1,6 @@
-"""Limits that are in force on a pod's interface: how they are noted, and which token buckets they need.
+"""Encodes the limits in force on a pod interface, and derives its token bucket row from them.
 
-`node/shaping` sets limits and notes them as text on the interface in Open vSwitch. The note outlives the agent.
+`node/shaping` records the limits as text in the OVS interface's external_ids, so they survive a restart of the agent.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from ovnbridge.model.shared_rate import DIRECTIONS, MEGABIT
 from ovnbridge.node.compile.rows import qdisc
 
 SHARED: Final = "shared"
-"""Among the settings that are noted: which rates are parts of a limit that other pods share."""
+"""The recorded setting that lists which rates are part of a limit shared with other pods."""
 
 
 def buckets(name: str, netns: str, noted: str) -> Iterator[Row]:
-    """The row of an interface that has a rate limit. A shared rate changes each second, so it is not compared."""
+    """Yield the qdisc row of a rate-limited interface. A shared rate changes every second and is not compared."""
     settings = from_text(noted)
     if limited := [way for way in DIRECTIONS if f"{way}_rate" in noted]:
         fixed = (way for way in limited if way not in settings.get(SHARED, ""))
@@ -25,20 +25,20 @@ def buckets(name: str, netns: str, noted: str) -> Iterator[Row]:
 
 
 def own_rate(settings: Mapping[str, str], direction: str) -> int:
-    """The interface's own limit in bytes a second, 0 for none."""
+    """Return the interface's own limit in bytes per second, or 0 if it has none."""
     return int(settings.get(f"{direction}_rate", 0)) * MEGABIT
 
 
 def shared(caps: Mapping[str, int]) -> dict[str, str]:
-    """What is noted of `caps`: not how much it is, which changes all the time."""
+    """Return the setting that records which directions are shared. The rates change too often to record."""
     return {SHARED: ",".join(sorted(f"{direction}_rate" for direction in caps))} if caps else {}
 
 
 def to_text(settings: Mapping[str, str]) -> str:
-    """Settings as they are noted on the interface."""
+    """Encode settings for the interface's external_ids."""
     return " ".join(f"{name}={text}" for name, text in sorted(settings.items()))
 
 
 def from_text(text: str) -> dict[str, str]:
-    """The reverse of `to_text`."""
+    """Decode the result of `to_text`."""
     return dict(part.split("=", 1) for part in text.split() if "=" in part)

@@ -1,8 +1,7 @@
-"""Copies of what pods send and receive, for whoever listens on the node's mirror interface, or elsewhere.
+"""Mirrors pod traffic to the node's mirror interface or to a remote collector.
 
-Pods ask for it by an annotation, at any time; a flag of the agent asks for all of them. The annotation may name a
-machine that gets the copies through a tunnel, with the number that it knows them by: `gre://192.0.2.9/7`,
-`erspan://[2001:db8::9]/7`.
+A pod annotation enables mirroring at any time, and an agent flag enables it for all pods. The annotation may name a
+collector and a tunnel key, such as `gre://192.0.2.9/7` or `erspan://[2001:db8::9]/7`.
 """
 
 from __future__ import annotations
@@ -33,38 +32,38 @@ __all__ = ["FEATURE", "MIRROR", "tunnel"]
 MIRROR: Final = "m0"
 _HERE: Final = "true"
 _TUNNEL: Final = "copy-"
-"""How names of tunnels and their mirrors begin."""
-_ASKING: Final = "mirrored-pods"
+"""The name prefix of the tunnel ports and their mirrors."""
+_MIRRORED: Final = "mirrored-pods"
 
 
-def _asks(pod: Pod) -> tuple[str, ...]:
-    notes = pod.metadata.all_annotations()
-    return ("",) if any(key.endswith("/mirror") and text for key, text in notes.items()) else ()
+def _mirror_index(pod: Pod) -> tuple[str, ...]:
+    annotated = pod.metadata.all_annotations()
+    return ("",) if any(key.endswith("/mirror") and text for key, text in annotated.items()) else ()
 
 
-def _copied(reader: Reader) -> Mapping[str, set[Atom]]:
-    """Ports of the interfaces that the annotations are about, by what these say."""
-    copied: dict[str, set[Atom]] = {}
-    for pod in filter(None, (reader.get(Pod, key) for key in reader.by(_ASKING, ""))):
+def _mirrored_ports(reader: Reader) -> Mapping[str, set[Atom]]:
+    """Return the OVS ports to mirror, grouped by the value of their mirror annotation."""
+    mirrored: dict[str, set[Atom]] = {}
+    for pod in filter(None, (reader.get(Pod, key) for key in reader.by(_MIRRORED, ""))):
         for name in (name for owner in owners([pod]) for name in reader.by(PORTS_OF, owner)):
             if found := reader.get(PodPort, name):
-                asked = pod.metadata.annotation(annotation("mirror", provider_of(found.ids)))
-                target, grants = tunnel(asked), reader.query(published_grants, pod.metadata.namespace)
+                value = pod.metadata.annotation(annotation("mirror", provider_of(found.ids)))
+                target, grants = tunnel(value), reader.query(published_grants, pod.metadata.namespace)
                 if target is None or grants.may_mirror_to(target["remote_ip"]):
-                    copied.setdefault(asked, set()).add(Ref("Port", name))
-    return copied
+                    mirrored.setdefault(value, set()).add(Ref("Port", name))
+    return mirrored
 
 
 def _mirrors(reader: Reader, _: str) -> Iterator[Item]:
-    output, everything, copied = options(reader).mirror, options(reader).mirror_all, reader.query(_copied)
-    here = copied.get(_HERE, set())
+    output, everything, mirrored = options(reader).mirror, options(reader).mirror_all, reader.query(_mirrored_ports)
+    here = mirrored.get(_HERE, set())
     if output and (everything or here):
         yield from port(output, {}, type="internal")
         yield link(output)
         yield _mirror(MIRROR, output, set() if everything else here, select_all=everything)
-    for asked, ports in copied.items():
-        if found := tunnel(asked):
-            name = f"{_TUNNEL}{hashlib.blake2s(asked.encode(), digest_size=5).hexdigest()}"
+    for value, ports in mirrored.items():
+        if found := tunnel(value):
+            name = f"{_TUNNEL}{hashlib.blake2s(value.encode(), digest_size=5).hexdigest()}"
             kind, more = found["type"], {key: value for key, value in found.items() if key != "type"}
             yield from port(name, {}, type=kind, options=more)
             yield _mirror(name, name, ports)
@@ -82,10 +81,10 @@ def _mirror(name: str, output: str, ports: Iterable[Atom], *, select_all: bool =
 
 
 def _own(row: ActualRow) -> bool:
-    return row.columns["name"] == MIRROR or _to_elsewhere(row)
+    return row.columns["name"] == MIRROR or _is_tunnel(row)
 
 
-def _to_elsewhere(row: ActualRow) -> bool:
+def _is_tunnel(row: ActualRow) -> bool:
     return str(row.columns["name"]).startswith(_TUNNEL)
 
 
@@ -93,6 +92,6 @@ FEATURE = Feature(
     name="mirror",
     kinds=(Kind(POD, Pod),),
     units=(Unit("mirror", OPTIONS, _mirrors),),
-    indexes=(Index(_ASKING, "Pod", _asks), GRANTS),
-    owns={"Mirror": _own, "Port": _to_elsewhere},
+    indexes=(Index(_MIRRORED, "Pod", _mirror_index), GRANTS),
+    owns={"Mirror": _own, "Port": _is_tunnel},
 )

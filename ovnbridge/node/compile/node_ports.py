@@ -1,8 +1,9 @@
-"""Node ports with `externalTrafficPolicy: Local`, asked from inside the cluster.
+"""Handles connections from inside the cluster to NodePorts with `externalTrafficPolicy: Local`.
 
-The node that is asked cannot keep a client's address for these: OVN's router sends a pod's answer straight to the node
-or pod that asks, past the one that translated. So OVN translates, for pods and for nodes' processes, where
-the node has endpoints (`compile/services/topology.py`). What still comes here from other nodes' pods is refused.
+The destination node cannot DNAT these and keep the client's address: OVN's router would send the pod's reply straight
+to the client, bypassing the node's conntrack entry. OVN therefore does the DNAT, for pods and for host processes, if
+the node has endpoints (`compile/services/topology.py`). Connections from remote pods that still reach the host are
+rejected.
 """
 
 from __future__ import annotations
@@ -25,17 +26,17 @@ from ovnbridge.node.names import NODE_INTERFACE
 
 _PORTS: Final = "local-node-ports"
 _BALANCED: Final = "balanced"
-"""Sets of the subnets whose pods OVN's load balancers serve."""
+"""The sets of the subnets that use OVN's load balancers."""
 PORT: Final = "meta l4proto . th dport"
-"""Protocol and port that a packet is for, as keys of sets and maps have them."""
+"""The nft expression for a packet's protocol and destination port, used as a key of sets and maps."""
 _THROUGH_OVN: Final = 0x1000
-"""Packet mark: it goes to OVN instead of straight to the other node. The portmap plug-in masquerades mark 0x2000."""
+"""Packet mark: route through OVN, not directly to the other node. The portmap plug-in masquerades mark 0x2000."""
 _FROM_OVN: Final = 0x2000
-"""Connection mark: another node's request came through OVN, and the answers go back that way."""
-_SHOWN: Final = 0x1000
-"""Connection mark: it keeps its source address, although kube-proxy asks to hide it."""
+"""Connection mark: another node's request arrived through OVN, and replies must return the same way."""
+_KEEP_SOURCE: Final = 0x1000
+"""Connection mark: keep the source address even if kube-proxy marks the packet for masquerade."""
 _TABLE: Final = 1079
-"""Number of the route table that leads there, and priority of its rule."""
+"""The number of the route table that leads into OVN, and the priority of its ip rule."""
 _EVERYTHING: Final = {"4": "0.0.0.0/0", "6": "::/0"}
 
 
@@ -48,17 +49,17 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     yield nft_set(_PORTS, f"typeof {PORT};")
     yield from interval_sets(_BALANCED, [found.cidr for found in reader.query(ranges) if found.balanced])
     node = this_node(reader)
-    yield chain("node-ports-asked", _asked(plan.internal_ips(node) if node else {}), hook="route output -150")
-    shown = f"ct mark & {_SHOWN:#x} != 0 meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x}"
-    # The kernel datapath keeps the mark on the tunnel's outer packet, and the rule below would route that to OVN again.
+    yield chain("node-ports-asked", _host_rules(plan.internal_ips(node) if node else {}), hook="route output -150")
+    keep_source = f"ct mark & {_KEEP_SOURCE:#x} != 0 meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x}"
+    # The kernel datapath copies the mark to the outer tunnel packet, which the ip rule would route into OVN again.
     routed = f'oifname "{NODE_INTERFACE}" meta mark set meta mark & {ALL_BITS ^ _THROUGH_OVN:#x}'
     yield chain("node-ports-routed", [routed], hook="filter postrouting 150")
-    yield chain("node-ports-shown", [shown], hook="filter postrouting -150")
+    yield chain("node-ports-shown", [keep_source], hook="filter postrouting -150")
     yield chain("node-ports-unserved", _unserved(), hook="filter prerouting -110")
     from_ovn = f'iifname "{NODE_INTERFACE}" ct state new'
     marked = f"ct mark set ct mark | {_FROM_OVN:#x}"
-    comers = [f"{from_ovn} {word} saddr @nodes{ending} {marked}" for ending, word in FAMILIES]
-    yield chain("node-ports-comers", comers, hook="filter prerouting -150")
+    from_nodes = [f"{from_ovn} {word} saddr @nodes{ending} {marked}" for ending, word in FAMILIES]
+    yield chain("node-ports-comers", from_nodes, hook="filter prerouting -150")
     port = plan.node_port(node) if node is not None else None
     for gateway in port.gateways if port is not None else ():
         everything = _EVERYTHING[family(gateway)]
@@ -66,24 +67,28 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         yield route(everything, table=_TABLE, gateway=gateway)
 
 
-def _asked(own: Mapping[int, str]) -> Iterator[str]:
-    """What this node's processes ask: other nodes through OVN, this one with the address that OVN leads back to it."""
+def _host_rules(own: Mapping[int, str]) -> Iterator[str]:
+    """Yield the rules for host processes.
+
+    Connections to other nodes go through OVN. Connections to this node keep their source address, which OVN routes back
+    to the node.
+    """
     through_ovn = f"meta mark set meta mark | {_THROUGH_OVN:#x}"
-    # A process here may be the endpoint that another node was led to: OVN must see the answer.
+    # A host process may be the endpoint of another node's connection, and OVN must see its reply.
     yield f"ct direction reply ct mark & {_FROM_OVN:#x} != 0 {through_ovn}"
     for ending, word in FAMILIES:
         yield f"{word} daddr @nodes{ending} {PORT} @{_PORTS} {through_ovn}"
         if address := own.get(int(ending)):
             here = f"{word} saddr {address} fib daddr type local"
-            yield f"{here} {PORT} @{_PORTS} ct mark set ct mark | {_SHOWN:#x}"
+            yield f"{here} {PORT} @{_PORTS} ct mark set ct mark | {_KEEP_SOURCE:#x}"
 
 
 def _unserved() -> Iterator[str]:
-    """Pods of other nodes come here only when OVN knows no endpoint on this node."""
-    refuse = f"ct state new fib daddr type local {PORT} @{_PORTS} reject with icmpx port-unreachable"
+    """Yield the rules that reject remote pods, which reach the host only if it has no endpoint."""
+    reject = f"ct state new fib daddr type local {PORT} @{_PORTS} reject with icmpx port-unreachable"
     for ending, word in FAMILIES:
         pods = f"{word} saddr @{_BALANCED}{ending} {word} saddr != @{PODS_HERE}{ending}"
-        yield f'iifname "{NODE_INTERFACE}" {pods} {refuse}'
+        yield f'iifname "{NODE_INTERFACE}" {pods} {reject}'
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:

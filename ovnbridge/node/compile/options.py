@@ -1,4 +1,4 @@
-"""World values of the node's units: the agent's flags and facts about this machine."""
+"""The World values that the node's units read: the agent's flags and the observed state of the host."""
 
 from __future__ import annotations
 
@@ -10,48 +10,48 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model.kube import Node
 
 OPTIONS: Final = "NodeOptions"
-"""World table with one `NodeOptions`."""
+"""The World table with a single `NodeOptions`."""
 HOST_ADDRESSES: Final = "HostAddresses"
-"""World table with one tuple: this machine's own addresses, sorted, without their lengths."""
+"""The World table with a single sorted tuple: the host's addresses, without prefix lengths."""
 
 DATAPATH: Final = "Datapath"
-"""World table with one text: the datapath type that new bridges get."""
+"""The World table with a single string: the datapath type for new bridges."""
 TUNNEL_ENDS: Final = "TunnelEnd"
-"""World table with addresses of the other nodes, as keys: where Open vSwitch's tunnels lead."""
+"""The World table whose keys are the remote addresses of the OVS tunnels to other nodes."""
 
 
 class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """Flags that decide about rules of the kernel."""
+    """The flags that affect the node's desired rows."""
 
     node_name: str = ""
     cluster_router: str = "ovn-cluster"
     service_cidrs: tuple[str, ...] = ()
     primary: bool = True
-    """False when another CNI connects the pods' default interface: then nothing is translated here."""
+    """False if another CNI provides the pods' default interface. The node then does no SNAT."""
     encap_checksum: bool = True
     network_type: str = "geneve"
     vxlan_tx_off: bool = False
     mirror: str = ""
-    """Interface that copies of pods' packets go to, empty for none."""
+    """The interface that receives mirrored pod traffic, or "" for none."""
     mirror_all: bool = False
-    """Whether it gets those of all pods, not only of those that ask for it."""
+    """Whether to mirror all pods, not only the annotated ones."""
     probe_relay: int = 0
-    """Port of `node/probes/relay.py`, 0 when kubelets' probes into custom VPCs are not served."""
+    """The port of `node/probes/relay.py`, or 0 if kubelet probes into custom VPCs are not relayed."""
     learn_pod_macs: bool = False
     """Whether provider bridges learn the MAC addresses of this node's pods, instead of having static entries."""
 
 
 def options(reader: Reader) -> NodeOptions:
-    """The agent's settings."""
+    """Return the agent's options."""
     found: NodeOptions | None = reader.get(OPTIONS, "")
     return found or NodeOptions()
 
 
 def this_node(reader: Reader) -> Node | None:
-    """This node's object."""
+    """Return the Node object of this node."""
     return reader.get(Node, options(reader).node_name)
 
 
 def host_addresses(reader: Reader) -> tuple[str, ...]:
-    """This machine's own addresses."""
+    """Return the host's addresses."""
     return reader.get(HOST_ADDRESSES, "") or ()

@@ -1,7 +1,8 @@
-"""Which address pods have outside: `natOutgoing`, its exceptions, and gateway nodes' own addresses.
+"""SNAT for pod egress: `natOutgoing`, its policy rules, and the egress addresses of gateway nodes.
 
-What OVN hands to this node's `ovn0` is to leave here. Traffic between pods and to nodes stays in OVN and is not seen,
-but for connections that a Service's rules on this node have redirected: their answers must come back to this node.
+These rules see the packets that OVN delivers to this node's `ovn0`. Traffic between pods and to nodes stays in OVN. The
+exception is a connection that this node's Service rules have redirected: it is masqueraded so that replies return
+through this node.
 """
 
 from __future__ import annotations
@@ -26,18 +27,18 @@ from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, pref
 from ovnbridge.node.names import NODE_INTERFACE
 
 MASQUERADE_MARK: Final = 0x4000
-"""Packets with this bit get the address of this node; kube-proxy uses the same one."""
+"""Packets with this mark bit are masqueraded. kube-proxy uses the same bit."""
 ALL_BITS: Final = 0xFFFFFFFF
 PODS_HERE: Final = "pods-here"
-"""Sets of the addresses of this node's pods: `pods-here4`, `pods-here6`."""
+"""The name prefix of the sets of local pod addresses: `pods-here4` and `pods-here6`."""
 HAIRPINS: Final = "hairpins"
-"""The same addresses, each as source and destination."""
-_HIDE: Final = "masquerade fully-random"
-_TRANSLATE: Final = "translate"
+"""The name prefix of the sets that pair each local pod address with itself, as source and destination."""
+_MASQUERADE: Final = "masquerade fully-random"
+_SNAT_CHAIN: Final = "translate"
 
 
 def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
-    """Sets, maps and the chains that all subnets share."""
+    """Yield the sets, maps and chains that all subnets share."""
     if not options(reader).primary:
         return
     yield from interval_sets("translated", [found.cidr for found in reader.query(ranges) if found.translated])
@@ -47,12 +48,12 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
         yield nft_map(f"sources{ending}", f"typeof {word} saddr : {word} saddr; flags interval;")
     yield chain("outgoing", [*_own_connections(this_node(reader)), *_rules()], hook="nat postrouting 95")
     sources = [f"snat {word} to {word} saddr map @sources{ending} fully-random" for ending, word in FAMILIES]
-    yield chain(_TRANSLATE, [*sources, _HIDE])
+    yield chain(_SNAT_CHAIN, [*sources, _MASQUERADE])
     yield chain("resets", _resets(), hook="filter postrouting -150")
 
 
 def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
-    """Other nodes' addresses of the second family, or of another interface than the tunnels' (memoised question)."""
+    """Return other nodes' addresses that are not tunnel endpoints: of the second IP family, or of another NIC."""
     node = this_node(reader)
     join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
     if node is None or join is None:
@@ -62,10 +63,10 @@ def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
 
 
 def _own_connections(node: Node | None) -> Iterator[str]:
-    """Rules that give the InternalIP, in place of the join address, to this node's connections to its own pods.
+    """Yield rules that SNAT this node's connections to its own pods to the InternalIP, not the join address.
 
-    Policies exempt the InternalIP and apply to the join address, which connections that the node forwards get.
-    A pod that reaches itself through the node is exempt too.
+    Network policies exempt the InternalIP. They apply to the join address, which forwarded connections get. A pod that
+    reaches itself through the node is also exempt.
     """
     port = plan.node_port(node) if node is not None else None
     if node is None or port is None:
@@ -84,37 +85,37 @@ def _own_connections(node: Node | None) -> Iterator[str]:
 
 
 def _rules() -> Iterator[str]:
-    """Rules of the chain that sees the first packet of every connection which leaves this node."""
+    """Yield the rules of the postrouting NAT chain, which sees the first packet of each connection."""
     mark = f"meta mark & {MASQUERADE_MARK:#x} != 0"
-    yield f'{mark} meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} {_HIDE} comment "asked for by mark"'
+    yield f'{mark} meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} {_MASQUERADE} comment "asked for by mark"'
     for ending, word in FAMILIES:
         subnets, nodes, translated = f"@subnets{ending}", f"@nodes{ending}", f"@translated{ending}"
         redirected = f"ct status dnat {word} daddr {subnets}"
-        # IPVS translates without that status. Its connections show by their original destination.
+        # IPVS does not set the DNAT status, so its connections are identified by their original destination.
         balanced = f"{word} saddr {subnets} ct original {word} daddr != {subnets}"
-        yield f'{balanced} {word} daddr {subnets} {_HIDE} comment "IPVS, from a pod"'
+        yield f'{balanced} {word} daddr {subnets} {_MASQUERADE} comment "IPVS, from a pod"'
         to_node = f"{word} daddr {nodes} ct original {word} daddr != {nodes}"
-        yield f'{balanced} {to_node} {_HIDE} comment "IPVS, to a node"'
-        yield f'{redirected} {word} saddr {subnets} {_HIDE} comment "a Service, from a pod"'
-        yield f'{redirected} {word} saddr {nodes} {_HIDE} comment "a Service, from a node"'
+        yield f'{balanced} {to_node} {_MASQUERADE} comment "IPVS, to a node"'
+        yield f'{redirected} {word} saddr {subnets} {_MASQUERADE} comment "a Service, from a pod"'
+        yield f'{redirected} {word} saddr {nodes} {_MASQUERADE} comment "a Service, from a node"'
         yield f"{word} daddr {subnets} return"
-        yield f'ct status dnat {word} saddr {subnets} {word} daddr {nodes} {_HIDE} comment "a Service on a node"'
+        yield f'ct status dnat {word} saddr {subnets} {word} daddr {nodes} {_MASQUERADE} comment "a Service on a node"'
         yield f"{word} daddr {nodes} return"
         began = "tcp flags & syn == 0x0"
         yield f'{word} saddr {translated} {began} return comment "it began elsewhere"'
         yield f"{word} saddr vmap @exceptions{ending}"
-        yield f"{word} saddr {translated} goto {_TRANSLATE}"
+        yield f"{word} saddr {translated} goto {_SNAT_CHAIN}"
 
 
 def _resets() -> Iterator[str]:
-    """A reset that belongs to no known connection is not translated: it would leave with the pod's address."""
+    """Yield rules that drop an invalid TCP reset. It bypasses NAT and would leak the pod's address."""
     for ending, word in FAMILIES:
         inside = f"{word} saddr @translated{ending} {word} daddr != @subnets{ending}"
         yield f"{inside} tcp flags & rst != 0x0 ct state invalid drop"
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
-    """A subnet's exceptions, and its address on this node if it has one of its own."""
+    """Yield a subnet's `natOutgoingPolicyRules`, and its egress address on this node if it has one."""
     subnet, cidrs = reader.get(Subnet, name), reader.query(ranges_of, name)
     if subnet is None or not options(reader).primary or not any(found.translated for found in cidrs):
         return
@@ -131,11 +132,11 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _exception(rule: NatOutgoingPolicyRule) -> Iterator[str]:
-    """The rule in nft's words, for each family that it speaks of."""
+    """Yield the nft rules for one policy rule, one for each IP family that it covers."""
     sources, destinations = prefixes(rule.match.src_ips), prefixes(rule.match.dst_ips)
     if (rule.match.src_ips and not sources) or (rule.match.dst_ips and not destinations):
         return
-    verdict = "accept" if rule.action == "forward" else f"goto {_TRANSLATE}"
+    verdict = "accept" if rule.action == "forward" else f"goto {_SNAT_CHAIN}"
     if not sources and not destinations:
         yield verdict
     for ending, word in FAMILIES:
@@ -149,7 +150,7 @@ def _exception(rule: NatOutgoingPolicyRule) -> Iterator[str]:
 
 
 def _own_address(subnet: Subnet, node: str) -> Iterator[str]:
-    """Addresses that `gatewayNode` gives to a subnet on this node: `node:address`."""
+    """Yield the egress addresses that `gatewayNode` (`node:address`) assigns to a subnet on this node."""
     if subnet.spec.gateway_type != "centralized":
         return
     for part in subnet.spec.gateway_node.split(","):

@@ -1,8 +1,8 @@
-"""Kubelets' probes of pods in custom VPCs, which a node does not reach (`--enable-tproxy`).
+"""Redirects kubelet probes of pods in custom VPCs, which the node cannot reach (`--enable-tproxy`).
 
-What this node sends to such a pod's probe ports is led to `node/probes/relay.py`, which goes on from inside the pod's
-network namespace. That one has said yes before the pod has: to a probe that only asks whether a port is open, a closed
-one is refused here. `LISTENING` says which are open.
+Connections from the host to such a pod's probe ports go to `node/probes/relay.py`, which connects from inside the pod's
+network namespace. The relay accepts before it knows whether the pod does, so a TCP probe would always succeed. TCP
+probes of ports that are not in `LISTENING` are therefore rejected here.
 """
 
 from __future__ import annotations
@@ -23,29 +23,29 @@ from ovnbridge.node.compile.rows import chain, element, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family
 
 LISTENING: Final = "ListeningPort"
-"""World table of the `Target.key` of open ports."""
+"""The World table whose keys are the `Target.key` values of listening ports."""
 SETS: Final = {f"{name}{ending}": word for name in ("probes", "probes-closed") for ending, word in FAMILIES}
-"""Sets of the targets that are served and that are refused, with nft's word for their family."""
+"""The sets of relayed and of rejected targets, each with the nft keyword of its IP family."""
 _ADDRESSES: Final = ".kubernetes.io/ip_address"
 _LOOPBACK: Final = {"4": "127.0.0.1", "6": "[::1]"}
 
 
 class Target(msgspec.Struct, frozen=True):
-    """A port of a pod that its kubelet asks."""
+    """A pod address and port that the kubelet probes."""
 
     address: str
     port: int
     only_opened: bool
-    """Whether there is a probe that sends nothing: an open port is all that it wants."""
+    """Whether a `tcpSocket` probe uses the port. It checks only that the connection is accepted."""
 
     @property
     def key(self) -> str:
-        """Address and port, as the set's element."""
+        """The address and port as a set element."""
         return element(self.address, self.port)
 
 
 def targets(reader: Reader, key: str) -> tuple[Target, ...]:
-    """The ports of a pod that probes go to, if it is in a custom VPC (memoised question)."""
+    """Return the probe targets of a pod in a custom VPC. This is a memoised query."""
     pod = reader.get(Pod, key)
     if pod is None or not options(reader).probe_relay or pod.status.phase in ("Succeeded", "Failed"):
         return ()
@@ -60,11 +60,11 @@ def targets(reader: Reader, key: str) -> tuple[Target, ...]:
 
 
 def _in_custom_vpc(reader: Reader, pod: Pod, addresses: tuple[str, ...]) -> bool:
-    """Of several networks, the one counts whose addresses Kubernetes has for the pod's."""
-    notes = pod.metadata.all_annotations()
-    for name, text in notes.items():
+    """Return whether the pod's primary network, the one that has its `status.podIPs`, is in a custom VPC."""
+    annotated = pod.metadata.all_annotations()
+    for name, text in annotated.items():
         if name.endswith(_ADDRESSES) and {*addresses} <= {*text.split(",")}:
-            subnet = reader.get(Subnet, notes.get(name.replace("/ip_address", "/logical_switch"), ""))
+            subnet = reader.get(Subnet, annotated.get(name.replace("/ip_address", "/logical_switch"), ""))
             return subnet is not None and subnet.spec.vpc not in ("", options(reader).cluster_router)
     return False
 
@@ -83,7 +83,7 @@ def _ports(container: Container) -> Iterator[tuple[int, bool]]:
 
 
 def waiting(reader: Reader) -> tuple[Target, ...]:
-    """All targets of which it must be known whether they are open (memoised question)."""
+    """Return all targets of `tcpSocket` probes, whose listening state is needed. This is a memoised query."""
     return tuple(target for key in reader.keys("Pod") for target in reader.query(targets, key) if target.only_opened)
 
 
@@ -93,10 +93,10 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         return
     for name, word in SETS.items():
         yield nft_set(name, f"typeof {word} daddr . tcp dport;")
-    lead = [f"{word} daddr . tcp dport @probes{n} dnat {word} to {_LOOPBACK[n]}:{relay}" for n, word in FAMILIES]
-    refuse = [f"{word} daddr . tcp dport @probes-closed{n} reject with tcp reset" for n, word in FAMILIES]
-    yield chain("probes", lead, hook="nat output -105")
-    yield chain("probes-refused", refuse, hook="filter output -110")
+    redirect = [f"{word} daddr . tcp dport @probes{n} dnat {word} to {_LOOPBACK[n]}:{relay}" for n, word in FAMILIES]
+    reject = [f"{word} daddr . tcp dport @probes-closed{n} reject with tcp reset" for n, word in FAMILIES]
+    yield chain("probes", redirect, hook="nat output -105")
+    yield chain("probes-refused", reject, hook="filter output -110")
 
 
 def _pod(reader: Reader, key: str) -> Iterator[Item]:

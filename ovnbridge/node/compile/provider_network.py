@@ -1,7 +1,7 @@
-"""ProviderNetwork, Vlan and this Node → the physical interfaces that join provider bridges.
+"""Computes the provider bridges of this node from ProviderNetworks, Vlans and the Node.
 
-`node/provider/bridges.py` brings each network's bridge into use in steps, since the host's own traffic may pass there.
-How far it has got it says with a `ProviderBridge`, of which the rows are made here.
+`node/provider/bridges.py` sets up each bridge in steps, because the host's own traffic may use the interface. It
+records the current step in a `ProviderBridge`, which this module turns into OVS rows.
 """
 
 from __future__ import annotations
@@ -29,30 +29,30 @@ from ovnbridge.node.names import localnet_patch_port, pod_of, provider_of
 
 Rows: TypeAlias = Mapping[str, Mapping[str, Mapping[str, Any]]]
 NETWORK: Final = "provider-network"
-"""In external_ids of a Bridge: whose it is. Only bridges with it are ever removed."""
+"""The key in a Bridge's external_ids that names its provider network. Only bridges with this key are removed."""
 INTERFACE: Final = "provider-interface"
 CARRIED: Final = "provider-carried"
 MAPPINGS: Final = "ovn-bridge-mappings"
-"""In external_ids of Open_vSwitch, and World table with what it says."""
+"""The key in Open_vSwitch external_ids, and the World table that holds its current entries."""
 _PATCH_PORTS: Final = "PatchPort"
-"""World table with the numbers of the patch ports that vswitchd has made, by name."""
+"""The World table with the OpenFlow port numbers of the existing patch ports, by name."""
 
 
 class Uplink(msgspec.Struct, frozen=True):
-    """A provider network on this node. An empty interface: the node is excluded from it."""
+    """A provider network's configuration on this node. An empty `interface` means that the node is excluded."""
 
     network: str
     interface: str
     tags: tuple[int, ...] = (0,)
-    """VLAN tags that its Vlans use, and 0 for frames without one."""
+    """The VLAN IDs of the network's Vlans, and 0 for untagged frames."""
     exchanged: bool = False
-    """Whether the bridge is to have the interface's name (`exchangeLinkName`)."""
+    """Whether the bridge takes the interface's name (`exchangeLinkName`)."""
     made: bool = False
-    """Whether the interface is a VLAN interface that is to be made (`autoCreateVlanSubinterfaces`)."""
+    """Whether the agent creates a missing VLAN subinterface (`autoCreateVlanSubinterfaces`)."""
 
     @property
     def bridge(self) -> str:
-        """The OVS bridge that connects it."""
+        """The name of the OVS bridge."""
         return self.interface if self.exchanged else f"br-{self.network}"
 
     @property
@@ -64,7 +64,7 @@ class Uplink(msgspec.Struct, frozen=True):
 def uplinks(
     networks: Iterable[ProviderNetwork], vlans: Iterable[Vlan], node: str, labels: Mapping[str, str]
 ) -> dict[str, Uplink]:
-    """By name of the network, what a node with these labels is to have. Networks in deletion are left out."""
+    """Return the uplink of each provider network for a node with these labels. Terminating networks are omitted."""
     tags: dict[str, set[int]] = {}
     for vlan in vlans:
         provider, tag = _network_and_tag(vlan)
@@ -88,23 +88,23 @@ def _network_and_tag(vlan: Vlan) -> tuple[str, int]:
 
 
 class ProviderBridge(msgspec.Struct, frozen=True):
-    """The bridge of a provider network, whose name is the key; it comes into use field by field."""
+    """The desired bridge of a provider network, keyed by the network's name. Setup fills in one field at a time."""
 
     name: str
     port: str
     """The physical interface."""
     mac: str = ""
-    """Empty for one that Open vSwitch chooses."""
+    """The bridge's MAC address. If it is empty, Open vSwitch chooses one."""
     tags: tuple[int, ...] = ()
-    """VLAN tags that the interface takes, sorted; none before it is a port."""
+    """The sorted VLAN IDs that the port trunks. Empty until the interface is attached."""
     carried: str = ""
-    """What the bridge's link has taken over from the interface."""
+    """The encoded addresses, routes and neighbours that moved from the interface to the bridge."""
     served: bool = False
-    """Whether OVN finds the network there."""
+    """Whether the bridge is listed in `ovn-bridge-mappings`."""
 
 
 def read_bridge(rows: Rows, network: str, name: str, port: str) -> ProviderBridge:
-    """What the rows of Open vSwitch amount to, for a bridge and an interface of these names."""
+    """Build a `ProviderBridge` from the OVS rows of the named bridge and port."""
     bridge = next((row for row in rows["Bridge"].values() if row["name"] == name), None)
     trunks = next((row["trunks"] for row in rows["Port"].values() if row["name"] == port), ())
     return ProviderBridge(
@@ -118,13 +118,13 @@ def read_bridge(rows: Rows, network: str, name: str, port: str) -> ProviderBridg
 
 
 def read_bridges(rows: Rows) -> dict[str, ProviderBridge]:
-    """By name of the network, the bridges that say that they are for one."""
+    """Return the existing provider bridges by network name."""
     named = [(row["name"], row["external_ids"]) for row in rows["Bridge"].values() if NETWORK in row["external_ids"]]
     return {ids[NETWORK]: read_bridge(rows, ids[NETWORK], name, ids[INTERFACE]) for name, ids in named}
 
 
 def mappings(reader: Reader) -> str:
-    """Which bridge OVN takes for which network; those of others stay (memoised question)."""
+    """Return the value of `ovn-bridge-mappings`, keeping entries of unmanaged networks. This is a memoised query."""
     wanted = {network: reader.get(ProviderBridge, network) for network in reader.keys("ProviderBridge")}
     served = [f"{network}:{bridge.name}" for network, bridge in wanted.items() if bridge and bridge.served]
     before = reader.get(MAPPINGS, "") or ()
@@ -162,20 +162,24 @@ def _patch_port(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any
 
 
 def _router_mac(reader: Reader, name: str) -> Iterator[Item]:
-    """The router of `u2oInterconnection` speaks from every node with one MAC address. A bridge that has learned it from
-    the wire would drop what the wire sends to the router here."""
+    """Pin the router MAC of `u2oInterconnection` to the patch port.
+
+    The router uses one MAC address on every node. If the bridge learned it on the physical port, it would drop the
+    frames that arrive there for the router.
+    """
     subnet = reader.get(Subnet, name)
     if subnet is None or not subnet.spec.u2o_interconnection:
         return
-    if subnet.metadata.annotation(ROUTER_NODES):  # one node has the address, and the others must reach it by the wire
+    if subnet.metadata.annotation(ROUTER_NODES):  # one node hosts the router port; others use the physical network
         return
     yield from _behind_patch_port(reader, subnet, subnet.status.u2o_interconnection_mac)
 
 
 def _pod_mac(reader: Reader, name: str) -> Iterator[Item]:
-    """A switch in hairpin mode reflects a pod's broadcasts, and the bridge would learn the pod's address on the wire.
+    """Pin a local underlay pod's MAC address to the patch port.
 
-    The ports of virtual machines, whose addresses move between nodes, do not name a pod and get no entry.
+    A physical switch in hairpin mode reflects the pod's broadcasts, and the bridge would learn the address on the
+    physical port. Virtual machines get no entry, because their addresses move between nodes.
     """
     port = reader.get("PodPort", name)
     pod = reader.get(Pod, pod_of(port.ids)) if port is not None else None
@@ -188,7 +192,7 @@ def _pod_mac(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _behind_patch_port(reader: Reader, subnet: Subnet, mac: str) -> Iterator[Item]:
-    """The static entry that sends a MAC address of an underlay subnet to OVN."""
+    """Yield the static FDB entry that sends a MAC address of an underlay subnet to OVN."""
     vlan, patch = reader.get(Vlan, subnet.spec.vlan), localnet_patch_port(subnet.metadata.name)
     if vlan is not None and valid_mac(mac) and reader.get(_PATCH_PORTS, patch):
         network, tag = _network_and_tag(vlan)

@@ -1,4 +1,4 @@
-"""Routes over `ovn0`: how this node reaches the pods of the default VPC."""
+"""Computes the host's routes through `ovn0` to the subnets of the default VPC."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, thi
 
 
 def routed(reader: Reader) -> tuple[str, ...]:
-    """CIDRs that are reached over `ovn0` (memoised)."""
+    """Return the CIDRs that are routed through `ovn0`. This is a memoised query."""
     return tuple(plan.routed_cidrs(reader.all(Subnet), cluster_router=options(reader).cluster_router))
 
 
@@ -39,7 +39,7 @@ def _routes(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _own(row: ActualRow) -> bool:
-    """Whoever adds a route over `ovn0` that leads to a gateway is mistaken; link-scope ones belong to addresses."""
+    """Claim every route through `ovn0` that has a gateway. Link-scope routes belong to the link's addresses."""
     return row.columns["table"] == rows.MAIN_TABLE and bool(row.columns["gateway"])
 
 

@@ -1,7 +1,7 @@
-"""Constructors of the node's rows: nftables sets, maps and chains, routes, ip rules, and OVS bridges and ports.
+"""Constructors for the node's rows: nftables sets, maps and chains, routes, ip rules, and OVS bridges and ports.
 
-Everything of nftables is in one table of ours, of family inet. What units yield in one evaluation becomes one atomic
-transaction; one changed element becomes one `add element` or `delete element`.
+All nftables objects are in one `inet` table. The changes of one evaluation form one atomic transaction, and a changed
+element costs one `add element` or `delete element`.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ MAIN_TABLE: Final = 254
 PROTOCOL_KERNEL: Final = 2
 PROTOCOL_STATIC: Final = 4
 PROTOCOL: Final = 79
-"""Protocol of our ip rules, and of our routes outside the main table: that is how we know them again."""
+"""The protocol number that identifies ovnbridge's ip rules and its routes outside the main table."""
 SCOPE_GLOBAL: Final = 0
 SCOPE_LINK: Final = 253
 
 
 def element(*parts: str | int) -> str:
-    """An element of a set or map as nft prints it: `element("10.0.0.1", "tcp", 80)` is `10.0.0.1 . tcp . 80`.
+    """Format a set or map element as nft prints it.
 
-    A prefix that is a single address is written without its length.
+    `element("10.0.0.1", "tcp", 80)` returns `10.0.0.1 . tcp . 80`. A host prefix is written without its length.
     """
     return " . ".join(_canonical(part) if isinstance(part, str) else str(part) for part in parts)
 
@@ -57,7 +57,7 @@ def _canonical(part: str) -> str:
 
 
 def disjoint(cidrs: Iterable[str]) -> tuple[str, ...]:
-    """The prefixes without those that lie in others, for sets with intervals: nft refuses overlapping ones."""
+    """Drop the prefixes that others contain, because nft rejects overlapping elements in an interval set."""
     networks = sorted({ipaddress.ip_network(cidr, strict=False) for cidr in cidrs}, key=_widest_first)
     found: list[ipaddress.IPv4Network | ipaddress.IPv6Network] = []
     for network in networks:
@@ -72,67 +72,68 @@ def _widest_first(network: ipaddress.IPv4Network | ipaddress.IPv6Network) -> tup
 
 
 def nft_set(name: str, definition: str) -> Row:
-    """A set that `member` items fill. `definition` is nft's text: `typeof ip saddr; flags interval;`.
+    """Return a set that `member` items fill.
 
-    With `flags dynamic` the packets fill it, not we.
+    `definition` is in nft syntax, such as `typeof ip saddr; flags interval;`. A set with `flags dynamic` is filled by
+    packets, and its elements are not reconciled.
     """
     members = () if "dynamic" in definition else ("elements",)
     return Row(NFT_SET, name, {"definition": _readable(definition)}, members=members)
 
 
 def _readable(definition: str) -> str:
-    """The definition, if every nft on the node can read what ours makes of it. Raises ValueError.
+    """Return the definition if older nft versions can read the resulting set. Raises ValueError otherwise.
 
-    What nft 1.1.2 and newer note of a set with `type` ends older ones with a segmentation fault, kube-proxy's own
-    included, which then serves no new Service any more (kubernetes/kubernetes#136786).
+    nft 1.1.2 and later store metadata for a set declared with `type` that crashes older versions. That includes
+    kube-proxy's nft, which then stops programming Services (kubernetes/kubernetes#136786).
     """
     if not definition.startswith("typeof "):
-        raise ValueError(f"{definition!r}: say `typeof ip saddr` instead of `type ipv4_addr`")
+        raise ValueError(f"{definition!r}: use `typeof ip saddr` instead of `type ipv4_addr`")
     return definition
 
 
 def member(name: str, value: str) -> Member:
-    """An element of a set (see `element`)."""
+    """Return an element of a set. `element` formats the value."""
     return Member(NFT_SET, name, "elements", value)
 
 
 def nft_map(name: str, definition: str) -> Row:
-    """A map that `entry` items fill, such as `typeof ip daddr . meta l4proto . th dport : verdict;`."""
+    """Return a map that `entry` items fill, such as `typeof ip daddr . meta l4proto . th dport : verdict;`."""
     return Row(NFT_MAP, name, {"definition": _readable(definition)}, members=("elements",))
 
 
 def entry(name: str, value: str, data: str) -> Member:
-    """An element of a map: `entry("services", element("10.96.0.1", "tcp", 443), "goto service-1a2b")`.
+    """Return an element of a map.
 
-    Marks are written as decimal numbers.
+    For example: `entry("services", element("10.96.0.1", "tcp", 443), "goto service-1a2b")`. Write marks in decimal.
     """
     return Member(NFT_MAP, name, "elements", value, data)
 
 
 def chain(name: str, rules: Iterable[str], *, hook: str = "") -> Row:
-    """A chain with these rules, in nft's language, in their order.
+    """Return a chain with these rules, given in order and in nft syntax.
 
-    `hook` (type, hook, priority as a number: `nat postrouting 95`) makes it a base chain with policy accept. A rule may
-    end with `comment "…"`, of at most 100 characters.
+    `hook` (type, hook and numeric priority, such as `nat postrouting 95`) makes it a base chain with policy accept. A
+    rule may end with `comment "…"` of at most 100 characters.
     """
     return Row(NFT_CHAIN, name, {"hook": hook, "rules": "\n".join(rules)})
 
 
 def udp_service(address: str, port: int, backends: Iterable[str]) -> Iterable[Row | Member]:
-    """Backends that datagrams to this address and port may reach. Services of several VPCs may share the address."""
+    """Yield the valid backends of a UDP address and port. Services of several VPCs may share the address."""
     yield Row(UDP_SERVICE, (address, port), {}, members=("backends",))
     yield from (Member(UDP_SERVICE, (address, port), "backends", backend) for backend in backends)
 
 
 def local_address(address: str) -> Row:
-    """An address that this node answers for, although no interface has it."""
+    """Return an address that the node treats as local, although no interface has it."""
     return Row(LOCAL_ADDRESS, address, {})
 
 
 def health_port(port: int, service: str, endpoints: int) -> Row:
-    """A port where load balancers outside learn how many ready endpoints of a Service this node has.
+    """Return a health check port that reports a Service's ready local endpoints to external load balancers.
 
-    Without a Service: whether the node is to get connections at all.
+    With an empty `service`, the port reports whether the node accepts connections at all.
     """
     return Row(HEALTH_PORT, str(port), {"service": service, "endpoints": endpoints})
 
@@ -147,7 +148,7 @@ def route(
     protocol: int = PROTOCOL,
     metric: int = 0,
 ) -> Row:
-    """A route: in the main table over `ovn0`, elsewhere over the link that leads to the gateway."""
+    """Return a route. In the main table it uses `ovn0`; in other tables, the link that reaches the gateway."""
     columns: dict[str, Value] = {
         "table": table,
         "gateway": gateway,
@@ -160,44 +161,44 @@ def route(
 
 
 def rule(source: str, *, table: int, priority: int, mark: int = 0) -> Row:
-    """An ip rule: what comes from this address or prefix, and has that bit in its mark, looks into that route table."""
+    """Return an ip rule that looks up `table` for packets from `source` that have the `mark` bits set."""
     network = ipaddress.ip_network(source, strict=False)
     return Row(RULE, (priority, str(network), table), {"protocol": PROTOCOL, "mark": mark})
 
 
 def link(name: str, **columns: Value) -> Row:
-    """A link, once Open vSwitch has made it, is up and has these columns (`model/kernel.py`)."""
+    """Return the desired state of a link that Open vSwitch creates: up, with these columns (`model/kernel.py`)."""
     return Row(LINK, name, {"up": True, **columns})
 
 
 def sysctl(name: str, value: str) -> Row:
-    """A setting of the kernel, where the kernel has it."""
+    """Return a sysctl and its desired value."""
     return Row(SYSCTL, name, {"value": value})
 
 
 def qdisc(name: str, netns: str, limited: Iterable[str], rates: Mapping[str, int]) -> Row:
-    """A pod's interface has token buckets in these directions. `rates`: bytes a second, where they are fixed."""
+    """Return the token buckets of a pod interface. `rates` has the fixed rates in bytes per second."""
     columns = {f"{way}_rate": rate for way, rate in rates.items()}
     return Row(QDISC, name, {"netns": netns, "limited": frozenset(limited), **columns})
 
 
 def static_mac(bridge: str, vlan: int, mac: str, port: str) -> Row:
-    """A bridge sends frames for this address to this port, wherever it sees frames from it."""
+    """Return a static FDB entry, which MAC learning does not override."""
     return Row(STATIC_MAC, (bridge, vlan, mac.lower()), {"port": port})
 
 
 def host_chain(family: str, table: str, name: str, accepted: Iterable[str]) -> Row:
-    """A chain of somebody else's firewall, if it exists, accepts what matches one of these."""
+    """Return the accept rules for a chain of the host's firewall, one for each match in `accepted`."""
     return Row(HOST_CHAIN, (family, table, name), {"accepted": frozenset(accepted)})
 
 
 def switch_settings(entries: Mapping[str, str]) -> Row:
-    """Entries in external_ids of the local Open vSwitch, where ovn-controller reads its settings."""
+    """Return entries for the external_ids of the local Open_vSwitch row, which configure ovn-controller."""
     return Row("Open_vSwitch", (), {"external_ids": entries})
 
 
 def bridge(name: str, **columns: Value) -> Iterator[Row]:
-    """A bridge of the local Open vSwitch; the datapath type of one that exists stands."""
+    """Yield the rows of an OVS bridge. The datapath type of an existing bridge is left unchanged."""
     yield Row("Bridge", name, {"name": name, **columns}, Ref("Open_vSwitch", ()), initial=("datapath_type",))
     yield from port(name, {}, bridge=name, type="internal")
 
@@ -210,8 +211,10 @@ def port(
     bridge: str = INTEGRATION_BRIDGE,
     **interface: Value,
 ) -> Iterator[Row]:
-    """A port of a bridge, with one interface of that name; `ids` are our entries of the interface's external_ids,
-    `more` are columns of the port itself."""
+    """Yield an OVS port and its interface, both with this name.
+
+    `ids` are ovnbridge's entries in the interface's external_ids. `more` holds columns of the Port row.
+    """
     yield Row("Interface", name, {"name": name, "external_ids": ids, **interface})
     columns: Columns = {"name": name, "interfaces": frozenset({Ref("Interface", name)}), **(more or {})}
     yield Row("Port", name, columns, Ref("Bridge", bridge), initial=("interfaces",))

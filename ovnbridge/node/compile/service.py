@@ -1,14 +1,14 @@
-"""Services for this host and for clients outside, on nodes without kube-proxy (flag `--kube-proxy-replacement`).
+"""Implements Services for host processes and external clients when `--kube-proxy-replacement` is set.
 
-Pods find Services in OVN (`compile/services/service.py` of the controller). Here verdict maps lead from an address and
-port to the chain of a Service's port, so that a packet costs the same however many Services there are, and a changed
-endpoint writes one chain. Who gets this node's address as source, `outgoing` decides by the mark that is set here.
+Pods use OVN's load balancers (`compile/services/service.py`). Here, verdict maps lead from an address and port to the
+chain of a Service port. The cost of a packet is therefore independent of the number of Services, and an endpoint change
+rewrites one chain. `outgoing` masquerades the packets that these rules mark.
 
-    services4, services6    address . protocol . port → chain: cluster IPs, external IPs, addresses of load balancers
-    node-ports4, …          protocol . port → chain, for this node's own addresses
-    refused4, …             what has no endpoint
+    services4, services6    address . protocol . port → chain, for cluster, external and load balancer IPs
+    node-ports4, …          protocol . port → chain, for this node's addresses
+    refused4, …             Service ports without endpoints
 
-Load balancers outside ask this node for its ready endpoints (`node/dataplane/health_ports.py`).
+`node/dataplane/health_ports.py` answers the health checks of external load balancers.
 """
 
 from __future__ import annotations
@@ -53,28 +53,28 @@ from ovnbridge.node.compile.rows import (
 )
 
 _MARK: Final = "meta mark set meta mark | 0x4000"
-"""The packet is to get this node's address, so that the answer comes back here; kube-proxy's mark."""
+"""Marks a packet for masquerade, so that the reply returns through this node. kube-proxy uses the same mark."""
 _WORDS: Final = ((4, "ip"), (6, "ip6"))
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 _HEALTH_PORT: Final = 10256
-"""Where cloud providers' load balancers ask kube-proxy whether the node takes connections."""
+"""kube-proxy's health port, where cloud load balancers check whether the node accepts connections."""
 _LEAVES: Final = "ToBeDeletedByClusterAutoscaler"
-"""Taint of a node that is to get no new connections."""
+"""The taint of a node that should receive no new connections."""
 
 
 def _shared(reader: Reader, _: str) -> Iterator[Item]:
-    """Maps, and the chains that every packet of a new connection passes."""
+    """Yield the maps, and the base chains that the first packet of each connection traverses."""
     for number, word in _WORDS:
         yield nft_map(f"services{number}", f"typeof {word} daddr . {PORT} : verdict;")
         yield nft_map(f"node-ports{number}", f"typeof {PORT} : verdict;")
         yield nft_set(f"refused{number}", f"typeof {word} daddr . {PORT};")
         yield nft_set(f"refused-ports{number}", f"typeof {PORT};")
     cidrs = [*options(reader).service_cidrs, *(cidr for found in reader.all(ServiceCIDR) for cidr in found.spec.cidrs)]
-    redirect = [*_from_elsewhere(cidrs), *_lookup()]
+    redirect = [*_from_non_pods(cidrs), *_lookup()]
     yield chain("services-incoming", redirect, hook="nat prerouting -105")
     yield chain("services-own", redirect, hook="nat output -105")
-    yield chain("services-refused-incoming", _refusals(), hook="filter prerouting -110")
-    yield chain("services-refused-own", _refusals(), hook="filter output -110")
+    yield chain("services-refused-incoming", _rejects(), hook="filter prerouting -110")
+    yield chain("services-refused-own", _rejects(), hook="filter output -110")
 
 
 def _node(reader: Reader, _: str) -> Iterator[Item]:
@@ -84,8 +84,8 @@ def _node(reader: Reader, _: str) -> Iterator[Item]:
         yield health_port(_HEALTH_PORT, "", int(not leaves))
 
 
-def _from_elsewhere(cidrs: Iterable[str]) -> Iterator[str]:
-    """A pod answers a client that is no pod through this node."""
+def _from_non_pods(cidrs: Iterable[str]) -> Iterator[str]:
+    """Yield rules that masquerade non-pod clients of cluster IPs, so that replies return through this node."""
     for number, word in _WORDS:
         if mine := [cidr for cidr in cidrs if family(cidr) == number]:
             yield f"{word} daddr {{ {', '.join(disjoint(mine))} }} {word} saddr != @subnets{number} {_MARK}"
@@ -98,17 +98,17 @@ def _lookup() -> Iterator[str]:
 
 
 def _here(number: int) -> str:
-    """The packet is for this node; node ports do not answer on the loopback interface."""
+    """Return the match for packets to this node's addresses. NodePorts are not served on loopback addresses."""
     return f"fib daddr type local {'ip daddr != 127.0.0.0/8' if number == 4 else 'ip6 daddr != ::1'}"
 
 
-def _refusals() -> Iterator[str]:
-    """Open connections keep their endpoint, as with kube-proxy."""
+def _rejects() -> Iterator[str]:
+    """Yield rules that reject new connections to ports without endpoints. As with kube-proxy, open ones continue."""
     yield "ct state != new return"
-    refuse = "reject with icmpx port-unreachable"
+    reject = "reject with icmpx port-unreachable"
     for number, word in _WORDS:
-        yield f"{word} daddr . {PORT} @refused{number} {refuse}"
-        yield f"meta nfproto ipv{number} {PORT} @refused-ports{number} {_here(number)} {refuse}"
+        yield f"{word} daddr . {PORT} @refused{number} {reject}"
+        yield f"meta nfproto ipv{number} {PORT} @refused-ports{number} {_here(number)} {reject}"
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -118,10 +118,10 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     slices = reader.by("service-slices", key)
     everywhere = [port for found in slices for port in reader.query(_slice_ports, found, "")]
     here = [port for found in slices for port in reader.query(_slice_ports, found, options(reader).node_name)]
-    if asked := service.spec.health_check_node_port:
+    if check_port := service.spec.health_check_node_port:
         first = next(map(family, cluster_addresses(service)), 0)
         ready = {backend.address for port in here if port.family == first for backend in port.ready}
-        yield health_port(asked, key, len(ready))
+        yield health_port(check_port, key, len(ready))
     for port in service.spec.ports or ():
         if port.protocol in _PROTOCOLS:
             for number, word in _WORDS:
@@ -129,13 +129,13 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _slice_ports(reader: Reader, key: str, node: str) -> tuple[SlicePort, ...]:
-    """The ports of an EndpointSlice, with the endpoints of one node if it is named (memoised question)."""
+    """Return the ports of an EndpointSlice, with only the endpoints on `node` if that is set."""
     found = reader.get(EndpointSlice, key)
     return slice_ports(found, node) if found is not None and HEADLESS not in found.metadata.all_labels() else ()
 
 
 class _Port:
-    """One port of a Service, for one family."""
+    """Builds the rules of one Service port for one IP family."""
 
     def __init__(self, service: Service, port: ServicePort, number: int, word: str) -> None:
         self._service, self._port, self._number, self._word = service, port, number, word
@@ -145,62 +145,65 @@ class _Port:
         self._name = f"{meta.namespace}.{meta.name}.{port.port}.{self._protocol}.{number}"
 
     def items(self, everywhere: Iterable[SlicePort], here: Iterable[SlicePort]) -> Iterator[Item]:
-        """Its chains, and what leads to them."""
+        """Yield the port's chains and the map entries that lead to them."""
         spec = self._service.spec
-        cluster = self._mine(cluster_addresses(self._service))
-        outer = self._mine(spec.external_ips or ())
-        balancer = self._mine(balancer_addresses(self._service))
+        cluster = self._of_family(cluster_addresses(self._service))
+        outer = self._of_family(spec.external_ips or ())
+        balancer = self._of_family(balancer_addresses(self._service))
         node_port = self._port.node_port if cluster else 0
         if not (cluster or outer or balancer):
             return
         wanted = (self._number, self._port.name, self._port.protocol)
         backends, near = chosen(everywhere, *wanted), chosen(here, *wanted)
         if not backends:
-            yield from self._refusals([*cluster, *outer, *balancer], node_port)
+            yield from self._rejects([*cluster, *outer, *balancer], node_port)
             return
         if affinity_seconds(self._service):
             yield from self._clients(backends | near)
-        anyone, inner, outside = f"service.{self._name}", f"internal.{self._name}", f"external.{self._name}"
-        yield chain(anyone, self._spread(backends))
+        any_backend, inner, outside = f"service.{self._name}", f"internal.{self._name}", f"external.{self._name}"
+        yield chain(any_backend, self._spread(backends))
         if spec.internal_traffic_policy == "Local":
             yield chain(inner, self._spread(near))
         else:
-            inner = anyone
-        yield from self._leads(cluster, inner)
+            inner = any_backend
+        yield from self._entries(cluster, inner)
         if outer or balancer or node_port:
-            yield chain(outside, self._from_outside(anyone, near))
-        yield from self._leads(outer, outside)
+            yield chain(outside, self._from_outside(any_backend, near))
+        yield from self._entries(outer, outside)
         if node_port:
             yield entry(f"node-ports{self._number}", element(self._protocol, node_port), f"goto {outside}")
         if balancer and spec.load_balancer_source_ranges:
             guard = f"guard.{self._name}"
             yield chain(guard, self._guard(spec.load_balancer_source_ranges, outside))
             outside = guard
-        yield from self._leads(balancer, outside)
+        yield from self._entries(balancer, outside)
 
-    def _mine(self, addresses: Iterable[str]) -> list[str]:
+    def _of_family(self, addresses: Iterable[str]) -> list[str]:
         return [address for address in dict.fromkeys(addresses) if family(address) == self._number]
 
-    def _refusals(self, addresses: Iterable[str], node_port: int) -> Iterator[Item]:
+    def _rejects(self, addresses: Iterable[str], node_port: int) -> Iterator[Item]:
         for address in addresses:
             yield member(f"refused{self._number}", element(address, self._protocol, self._port.port))
         if node_port:
             yield member(f"refused-ports{self._number}", element(self._protocol, node_port))
 
-    def _leads(self, addresses: Iterable[str], target: str) -> Iterator[Item]:
+    def _entries(self, addresses: Iterable[str], target: str) -> Iterator[Item]:
         for address in addresses:
             value = element(address, self._protocol, self._port.port)
             yield entry(f"services{self._number}", value, f"goto {target}")
 
-    def _from_outside(self, anyone: str, near: set[Backend]) -> Iterator[str]:
-        """With the policy `Local` clients from elsewhere keep their address and reach this node's endpoints; to its own
-        pods and processes the policy does not apply."""
+    def _from_outside(self, any_backend: str, near: set[Backend]) -> Iterator[str]:
+        """Yield the rules for external traffic.
+
+        With `externalTrafficPolicy: Local`, remote clients keep their address and reach only local endpoints. The
+        policy does not apply to this node's pods and processes.
+        """
         if self._service.spec.external_traffic_policy != "Local":
             yield _MARK
-            yield f"goto {anyone}"
+            yield f"goto {any_backend}"
             return
-        yield f"{self._word} saddr @{PODS_HERE}{self._number} goto {anyone}"
-        yield f"fib saddr type local {_MARK} goto {anyone}"
+        yield f"{self._word} saddr @{PODS_HERE}{self._number} goto {any_backend}"
+        yield f"fib saddr type local {_MARK} goto {any_backend}"
         yield from self._spread(near)
 
     def _guard(self, ranges: Iterable[str], target: str) -> Iterator[str]:
@@ -209,7 +212,7 @@ class _Port:
         yield "drop"
 
     def _spread(self, backends: set[Backend]) -> Iterator[str]:
-        """New connections go to all backends alike; with affinity, to the client's."""
+        """Yield rules that choose a backend at random or, with session affinity, the client's previous backend."""
         found = sorted(backends)
         if not found:
             yield "drop"
@@ -221,11 +224,14 @@ class _Port:
             yield from _one_of([f"{self._redirect} {backend}" for backend in found])
 
     def _clients_of(self, backend: Backend) -> str:
-        """Name of the set of a backend's clients, and of the chain that leads there."""
+        """Return the name of a backend's affinity set, which is also the name of its chain."""
         return f"clients.{self._name}.{backend.address.replace(':', '-')}.{backend.port}"
 
     def _clients(self, backends: Iterable[Backend]) -> Iterator[Item]:
-        """Each backend's clients, for as long as the Service says; those of others stay when one comes or goes."""
+        """Yield an affinity set and a chain for each backend.
+
+        Separate sets keep affinity when other backends change.
+        """
         seconds = affinity_seconds(self._service)
         for backend in backends:
             name = self._clients_of(backend)
@@ -236,8 +242,8 @@ class _Port:
 def _one_of(statements: list[str]) -> Iterator[str]:
     """Yield rules that run one of the terminal statements, each with the same probability.
 
-    A map keyed by `numgen` would need one rule only. But nft 1.1.2 and later describe its key in a form on which the
-    host's older nft (1.0.6) crashes, whichever table that one is asked about.
+    A map keyed by `numgen` would need only one rule. But nft 1.1.2 and later store its key in a form that crashes the
+    host's older nft (1.0.6), whichever table that one lists.
     """
     for index, statement in enumerate(statements):
         left = len(statements) - index

@@ -1,5 +1,7 @@
-"""Addresses of load balancers that this node answers for; the controller says which
-(`compile/services/external_address.py`)."""
+"""Makes this node answer for the load balancer addresses that the controller assigns to it.
+
+`compile/services/external_address.py` chooses the node.
+"""
 
 from __future__ import annotations
 

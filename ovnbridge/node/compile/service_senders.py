@@ -1,9 +1,8 @@
-"""UDP Services → the backends that their senders may keep. `node/dataplane/conntrack.py` deletes the entries that lead
-elsewhere.
+"""Computes the valid backends of UDP Services. `node/dataplane/conntrack.py` deletes entries that lead to others.
 
-As with kube-proxy, a sender keeps any endpoint that serves, also a terminating one, whatever the traffic policies say.
-It keeps its entry too while the Service has no endpoint at all. These rows exist beside kube-proxy as well: kube-proxy
-does not know when OVN's flows change, nor the addresses of load-balancer rules.
+As with kube-proxy, a client keeps any serving endpoint, including a terminating one, regardless of traffic policies. It
+also keeps its entry while the Service has no endpoints. These rows are needed even if kube-proxy runs, because it knows
+neither when OVN's flows change nor the addresses of load balancer rules.
 """
 
 from __future__ import annotations

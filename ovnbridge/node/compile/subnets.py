@@ -1,4 +1,4 @@
-"""Queries about the default VPC's subnets, whose traffic leaves through nodes."""
+"""Queries for the subnets of the default VPC, whose egress traffic passes through nodes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ovnbridge.node.compile.rows import disjoint, member, nft_set
 from ovnbridge.node.plan import validated
 
 FAMILIES = (("4", "ip"), ("6", "ip6"))
-"""Ending of a set's name, and nft's word in expressions, of each family."""
+"""For each IP family, the suffix of set names and the nft protocol keyword."""
 
 
 class Range(msgspec.Struct, frozen=True):
@@ -27,28 +27,28 @@ class Range(msgspec.Struct, frozen=True):
     subnet: str
     cidr: str
     translated: bool
-    """Whether its pods leave the cluster with a node's address (`natOutgoing`)."""
+    """Whether egress traffic is SNATed to a node's address (`natOutgoing`)."""
     balanced: bool
-    """Whether OVN leads its pods to Services (`enableLb`)."""
+    """Whether OVN's load balancers implement Services for the subnet (`enableLb`)."""
 
     @property
     def family(self) -> str:
-        """`4` or `6`."""
+        """The IP family, `4` or `6`."""
         return family(self.cidr)
 
 
 def family(address: str) -> str:
-    """`4` or `6`, of an address or CIDR."""
+    """Return the IP family of an address or CIDR, `4` or `6`."""
     return "6" if ":" in address else "4"
 
 
 def ranges(reader: Reader) -> tuple[Range, ...]:
-    """CIDRs whose traffic leaves through nodes, the join subnet's included (memoised question)."""
+    """Return the CIDRs whose egress passes through nodes, including the join subnet. This is a memoised query."""
     return tuple(found for name in reader.keys("Subnet") for found in reader.query(ranges_of, name))
 
 
 def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
-    """The CIDRs of one such subnet (memoised question)."""
+    """Return a subnet's CIDRs if its egress passes through nodes. This is a memoised query."""
     subnet = reader.get(Subnet, name)
     if subnet is None or not validated(subnet):
         return ()
@@ -61,7 +61,7 @@ def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
 
 
 def prefixes(text: str) -> tuple[str, ...]:
-    """Addresses and CIDRs of a comma list, in one form; what is none is left out."""
+    """Parse a comma-separated list of addresses and CIDRs into canonical CIDRs, skipping invalid entries."""
     found = []
     for part in text.split(","):
         try:
@@ -72,7 +72,7 @@ def prefixes(text: str) -> tuple[str, ...]:
 
 
 def interval_sets(name: str, cidrs: Iterable[str], more: str = "") -> Iterator[Item]:
-    """A set of prefixes for each family, named `name4` and `name6`."""
+    """Yield an interval set for each IP family, named `name4` and `name6`."""
     given = disjoint(cidrs)
     for ending, word in FAMILIES:
         yield nft_set(f"{name}{ending}", f"typeof {word} saddr; flags interval;{more}")

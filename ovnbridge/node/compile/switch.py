@@ -1,6 +1,6 @@
-"""The local Open vSwitch and its links: the integration bridge, tunnels, `ovn0` and pods' ports.
+"""Computes the rows of the local Open vSwitch: the integration bridge, tunnel settings, `ovn0` and pod ports.
 
-`node/host.py` says in the World where tunnels end, `node/dataplane/ports.py` which ports CNI requests have made.
+`node/host.py` puts the tunnel address into the World, and `node/dataplane/ports.py` the ports of CNI requests.
 """
 
 from __future__ import annotations
@@ -29,25 +29,25 @@ from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, pod_of, pro
 from ovnbridge.node.plan import Encapsulation
 
 PORTS_OF: Final = "pod-ports"
-"""Index of ports by `namespace/name` of the pod or virtual machine."""
+"""The index of ports by `namespace/name` of their pod or virtual machine."""
 LIMITS: Final = "traffic"
-"""Key of external_ids of an Interface: the limits that are in force."""
+"""The key in an Interface's external_ids that records the limits in force."""
 ENCAPSULATION: Final = "encap-ip"
-"""In external_ids of an interface: where tunnels to it end."""
+"""The key in an Interface's external_ids that selects its local tunnel address."""
 _HANDS_OFF: Final = "linux-noop"
 _BETWEEN_NODES: Final = frozenset({"geneve", "vxlan", "stt"})
 _TUNNEL_LINKS: Final = {"geneve": "genev_sys_6081", "vxlan": "vxlan_sys_4789"}
-"""What the kernel's datapath makes for all tunnels of a type."""
+"""The link that the kernel datapath creates for all tunnels of each type."""
 _QUEUE_LENGTH: Final = 1000
 
 
 class PodPort(msgspec.Struct, frozen=True):
-    """The port of a pod's interface, under the name of its host end."""
+    """The OVS port of a pod interface, keyed by the name of the veth's host end."""
 
     ids: Mapping[str, str]
-    """Our entries of the interface's external_ids."""
+    """ovnbridge's entries in the interface's external_ids."""
     limits: str | None = None
-    """What `shaping` has set, as it is noted. None: it has not looked yet, and what Kube-OVN set is in force."""
+    """The limits that `shaping` has set. None until it has checked the port; Kube-OVN's limits then stay in force."""
 
 
 def _bridge(reader: Reader, _: str) -> Iterator[Item]:
@@ -64,7 +64,7 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:
-    """It makes checksums in software where devices get them wrong."""
+    """Yield the tunnel link, with transmit checksum offload disabled where NICs compute wrong checksums."""
     given = options(reader)
     if name := _TUNNEL_LINKS.get(given.network_type):
         yield link(name, tx_checksum=False) if given.network_type == "geneve" or given.vxlan_tx_off else link(name)
@@ -87,14 +87,14 @@ def _node_port(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _pod_port(reader: Reader, name: str) -> Iterator[Item]:
-    wanted = _reached(reader, reader.get(PodPort, name))
+    wanted = _with_tunnel_address(reader, reader.get(PodPort, name))
     if wanted is None:
         return
     if wanted.limits is None:
         yield from port(name, wanted.ids)
         return
-    # Without such a QoS row Open vSwitch removes queueing disciplines that it does not know. One serves all ports;
-    # ovn-controller makes one too, and takes whichever it finds.
+    # Without a linux-noop QoS row, Open vSwitch removes qdiscs that it does not know. All ports share one row.
+    # ovn-controller also creates one, and uses whichever it finds.
     qos = None
     if "ingress_rate" in wanted.limits:
         qos = Ref("QoS", ("", _HANDS_OFF))
@@ -104,8 +104,8 @@ def _pod_port(reader: Reader, name: str) -> Iterator[Item]:
     yield from limits.buckets(name, ids.get("pod_netns", ""), wanted.limits)
 
 
-def _reached(reader: Reader, wanted: PodPort | None) -> PodPort | None:
-    """A port that says where tunnels to it end, on a node with several networks."""
+def _with_tunnel_address(reader: Reader, wanted: PodPort | None) -> PodPort | None:
+    """Add the tunnel address to a port if the node has several networks."""
     address = _tunnel_address(reader, wanted.ids) if wanted is not None else ""
     if wanted is None or not address:
         return wanted
@@ -113,9 +113,9 @@ def _reached(reader: Reader, wanted: PodPort | None) -> PodPort | None:
 
 
 def _tunnel_address(reader: Reader, ids: Mapping[str, str]) -> str:
-    """Where tunnels to an interface end on a node with several networks; the node may change its addresses.
+    """Return an interface's tunnel address if the node has several networks. The addresses may change.
 
-    An interface that belongs to none of them names the usual address: OVN before 24.03 would take any.
+    An interface outside these networks gets the default address, because OVN before 24.03 would pick any.
     """
     networks, usual = plan.node_networks(this_node(reader)), reader.get(Encapsulation, "")
     if not networks or usual is None:
@@ -128,7 +128,7 @@ def _tunnel_address(reader: Reader, ids: Mapping[str, str]) -> str:
 
 
 def _tunnel_end(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
-    """The other end, of tunnels to one node; not "flow", and not where copies of packets go."""
+    """Extract the remote address of a tunnel to a node. Flow-based tunnels and mirror tunnels are ignored."""
     address = row["options"].get("remote_ip", "") if row["type"] in _BETWEEN_NODES else ""
     return (address, True) if ":" in address or "." in address else ("", None)
 
@@ -138,7 +138,7 @@ def _datapath(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
 
 
 def _removable(row: ActualRow) -> bool:
-    """Pods' ports; others stay when nobody wants them any more, or go with their bridge."""
+    """Claim only pod ports. Other undesired ports are kept, or are deleted with their bridge."""
     return bool(row.columns["name"].endswith("_h"))
 
 

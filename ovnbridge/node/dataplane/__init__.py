@@ -1,1 +1,1 @@
-"""The node's engine, and one reconciler for each part of the kernel and of Open vSwitch."""
+"""The node's engine, and one reconciler for each backend: Open vSwitch, nftables, routes and others."""

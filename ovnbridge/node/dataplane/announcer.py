@@ -1,8 +1,8 @@
-"""Addresses of load balancers that this node answers for, although no interface has them.
+"""Makes this node answer ARP and NDP for load balancer addresses that no interface has.
 
-A local route makes the kernel take an address for its own: neighbours are answered on the link whose network the
-address is in, and our rules or kube-proxy's lead what comes there to the backends. Fed by `keeper` with `LocalAddress`
-rows. When the address is new here, the neighbours are told.
+Each `LocalAddress` row becomes a local route, so the kernel treats the address as its own. It answers on the link whose
+subnet contains the address, and ovnbridge's or kube-proxy's rules forward the traffic to backends. A new address is
+announced to the neighbours.
 """
 
 from __future__ import annotations
@@ -21,9 +21,7 @@ from ovnbridge.engine.diff import Change, Delete, Insert
 from ovnbridge.model.kernel import LOCAL_ADDRESS
 from ovnbridge.node.compile.rows import PROTOCOL
 from ovnbridge.node.dataplane.tables import Rows
-from ovnbridge.node.linux import netlink, packets
-from ovnbridge.node.linux import snapshot as host_kernel
-from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux import netlink, packets, snapshot, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netlink import LOCAL_TABLE, Netlink, NetlinkError
 from ovnbridge.node.plan import HostLink
@@ -35,7 +33,7 @@ _LOOPBACK: Final = 1
 
 
 class Announcer:
-    """See the module's docstring; a `Facility`."""
+    """The backend for `LocalAddress` rows."""
 
     tables: Final = frozenset({LOCAL_ADDRESS})
 
@@ -43,11 +41,11 @@ class Announcer:
         self._kernel = kernel
 
     async def read(self, desired: DesiredStore) -> Rows:
-        """Our local routes: those with our protocol. Raises OSError."""
+        """Read the local routes that have ovnbridge's protocol number. Raises OSError."""
         return await self._kernel.run(_read)
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Add and remove addresses; returns none, since errors are raised."""
+        """Add and remove addresses. Failures raise an exception, so the result is always empty."""
         await self._kernel.run(_write, changes)
         for change in changes:
             if isinstance(change, Insert):
@@ -60,12 +58,12 @@ def _read() -> Rows:
         found = [
             message
             for family in (socket.AF_INET, socket.AF_INET6)
-            for message in sock.dump(netlink.get_routes(family), reply=RTM_NEWROUTE, keep=_is_ours)
+            for message in sock.dump(netlink.get_routes(family), reply=RTM_NEWROUTE, keep=_is_owned)
         ]
     return {(LOCAL_ADDRESS, message.get_attr("RTA_DST")): {} for message in found}
 
 
-def _is_ours(payload: bytes) -> bool:
+def _is_owned(payload: bytes) -> bool:
     return payload[4] == LOCAL_TABLE and payload[5] == PROTOCOL
 
 
@@ -81,19 +79,19 @@ def _write(changes: Sequence[Change]) -> None:
         sock.apply(requests)
         for change in changes:
             if isinstance(change, Delete) and (link := _link(sock, str(change.key))) and ":" in str(change.key):
-                with contextlib.suppress(NetlinkError):  # it went with a link of the same name
+                with contextlib.suppress(NetlinkError):  # the entry was removed when the link was recreated
                     sock.apply([netlink.answer_for(link.index, str(change.key), answer=False)])
 
 
 def _announce(address: str) -> None:
-    """Tell the neighbours on the link whose network the address is in, and have the kernel answer them.
+    """Announce an address on the link whose subnet contains it.
 
-    For a local route it answers ARP by itself, but solicitations only for addresses that it is a proxy for.
+    The kernel answers ARP for a local route, but it answers neighbour solicitations only with a proxy NDP entry.
     """
     with Netlink() as sock:
         link = _link(sock, address)
         if link is None:
-            log.info("no link has the network of a load balancer's address", address=address)
+            log.info("load balancer address not announced: it is in no link's subnet", address=address)
             return
         if ":" in address:
             Path("/proc/sys/net/ipv6/conf", link.name, "proxy_ndp").write_text("1")
@@ -103,8 +101,8 @@ def _announce(address: str) -> None:
 
 
 def _link(sock: Netlink, address: str) -> HostLink | None:
-    """The link whose network an address is in."""
-    for entry in host_kernel.read().addresses:
+    """Return the link whose subnet contains the address."""
+    for entry in snapshot.read().addresses:
         if entry.link != "lo" and ip_address(address) in ip_interface(entry.address).network:
-            return pod_link.read_link(sock, entry.link)
+            return veth.read_link(sock, entry.link)
     return None

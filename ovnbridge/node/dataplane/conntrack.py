@@ -1,11 +1,11 @@
-"""Deletes the conntrack entries that keep steady UDP senders from a Service's backends.
+"""Deletes stale conntrack entries of UDP Services.
 
-A steady sender keeps its entry alive. The entry may lead to a backend that is gone, or to none, because the sender
-began before the Service had one. `keeper` compares `UdpService` rows (address and port of a Service, and its backends)
-with the entries that the `conntrack` program lists. A userspace datapath has entries of its own.
+A client that sends continuously keeps its entry alive. The entry may point to a removed backend, or to none if the
+client started before the Service had one. The reconciler compares `UdpService` rows with the output of `conntrack -L`
+and, for a userspace datapath, with Open vSwitch's own table.
 
-A datagram that comes after the deletion and before OVN's new flows makes the same entry again. So `again` has the
-entries read some more times after each change.
+A datagram that arrives between the deletion and OVN's new flows recreates the entry. `again` therefore repeats the
+check several times after each change.
 """
 
 from __future__ import annotations
@@ -27,44 +27,48 @@ from ovnbridge.node.ovs import appctl
 _FLOW: Final = re.compile(
     r"^udp.*?dst=([^\s,]+)[\s,]sport=\d+[\s,]dport=(\d+).*?src=([^\s,]+)[\s,]dst=[^\s,]+[\s,]sport=(\d+)", re.MULTILINE
 )
-"""Where a datagram was sent, and who answers: a line of `conntrack -L` or of `dpctl/dump-conntrack`."""
+"""Matches the original destination and the reply source in a line of `conntrack -L` or `dpctl/dump-conntrack`."""
 _RULES_SECONDS: Final = 60.0
 _AGAIN_SECONDS: Final = (1.0, 4.0, 20.0)
-"""Between looks after a change; OVN's flows on a busy node may take as long."""
+"""The delays between checks after a change. OVN may need that long to install flows on a busy node."""
 _GAINED_SECONDS: Final = sum(_AGAIN_SECONDS) + 5.0
-"""For how long after a row got a new backend its untranslated entries are deleted."""
+"""How long entries without DNAT are deleted after a row gains a backend."""
 _Target: TypeAlias = tuple[str, int]
-"""Address and port that datagrams are sent to."""
+"""The original destination address and port of a datagram."""
 
 
 class Conntrack:
-    """See the module's docstring; a `Facility`."""
+    """The backend for `UdpService` rows."""
 
     tables: Final = frozenset({UDP_SERVICE})
 
     def __init__(self, rules: Callable[[], Awaitable[Any]], userspace: Callable[[], bool]) -> None:
-        """`rules` waits until the rules that choose backends are written: before, a sender would go back. `userspace`:
-        whether pods are connected to a datapath whose entries the kernel does not have."""
+        """Store the callbacks.
+
+        `rules` waits until the Service rules are written; before that, a client would return to its old backend.
+        `userspace` returns whether the datapath has its own conntrack table.
+        """
         self._rules = rules
         self._userspace = userspace
         self._backends: dict[_Target, frozenset[str]] = {}
         self._gained: dict[_Target, float] = {}
-        """When a row last got a new backend, for the rows that got one within `_GAINED_SECONDS`."""
+        """When each row last gained a backend, if that was within `_GAINED_SECONDS`."""
         self._stale: dict[RowKey, set[tuple[_Target, Backend]]] = {}
-        """What the last `read` found to delete."""
+        """The stale entries that the last `read` found."""
 
     async def read(self, desired: DesiredStore) -> Rows:
-        """The wanted rows, with the backends that senders have besides. Raises OSError."""
+        """Return the desired rows, plus the stale backends that conntrack entries point to. Raises OSError."""
         if wanted_rows(desired, UDP_SERVICE):
-            # Rules that the kernel refuses are somebody else's problem.
+            # Continue if the rules cannot be written; their own reconciler reports that.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_RULES_SECONDS):
                     await self._rules()
-        self._follow(desired)
+        self._update_backends(desired)
         self._stale = {}
         if not self._backends:
             return {}
-        # Untranslated entries are many, and some are right, as those of subnets without `enableLb`.
+        # List entries without DNAT only when needed. They are many, and some are valid, as in subnets without
+        # `enableLb`.
         only = () if self._gained else ("--dst-nat",)
         texts = [await _run("conntrack", "-L", "-p", "udp", "-f", family, *only) for family in ("ipv4", "ipv6")]
         if self._userspace():
@@ -77,8 +81,8 @@ class Conntrack:
             for at, backends in found.items()
         }
 
-    def _follow(self, desired: DesiredStore) -> None:
-        """Take over the wanted backends, and note which rows have a new one."""
+    def _update_backends(self, desired: DesiredStore) -> None:
+        """Store the desired backends, and record which rows gained one."""
         now, before = time.monotonic(), self._backends
         self._backends = {
             (str(key[0]), int(key[1])): frozenset(map(str, desired.members(UDP_SERVICE, key).get("backends", ())))
@@ -90,17 +94,17 @@ class Conntrack:
         }
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Delete the entries that lead to backends that are not wanted."""
+        """Delete the entries that point to stale backends."""
         for change in changes:
             for (address, port), backend in sorted(self._stale.pop((change.table, change.key), ())):
-                await self._forget(address, port, backend)
+                await self._delete_entries(address, port, backend)
         return {}
 
-    async def _forget(self, address: str, port: int, backend: Backend) -> None:
+    async def _delete_entries(self, address: str, port: int, backend: Backend) -> None:
         six = ":" in address
-        what = ("--orig-dst", address, "--orig-port-dst", str(port))
-        whom = ("--reply-src", backend.address, "--reply-port-src", str(backend.port))
-        await _run("conntrack", "-D", "-p", "udp", "-f", "ipv6" if six else "ipv4", *what, *whom)
+        original = ("--orig-dst", address, "--orig-port-dst", str(port))
+        reply = ("--reply-src", backend.address, "--reply-port-src", str(backend.port))
+        await _run("conntrack", "-D", "-p", "udp", "-f", "ipv6" if six else "ipv4", *original, *reply)
         if self._userspace():
             word = "ct_ipv6" if six else "ct_nw"
             sent = f"{word}_dst={address},ct_nw_proto=17,ct_tp_dst={port}"
@@ -109,7 +113,7 @@ class Conntrack:
 
 
 async def again(changed: asyncio.Event, look: Callable[[], None]) -> None:
-    """Look some more times after the latest change, until cancelled."""
+    """Call `look` several times after the latest change, until cancelled."""
     pauses: Iterator[float] = iter(())
     while True:
         try:
@@ -123,7 +127,7 @@ async def again(changed: asyncio.Event, look: Callable[[], None]) -> None:
 
 
 async def _run(*command: str) -> str:
-    """What a program prints. Raises OSError."""
+    """Run a program and return its output. Raises OSError."""
     process = await asyncio.create_subprocess_exec(
         *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
     )
@@ -134,9 +138,9 @@ async def _run(*command: str) -> str:
 def stale(
     text: str, backends: Mapping[_Target, Container[str]], gained: Container[_Target]
 ) -> Iterator[tuple[_Target, _Target, Backend]]:
-    """(row, target, who answers) of the listed entries that lead to no backend of their row.
+    """Yield (row, destination, reply source) for each listed entry that points to no backend of its row.
 
-    Untranslated entries count only for the rows in `gained`.
+    Entries without DNAT count only for the rows in `gained`.
     """
     for target, backend in flows(text):
         key = target if target in backends else (ANY_ADDRESS[6 if ":" in target[0] else 4], target[1])
@@ -145,6 +149,6 @@ def stale(
 
 
 def flows(text: str) -> Iterator[tuple[tuple[str, int], Backend]]:
-    """(address and port that a datagram was sent to, who answers) of the listed UDP entries, each pair once."""
+    """Yield each distinct (original destination, reply source) pair of the listed UDP entries."""
     for address, port, host, number in set(_FLOW.findall(text)):
         yield (address, int(port)), Backend(host, int(number))

@@ -1,7 +1,7 @@
-"""Static entries in the forwarding databases of provider networks' bridges.
+"""Manages static FDB entries on provider bridges.
 
-Fed by `keeper` with `StaticMac` rows. Entries that lead to OVN's patch ports are ours. vswitchd keeps them in memory
-and tells nobody when it has lost them, so `machine` looks every few seconds.
+ovnbridge owns the static entries that point to OVN's patch ports. ovs-vswitchd keeps them only in memory and does not
+report their loss, so `machine` polls every few seconds.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from ovnbridge.node.dataplane.tables import Rows, wanted_rows
 from ovnbridge.node.ovs import LocalSwitch, appctl
 
 _STATIC: Final = re.compile(r"^ *(\d+) +(\d+) +(\S+) +static$", re.MULTILINE)
-"""Port number, VLAN and MAC address in a line of `fdb/show`."""
+"""Matches the port number, VLAN and MAC address in a line of `fdb/show`."""
 
 
 class StaticMacs:
-    """See the module's docstring; a `Facility`."""
+    """The backend for `StaticMac` rows."""
 
     tables: Final = frozenset({STATIC_MAC})
 
@@ -29,7 +29,7 @@ class StaticMacs:
         self._switch = switch
 
     async def read(self, desired: DesiredStore) -> Rows:
-        """Our entries in the bridges that units want. Raises OSError."""
+        """Read the owned entries of the desired bridges. Raises OSError."""
         bridges = wanted_rows(desired, "Bridge")
         patches = {
             (bridge, row["ofport"]): name
@@ -44,8 +44,8 @@ class StaticMacs:
         }
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Make the changes one after the other. Returns what was refused, and why."""
-        refused = {}
+        """Apply the changes one by one. Return the error of each row that failed."""
+        failed = {}
         for change in changes:
             bridge, vlan, mac = map(str, change.key)
             try:
@@ -54,5 +54,5 @@ class StaticMacs:
                 else:
                     await appctl("fdb/del", bridge, vlan, mac)
             except OSError as error:
-                refused[STATIC_MAC, change.key] = str(error)
-        return refused
+                failed[STATIC_MAC, change.key] = str(error)
+        return failed

@@ -1,7 +1,7 @@
 """Serves the health checks of external load balancers on nodes without kube-proxy.
 
-`healthCheckNodePort` of a Service says whether the node has ready endpoints of it; port 10256 whether the node serves
-Services at all. Answers are kube-proxy's, in status, header and body. Fed by `keeper` with `HealthPort` rows.
+A Service's `healthCheckNodePort` reports whether the node has ready endpoints. Port 10256 reports whether the node
+accepts Service traffic at all. The status, headers and body follow kube-proxy's.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _PATHS: Final = frozenset({"/healthz", "/livez"})
 
 
 class HealthPorts:
-    """See the module's docstring; a `Facility`."""
+    """The backend for `HealthPort` rows."""
 
     tables: Final = frozenset({HEALTH_PORT})
 
@@ -30,12 +30,12 @@ class HealthPorts:
         self._runner: web.ServerRunner | None = None
 
     async def read(self, desired: DesiredStore) -> Rows:
-        """What is served now."""
+        """Return the ports that are being served."""
         return {(HEALTH_PORT, str(port)): dict(columns) for port, columns in self._columns.items()}
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Serve what is new, end what is gone. A port that somebody else has is refused, and tried again."""
-        refused: dict[RowKey, str] = {}
+        """Open, update and close ports. A port that another process uses is returned as failed and retried."""
+        failed: dict[RowKey, str] = {}
         for change in changes:
             port = int(str(change.key))
             if isinstance(change, Delete):
@@ -47,10 +47,10 @@ class HealthPorts:
                 try:
                     self._sites[port] = await self._listen(port)
                 except OSError as error:
-                    refused[change.table, change.key] = f"port {port} cannot be served: {error.strerror}"
+                    failed[change.table, change.key] = f"port {port} cannot be served: {error.strerror}"
                 else:
                     self._columns[port] = dict(change.columns)
-        return refused
+        return failed
 
     async def close(self) -> None:
         """Stop serving."""
@@ -79,7 +79,7 @@ class HealthPorts:
         if not name:
             if request.path not in _PATHS:
                 return web.Response(status=404)
-            # A node that is to go is alive nevertheless.
+            # A node that is being removed is still alive.
             status = 200 if count or request.path == "/livez" else 503
             return web.json_response({"nodeEligible": bool(count)}, status=status)
         body = {"service": {"namespace": namespace, "name": name}, "localEndpoints": count, "serviceProxyHealthy": True}

@@ -1,8 +1,7 @@
-"""One accept in each chain of the host's firewalls that may drop what passes `ovn0` (see `compile/forwarding.py`).
+"""Adds accept rules for `ovn0` to the chains of the host's firewalls (see `compile/forwarding.py`).
 
-Fed by `keeper` with changes of `HostChain` rows. Chains of iptables-nft and firewalld are changed through `nft`, those
-of the old kernel interface through `iptables-legacy`, if they are in use. A rule of ours may stand anywhere in its
-chain: who adds others before it is not fought.
+Chains of iptables-nft and firewalld are changed with `nft`. Legacy chains, if in use, are changed with
+`iptables-legacy`. A rule's position is not enforced, so other programs may insert rules before it.
 """
 
 from __future__ import annotations
@@ -25,14 +24,14 @@ _INTERFACES: Final = {"iifname": "-i", "oifname": "-o"}
 
 
 class HostFirewall:
-    """See the module's docstring; a `Facility`."""
+    """The backend for `HostChain` rows."""
 
     tables: Final = frozenset({HOST_CHAIN})
 
     async def read(self, desired: DesiredStore) -> Rows:
-        """Chains that exist and that something is wanted of. Raises OSError."""
+        """Read the desired chains that exist. Raises OSError."""
         listed = msgspec.json.decode((await _run("nft", "-j", "list", "chains"))[1] or b'{"nftables": []}')["nftables"]
-        there = {(c["family"], c["table"], c["name"]) for entry in listed if (c := entry.get("chain"))}
+        existing = {(c["family"], c["table"], c["name"]) for entry in listed if (c := entry.get("chain"))}
         rows: Rows = {}
         for table, key in desired.row_keys():
             row = desired.row(table, key) if table == HOST_CHAIN else None
@@ -42,14 +41,14 @@ class HostFirewall:
             if key[0] in _LEGACY:
                 found = await _legacy_rules(*map(str, key))
             else:
-                found = await _rules(*map(str, key)) if key in there else None
+                found = await _rules(*map(str, key)) if key in existing else None
             if found is not None:
                 rows[HOST_CHAIN, key] = {"accepted": frozenset(found) & row.columns["accepted"]}  # type: ignore[operator]
         return rows
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Add what is missing. Returns what was refused, and why."""
-        refused: dict[RowKey, str] = {}
+        """Insert the missing rules. Return the error of each row that failed."""
+        failed: dict[RowKey, str] = {}
         for change in changes:
             row = desired.row(change.table, change.key)
             if row is None:
@@ -59,8 +58,8 @@ class HostFirewall:
             for match in sorted(wanted - before):
                 code, _, error = await _run(*_insertion(change.key, match))  # type: ignore[arg-type]
                 if code:
-                    refused[change.table, change.key] = " ".join(error.split())[:300]
-        return refused
+                    failed[change.table, change.key] = " ".join(error.split())[:300]
+        return failed
 
 
 def _insertion(key: tuple[str, str, str], match: str) -> list[str]:
@@ -74,7 +73,7 @@ def _insertion(key: tuple[str, str, str], match: str) -> list[str]:
 
 
 async def _rules(family: str, table: str, chain: str) -> list[str]:
-    """What our rules in a chain match."""
+    """Return the matches of ovnbridge's rules in an nftables chain."""
     _, output, _ = await _run("nft", "-j", "list", "chain", family, table, chain)
     listed = msgspec.json.decode(output or b'{"nftables": []}')["nftables"]
     rules = [entry["rule"] for entry in listed if "rule" in entry]
@@ -87,7 +86,7 @@ def _match(expression: Mapping[str, Any]) -> str:
 
 
 def legacy_in_use() -> bool:
-    """Whether somebody uses the old kernel interface, which tells nobody of changes."""
+    """Return whether iptables-legacy has tables. It sends no change notifications, so it must be polled."""
     return any(_legacy_tables(family) for family in _LEGACY)
 
 
@@ -99,7 +98,7 @@ def _legacy_tables(family: str) -> list[str]:
 
 
 async def _legacy_rules(family: str, table: str, chain: str) -> list[str] | None:
-    """The same of a chain of the old kernel interface; None while its table is not in use."""
+    """Return the interface accept rules of an iptables-legacy chain, or None if its table is not in use."""
     program, _ = _LEGACY[family]
     if table not in _legacy_tables(family):
         return None

@@ -1,6 +1,6 @@
-"""What the agent would change in this machine's Open vSwitch and kernel, found out without an agent: for `doctor`.
+"""Computes, for `doctor`, what the agent would change in this host's Open vSwitch and kernel.
 
-It runs the agent's own machine over objects that somebody else has read, and writes nothing.
+It runs the agent's engine on objects that the caller supplies. It needs no running agent and writes nothing.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY, probes
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux import snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.ovs import LocalSwitch
@@ -26,10 +26,10 @@ from ovnbridge.ovsdb.client import Database
 async def differences(
     objects: Mapping[str, Mapping[str, Any]], options: NodeOptions, database: Database
 ) -> list[Change]:
-    """What would be written now. `objects` by kind and World key; `database` is the local Open vSwitch's.
+    """Return the pending changes. `objects` is indexed by kind and World key; `database` is the local OVS database.
 
-    Whether the agent here serves Services only its flags say, and the chains that it then keeps: without them in view
-    they would all seem to be leftovers. Raises OSError, NftError.
+    The agent's flags are unknown here. If the kernel has Service chains, the agent is assumed to replace kube-proxy;
+    otherwise these chains would all be reported as stale. Raises OSError, NftError.
     """
     found = await _compare(FEATURES, objects, options, database)
     if any(isinstance(change, Delete) and "services" in str(change.key) for change in found):
@@ -52,7 +52,7 @@ async def _compare(
         machine = Machine(cluster=cluster, kernel=kernel, switch=switch, options=options)
         database.tell_again()
         machine.tunnels_end(_chosen(switch))
-        machine.survey((await kernel.run(host_kernel.read)).ips)
+        machine.survey((await kernel.run(snapshot.read)).ips)
         machine.engine.settle()
         return [change for change in await machine.compare() if not _only_the_agent_knows(change)]
     finally:
@@ -60,12 +60,12 @@ async def _compare(
 
 
 def _only_the_agent_knows(change: Change) -> bool:
-    """Its process serves health ports, and finds out which ports of probes are open."""
+    """Return whether a change concerns state inside the agent: health ports, or which probe ports are open."""
     return change.table == HEALTH_PORT or (isinstance(change, Mutate) and change.key in probes.SETS)
 
 
 def _chosen(switch: LocalSwitch) -> Encapsulation:
-    """Where tunnels end the agent chooses by its flags: what it has written is believed."""
+    """Return the tunnel settings that the agent has written. They depend on its flags and cannot be recomputed."""
     port = switch.interface(NODE_INTERFACE) or {}
     ip = switch.external_ids().get("ovn-encap-ip-default", "")
     return Encapsulation(interface="", ip=ip, mtu=port.get("mtu_request") or 0)

@@ -1,8 +1,7 @@
-"""The node's engine: World → units of `node/compile` → desired rows → keepers of Open vSwitch and the kernel.
+"""The dataplane engine: runs the units of `node/compile` and passes the desired rows to the reconcilers.
 
-The World is filled by `cluster` (Kubernetes), `host` (this machine) and `ports` (what CNI requests have made).
-Notifications of nftables and sysctls wake the comparison here. Those of routes and rules come through `host`, which
-listens to them anyway.
+`cluster` (Kubernetes objects), `host` (host state) and `ports` (CNI requests) fill the World. This module listens for
+nftables and sysctl notifications. Route and rule notifications come through `host`, which already listens for them.
 """
 
 from __future__ import annotations
@@ -29,12 +28,12 @@ from ovnbridge.node.dataplane.fdb import StaticMacs
 from ovnbridge.node.dataplane.health_ports import HealthPorts
 from ovnbridge.node.dataplane.host_firewall import HostFirewall, legacy_in_use
 from ovnbridge.node.dataplane.nftables import TABLE, Nftables
-from ovnbridge.node.dataplane.ovs_reconciler import SwitchKeeper
+from ovnbridge.node.dataplane.ovs_reconciler import SwitchReconciler
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.dataplane.qdiscs import Qdiscs
-from ovnbridge.node.dataplane.reconciler import Keeper
+from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.routing import Routing
-from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux import snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import Encapsulation
@@ -51,36 +50,36 @@ _NFTABLES_GROUP: Final = 1 << 6
 _HEADER: Final = struct.Struct("=IHHII")
 _NAME: Final = b"\0" + TABLE.encode() + b"\0"
 _HOST_CHAINS: Final = tuple(b"\0" + name + b"\0" for name in (b"FORWARD", b"INPUT", b"filter_FORWARD", b"filter_INPUT"))
-"""Names as attributes: what stands before them ends with a zero."""
+"""The chain names as they appear in netlink attributes, where a zero byte precedes them."""
 
 
 class Machine:
-    """See the module's docstring."""
+    """Owns the node's engine and one reconciler for each backend."""
 
     def __init__(self, *, cluster: ClusterView, kernel: Kernel, switch: LocalSwitch, options: NodeOptions) -> None:
         self.world = cluster.world
         self.engine = Engine(self.world, cluster.features.units)
         desired = self.engine.desired
         self.nftables = Nftables()
-        self.rules = Keeper(self.nftables, desired, self._owns)
-        self.routes = Keeper(Routing(kernel), desired, self._owns, always_read=True)
-        self.firewall = Keeper(HostFirewall(), desired, self._owns, always_read=True)
+        self.rules = Reconciler(self.nftables, desired, self._owns)
+        self.routes = Reconciler(Routing(kernel), desired, self._owns, always_read=True)
+        self.firewall = Reconciler(HostFirewall(), desired, self._owns, always_read=True)
         self.node_name = cluster.node_name
-        self.senders = Keeper(
+        self.senders = Reconciler(
             Conntrack(self._rules_written, lambda: switch.userspace), desired, self._owns, always_read=True
         )
         self._senders_changed = asyncio.Event()
-        self.addresses = Keeper(Announcer(kernel), desired, self._owns, always_read=True)
-        self.switch = SwitchKeeper(switch.database, desired, self._owns, self.world, cluster.features, self.wake)
+        self.addresses = Reconciler(Announcer(kernel), desired, self._owns, always_read=True)
+        self.switch = SwitchReconciler(switch.database, desired, self._owns, self.world, cluster.features, self.wake)
         self.ports = PodPorts(switch, self.switch, self.world, self.wake)
         self._switch = switch
-        self.health = Keeper(HealthPorts(), desired, self._owns, always_read=True)
-        self.macs = Keeper(StaticMacs(switch), desired, self._owns, always_read=True)
+        self.health = Reconciler(HealthPorts(), desired, self._owns, always_read=True)
+        self.macs = Reconciler(StaticMacs(switch), desired, self._owns, always_read=True)
         self.qdiscs = Qdiscs(kernel)
-        self.limits = Keeper(self.qdiscs, desired, self._owns, always_read=True)
-        self.settings = Keeper(sysctls.Sysctls(), desired, self._owns, always_read=True)
+        self.limits = Reconciler(self.qdiscs, desired, self._owns, always_read=True)
+        self.settings = Reconciler(sysctls.Sysctls(), desired, self._owns, always_read=True)
         self.links: set[str] = set()
-        """Names of the links that units have spoken of; `host` listens for them."""
+        """The names of the links that units have configured. `host` watches them."""
         self._cluster = cluster
         self._running = False
         self._wake = asyncio.Event()
@@ -89,8 +88,8 @@ class Machine:
         cluster.subscribe(lambda plural, key: self._wake.set())
 
     @property
-    def kernel_keepers(self) -> tuple[Keeper, ...]:
-        """Those of the kernel's facilities."""
+    def kernel_keepers(self) -> tuple[Reconciler, ...]:
+        """The reconcilers of the kernel backends."""
         return (
             self.rules,
             self.routes,
@@ -104,49 +103,49 @@ class Machine:
         )
 
     @property
-    def keepers(self) -> tuple[SwitchKeeper | Keeper, ...]:
-        """All keepers."""
+    def keepers(self) -> tuple[SwitchReconciler | Reconciler, ...]:
+        """All reconcilers, including that of Open vSwitch."""
         return self.switch, *self.kernel_keepers
 
     def _owns(self, table: str, row: ActualRow) -> bool:
         return table in NFTABLES or self._cluster.features.own(table, row)
 
     def survey(self, addresses: Iterable[str]) -> None:
-        """What `host` found: this machine's own addresses; links and routes may have changed too."""
+        """Store the host's addresses, and resync links and routes, which may also have changed."""
         if self.world.put(HOST_ADDRESSES, "", tuple(sorted(addresses))):
             self._wake.set()
         self._surveyed.set()
         self.routes.look()
 
     def tunnels_end(self, chosen: Encapsulation) -> None:
-        """What `host` has chosen."""
+        """Store the tunnel interface, address and MTU that `host` has chosen."""
         self.world.put(Encapsulation.__name__, "", chosen)
         self._wake.set()
 
     def wake(self) -> None:
-        """Something in the World changed."""
+        """Schedule an evaluation after a change of the World."""
         self._wake.set()
 
     async def run(self) -> None:
-        """Keep Open vSwitch and the kernel until cancelled."""
+        """Reconcile Open vSwitch and the kernel until cancelled."""
         await self._switch.synced()
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self.switch.run(), name="keeper Open_vSwitch")
-            tasks.create_task(self._keep_kernel(), name="kernel")
+            tasks.create_task(self.switch.run(), name="reconciler Open_vSwitch")
+            tasks.create_task(self._reconcile_kernel(), name="kernel")
             while True:
                 await self._wake.wait()
                 await self._settle()
 
-    async def _keep_kernel(self) -> None:
-        """Begins when everything is known that units read: what they do not want yet would be removed."""
+    async def _reconcile_kernel(self) -> None:
+        """Run the kernel reconcilers once all inputs are known. Before that, they would delete rows still needed."""
         await self._cluster.listed.wait()
         await self._surveyed.wait()
         self._running = True
         await self._settle()
-        self.switch.touch([("Mirror", key) for key in self.switch.replica.keys("Mirror")])  # wanted in an earlier life
+        self.switch.touch([("Mirror", key) for key in self.switch.replica.keys("Mirror")])  # from before a restart
         with (
             socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
-            host_kernel.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),
+            snapshot.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),
         ):
             monitor.bind((0, _NFTABLES_GROUP))
             monitor.setblocking(False)
@@ -154,15 +153,15 @@ class Machine:
             loop.add_reader(monitor.fileno(), self._on_notification, monitor)
             try:
                 async with asyncio.TaskGroup() as tasks:
-                    for keeper in self.kernel_keepers:
-                        tasks.create_task(keeper.run(), name=f"keeper {min(keeper.tables)}")
+                    for reconciler in self.kernel_keepers:
+                        tasks.create_task(reconciler.run(), name=f"reconciler {min(reconciler.tables)}")
                     tasks.create_task(self._poll(), name="poll")
                     tasks.create_task(again(self._senders_changed, self.senders.look), name="senders")
             finally:
                 loop.remove_reader(monitor.fileno())
 
     async def _poll(self) -> None:
-        """Look at the facilities that send no notifications, where they are in use."""
+        """Poll the backends that send no notifications, if they are in use."""
         while True:
             await asyncio.sleep(_POLL_SECONDS)
             if self.macs.rows.rows:
@@ -171,20 +170,20 @@ class Machine:
                 self.firewall.look()
 
     async def _rules_written(self) -> None:
-        """At once when nobody writes them, as in `plan`."""
+        """Wait until the nftables rules are written. Return at once if no reconciler runs, as in `plan`."""
         if self._running:
             await self.rules.settled.wait()
 
     async def compare(self) -> list[Change]:
-        """What would be written now (`plan`)."""
-        return [change for keeper in self.keepers for change in await keeper.compare()]
+        """Return the pending changes without applying them."""
+        return [change for reconciler in self.keepers for change in await reconciler.compare()]
 
     def ask(self, question: Callable[..., V], *arguments: Any) -> V:
-        """The answer of a question that units ask too."""
+        """Evaluate a memoised query outside a unit."""
         return self.engine.ask(Query(question, arguments))  # type: ignore[no-any-return]
 
     async def report(self) -> dict[str, Any]:
-        """Every row that is wanted or differs, for `plan`, `explain` and `doctor` (`operations/plans/node.py`)."""
+        """Describe every desired or differing row, for `plan`, `explain` and `doctor` (`operations/plans/node.py`)."""
         changes: dict[RowKey, list[Change]] = {}
         for change in await self.compare():
             changes.setdefault((change.table, change.key), []).append(change)
@@ -193,8 +192,11 @@ class Machine:
         return {"node": self.node_name, "rows": msgspec.to_builtins(rows)}
 
     def _reported(self, at: RowKey, changes: Iterable[Change]) -> dict[str, Any]:
-        desired, keeper = self.engine.desired, next(keeper for keeper in self.keepers if at[0] in keeper.tables)
-        wanted, actual, units = desired.row(*at), keeper.find(*at), desired.units_of_row(*at)
+        desired, reconciler = (
+            self.engine.desired,
+            next(reconciler for reconciler in self.keepers if at[0] in reconciler.tables),
+        )
+        wanted, actual, units = desired.row(*at), reconciler.find(*at), desired.units_of_row(*at)
         members = {column: sorted(values, key=str) for column, values in desired.members(*at).items()}
         kinds = {kind.resource.kind for kind in self._cluster.features.kinds}
         read = {cell for unit in units for cell in self.engine.causes(unit) if cell.space in kinds}
@@ -206,7 +208,7 @@ class Machine:
             "wanted_by": [f"{unit.unit} {unit.key}".strip() for unit in units],
             "because": sorted(f"{cell.space} {cell.key}" for cell in read if self.world.get(cell.space, cell.key)),
             "changes": [type(change).__name__.lower() for change in changes],
-            "refused": keeper.problems.get(at, ""),
+            "refused": reconciler.problems.get(at, ""),
         }
 
     async def _settle(self) -> None:
@@ -218,11 +220,11 @@ class Machine:
                 end = time.monotonic() + _SLICE
         touched = self.engine.desired.take_touched()
         self.links.update(str(key) for table, key in touched.rows if table == LINK)
-        for keeper in self.keepers:
-            rows = {key: members for key, members in touched.rows.items() if key[0] in keeper.tables}
+        for reconciler in self.keepers:
+            rows = {key: members for key, members in touched.rows.items() if key[0] in reconciler.tables}
             if rows:
-                keeper.touch(rows)
-                if keeper is self.senders:
+                reconciler.touch(rows)
+                if reconciler is self.senders:
                     self._senders_changed.set()
         self.switch.look()
 
@@ -243,7 +245,7 @@ class Machine:
 
 
 def changed_by_others(data: bytes, name: bytes, own: Collection[int]) -> bool:
-    """Whether notifications of nftables are about a table or chain and of somebody else's doing."""
+    """Return whether nftables notifications show that another process changed the named table or chain."""
     offset = 0
     while offset + _HEADER.size <= len(data):
         length, _, _, _, process = _HEADER.unpack_from(data, offset)

@@ -1,6 +1,6 @@
-"""Metrics of what each subnet exchanges with the outside through this node.
+"""Publishes the traffic between each subnet and the outside through this node.
 
-nftables counts: the elements of the sets `leaving` and `arriving` have counters, read when a page is asked for.
+The elements of the nftables sets `leaving` and `arriving` have counters, which are read on each scrape.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _FAMILIES: Final = {
 
 
 async def publish(machine: Machine, metrics: Metrics) -> None:
-    """Read the counters and put them on the page."""
+    """Read the counters and publish them as metrics."""
     names = [f"{way}{ending}" for way in _DIRECTIONS for ending, _ in FAMILIES]
     subnets: Mapping[str, Range] = {found.cidr: found for found in machine.ask(ranges)}
     samples = [

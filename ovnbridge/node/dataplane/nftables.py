@@ -1,8 +1,7 @@
-"""Our nftables table: reads it, and writes changes as one atomic transaction, both through the `nft` program.
+"""Reads ovnbridge's nftables table and writes changes in one atomic transaction, using the `nft` program.
 
-Fed by `keeper` with the differ's changes of `NftSet`, `NftMap` and `NftChain` rows. What nft prints is not letter for
-letter what was written, so each rule, and each set's definition, carries a digest of its text in its comment; by that
-it is known again, also after a restart of the agent. A rule that somebody else added has none.
+nft does not print a rule exactly as it was written. Each rule and set definition therefore has a digest of its text in
+its comment, which identifies it even after a restart of the agent. A rule that another program added has no digest.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET, NFTABLES
 from ovnbridge.node.dataplane.tables import Rows
 
 TABLE: Final = "ovnbridge"
-"""Name of our table, of family inet."""
+"""The name of ovnbridge's table in the `inet` family."""
 
 _KIND: Final = {NFT_SET: "set", NFT_MAP: "map", NFT_CHAIN: "chain"}
 _COMMENT: Final = re.compile(r'\s+comment "([^"]*)"$')
@@ -31,23 +30,23 @@ _WORD: Final = re.compile(r"[A-Za-z][\w.-]*")
 
 
 class NftError(Exception):
-    """nft refused a transaction; the message is nft's."""
+    """nft rejected a transaction. The message is nft's error output."""
 
 
 class Nftables:
-    """See the module's docstring; a `Facility`."""
+    """The backend for `NftSet`, `NftMap` and `NftChain` rows."""
 
     tables: Final = NFTABLES
 
     def __init__(self, *, program: str = "nft") -> None:
         self._program = program
         self.own: dict[int, None] = {}
-        """Process ids of our last transactions, by which the kernel names them in its notifications."""
+        """The PIDs of the latest nft calls, which identify this agent's changes in kernel notifications."""
         self.transactions = 0
-        """Counts what was written."""
+        """The number of transactions submitted."""
 
     async def read(self, desired: DesiredStore) -> Rows:
-        """All rows of our table. Raises NftError, OSError."""
+        """Read all rows of the table. Raises NftError, OSError."""
         code, output, error = await self._run(["-j", "list", "table", "inet", TABLE])
         if code:
             if "No such file" in error:
@@ -56,13 +55,13 @@ class Nftables:
         return rows_of(msgspec.json.decode(output)["nftables"], texts_of(desired))
 
     async def elements(self, name: str) -> list[Any]:
-        """Elements of a set as nft's JSON has them, counters included. Raises OSError."""
+        """Return the elements of a set in nft's JSON format, including counters. Raises OSError."""
         _, output, _ = await self._run(["-j", "list", "set", "inet", TABLE, name])
         listed = msgspec.json.decode(output)["nftables"] if output else ()
         return [element for entry in listed if "set" in entry for element in entry["set"].get("elem", ())]
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Make the changes, all or none; if that is refused, each row by itself. Returns what was refused, and why."""
+        """Apply the changes atomically, bisecting them if nft rejects the batch. Return the error of each bad row."""
         try:
             await self._commit(script(changes, desired))
         except NftError as error:
@@ -70,20 +69,20 @@ class Nftables:
             if len(rows) == 1:
                 return {rows[0]: str(error)}
             await self._make_containers(changes)
-            refused: dict[RowKey, str] = {}
+            failed: dict[RowKey, str] = {}
             for part in (rows[: len(rows) // 2], rows[len(rows) // 2 :]):
-                refused |= await self.write([c for c in changes if (c.table, c.key) in part], desired)
-            return refused
+                failed |= await self.write([c for c in changes if (c.table, c.key) in part], desired)
+            return failed
         return {}
 
     async def _make_containers(self, changes: Sequence[Change]) -> None:
-        """Chains lead to maps and maps to chains: they must be there before what is in them can be tried by itself."""
+        """Create the new chains, sets and maps empty. They refer to each other, so bisection needs them to exist."""
         lines = [_container(c.table, f"inet {TABLE} {c.key}", c.columns) for c in changes if isinstance(c, Insert)]
         for text in dict.fromkeys(("\n".join(lines), *lines)):
             try:
                 await self._commit(f"add table inet {TABLE}\n{text}")
             except NftError:
-                continue  # what is bad is refused again, and reported, with its row
+                continue  # the invalid row fails again later and is reported then
             if text not in lines:
                 return
 
@@ -112,14 +111,14 @@ class Nftables:
 
 
 def script(changes: Sequence[Change], desired: DesiredStore) -> str:
-    """What nft is to do, in an order that is valid at each line."""
+    """Return the nft script for the changes, ordered so that each line is valid."""
     if any(_redefines(change) for change in changes):
         return "\n".join([f"add table inet {TABLE}", f"delete table inet {TABLE}", *_lines(_everything(desired))])
     return "\n".join(_lines(changes))
 
 
 def _redefines(change: Change) -> bool:
-    """Whether something must be made anew that others refer to: then the whole table is, in the same transaction."""
+    """Return whether a change needs an object to be recreated. The whole table is then replaced atomically."""
     return isinstance(change, Update) and bool({"definition", "hook"} & change.columns.keys())
 
 
@@ -138,9 +137,9 @@ def _everything(desired: DesiredStore) -> Iterator[Change]:
 
 
 def _lines(changes: Iterable[Change]) -> Iterator[str]:
-    """Containers first, then elements that go, rules, elements that come; then containers that go.
+    """Yield the commands in this order: create objects, delete elements, write rules, add elements, delete objects.
 
-    A map goes before the chains that it leads to, and both when no rule speaks of them any more.
+    A map is deleted before the chains that it jumps to, and both after the rules that refer to them.
     """
     steps: list[list[str]] = [[f"add table inet {TABLE}"], [], [], [], [], [], []]
     for change in changes:
@@ -187,12 +186,12 @@ def _elements(name: str, elements: Iterable[Any]) -> str:
 
 
 def digest(text: str) -> str:
-    """What stands for a text in a comment."""
+    """Return the digest that identifies a text in a comment."""
     return hashlib.blake2b(text.encode(), digest_size=5).hexdigest()
 
 
 def signed(rule: str) -> str:
-    """A rule with its digest at the end of its comment."""
+    """Return the rule with its digest appended to its comment."""
     found = _COMMENT.search(rule)
     words = f"{found[1]} " if found else ""
     return f'{_COMMENT.sub("", rule)} comment "{words}#{digest(rule)}"'
@@ -202,7 +201,7 @@ def signed(rule: str) -> str:
 
 
 def texts_of(desired: DesiredStore) -> dict[str, str]:
-    """All texts that are wanted, by digest."""
+    """Return all desired rules and definitions by digest."""
     found: dict[str, str] = {}
     for table, key in desired.row_keys():
         row: Row | None = desired.row(table, key) if table in NFTABLES else None
@@ -213,7 +212,7 @@ def texts_of(desired: DesiredStore) -> dict[str, str]:
 
 
 def rows_of(listing: Iterable[Mapping[str, Any]], texts: Mapping[str, str]) -> Rows:
-    """Rows from nft's JSON; a rule or definition that nobody wants is described by its digest or as unknown."""
+    """Convert nft's JSON to rows. An undesired rule or definition appears as its digest, or as "unknown"."""
     rows: Rows = {}
     rules: dict[str, list[str]] = {}
 
@@ -239,7 +238,7 @@ def rows_of(listing: Iterable[Mapping[str, Any]], texts: Mapping[str, str]) -> R
 
 
 def element_of(value: Any) -> str:
-    """An element or its data as text, the way `node/compile/rows.py` writes it."""
+    """Format an element or its data as `node/compile/rows.py` does."""
     if not isinstance(value, dict):
         return str(value)
     ((kind, inner),) = value.items()

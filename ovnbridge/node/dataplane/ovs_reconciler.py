@@ -1,7 +1,7 @@
-"""Keeps rows of the local Open vSwitch as the node's units want them, with the replica, differ and committer of NB.
+"""Reconciles the local Open vSwitch database, using the same replica, differ and committer as for OVN NB.
 
-Fed by `machine` with keys of rows that may differ, and by the replica when somebody else changes a row. Rows that
-nobody has wanted are left alone: bridges and ports of an administrator.
+`machine` reports rows whose desired state changed, and the replica reports rows that another client changed. Rows that
+were never desired, such as an administrator's bridges and ports, are left unchanged.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from ovnbridge.ovsdb.replica import Replica, monitored_columns
 from ovnbridge.ovsdb.tables import Changes
 
 COLUMNS: Final = monitored_columns(OPEN_VSWITCH)
-"""What is replicated of the Open_vSwitch database."""
+"""The monitored columns of the Open_vSwitch database."""
 _SOONER: Final = 0.9
-"""Part of the committer's delay after which both of a pair are tried, before it tries one of them."""
+"""The fraction of the committer's retry delay after which a Port and its Interface are retried together."""
 _PAIRED: Final = {"Port": "Interface", "Interface": "Port"}
-"""Neither can be without the other of the same name."""
+"""A Port and the Interface of the same name can only be written together."""
 
 
-class SwitchKeeper:
-    """See the module's docstring. `changed` is called when units may see something new."""
+class SwitchReconciler:
+    """Reconciles the Open_vSwitch database. Calls `changed` when the units' inputs may have changed."""
 
     tables: Final = frozenset(OPEN_VSWITCH)
 
@@ -41,41 +41,41 @@ class SwitchKeeper:
         self._desired = desired
         self._world_changed = changed
         self._altered: set[RowKey] = set()
-        self._facts = RowFacts(world, features.facts, self.replica.key_of)
+        self._observed = RowFacts(world, features.facts, self.replica.key_of)
         self._differ = Differ(desired=desired, actual=self.replica, facts=OPEN_VSWITCH, owns=owns)
-        # One transaction at a time, with all that has come meanwhile: vswitchd works as long for one port as for many.
+        # One transaction at a time, which batches changes: ovs-vswitchd takes as long for one port as for many.
         self.committer = Committer(
-            database, self.replica, self._differ.diff, facts=OPEN_VSWITCH, window=1, on_error=self._refused
+            database, self.replica, self._differ.diff, facts=OPEN_VSWITCH, window=1, on_error=self._on_rejected
         )
         self.replica.subscribe(self._rows_changed)
-        database.subscribe(self._follow)
+        database.subscribe(self._update_observed)
 
     @property
     def problems(self) -> Mapping[RowKey, str]:
-        """Rows that the database refuses, and why."""
+        """The rows that the database rejected, with the reasons."""
         return self.committer.deferred.refused
 
     def touch(self, rows: Iterable[RowKey]) -> None:
-        """These rows may differ from what is desired; all of them are written in one transaction."""
+        """Mark rows as possibly outdated. They are written in one transaction."""
         keys = dict.fromkeys(rows)
         keys.update({(_PAIRED[table], key): None for table, key in keys if table in _PAIRED})
         self.committer.touch(keys, together=True)
 
     async def run(self) -> None:
-        """Keep the rows until cancelled."""
+        """Reconcile until cancelled."""
         await self.committer.run()
 
     async def compare(self) -> list[Change]:
-        """What would be written now."""
+        """Return the pending changes without applying them."""
         keys = [key for key in self._desired.row_keys() if key[0] in self.tables]
         return [change for key in keys for change in self._differ.diff(*key)]
 
     def find(self, table: str, key: Key) -> ActualRow | None:
-        """A row as the database has it."""
+        """Return a row from the replica."""
         return self.replica.find(table, key)
 
     def look(self) -> None:
-        """Compare the wanted rows that have changed in the database; units know of it by now."""
+        """Recheck the desired rows that changed in the database. Call this after the units have seen the changes."""
         altered, self._altered = self._altered, set()
         if mine := [key for key in altered if self._desired.row(*key) is not None]:
             self.touch(mine)
@@ -84,12 +84,16 @@ class SwitchKeeper:
         self._altered |= touched
         self._world_changed()
 
-    def _follow(self, changes: Changes) -> None:
-        if self._facts.follow(changes):
+    def _update_observed(self, changes: Changes) -> None:
+        if self._observed.follow(changes):
             self._world_changed()
 
-    def _refused(self, table: str, key: Key, _reason: str) -> None:
-        """The committer would try a refused row again by itself, where one of a pair can only fail again."""
+    def _on_rejected(self, table: str, key: Key, _reason: str) -> None:
+        """Retry a rejected Port or Interface with its partner, before the committer retries it alone and fails."""
         if table in _PAIRED:
             delay = self.committer.deferred.delay((table, key)) * _SOONER
             asyncio.get_running_loop().call_later(delay, self.touch, [(table, key)])
+
+
+# The former name, kept for compatibility.
+SwitchKeeper = SwitchReconciler

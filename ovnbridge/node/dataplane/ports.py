@@ -1,6 +1,6 @@
-"""Pods' ports on the integration bridge: CNI requests add and remove them here, the node's engine keeps them.
+"""Tracks the pod ports of the integration bridge. CNI requests add and remove them, and the engine writes them.
 
-What is there when the local database is first read counts as added: the requests of an earlier life made it.
+The pod ports that exist when the database is first read are adopted, since they date from before a restart.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.ovn import OPEN_VSWITCH
 from ovnbridge.node.compile.switch import LIMITS, PORTS_OF, PodPort
-from ovnbridge.node.dataplane.ovs_reconciler import SwitchKeeper
+from ovnbridge.node.dataplane.ovs_reconciler import SwitchReconciler
 from ovnbridge.node.names import owners, pod_of
 from ovnbridge.node.ovs import Changes, LocalSwitch
 
@@ -24,11 +24,13 @@ _IDS: Final = frozenset(OPEN_VSWITCH["Interface"].own_entries["external_ids"]) -
 
 
 class PodPorts:
-    """See the module's docstring. `changed` is called when units may see something new."""
+    """The desired pod ports. Calls `changed` after each change of the World."""
 
-    def __init__(self, switch: LocalSwitch, keeper: SwitchKeeper, world: World, changed: Callable[[], None]) -> None:
+    def __init__(
+        self, switch: LocalSwitch, keeper: SwitchReconciler, world: World, changed: Callable[[], None]
+    ) -> None:
         self._switch = switch
-        self._keeper = keeper
+        self._reconciler = keeper
         self._world = world
         self._changed = changed
         self._known = False
@@ -42,38 +44,38 @@ class PodPorts:
             self._world.replace(TABLE, found)
 
     def of(self, pod: Pod) -> dict[str, PodPort]:
-        """Ports of a pod, or of the virtual machine that it runs, by name."""
+        """Return the ports of a pod, or of the virtual machine that it runs, by name."""
         names = [name for owner in owners([pod]) for name in self._world.lookup(PORTS_OF, owner)]
         return {name: port for name in names if (port := self._world.get(TABLE, name))}
 
     async def add(self, name: str, ids: Mapping[str, str]) -> None:
-        """The interface is a port, and no other has its iface-id. Raises SwitchError."""
+        """Add a port, remove its iface-id from any other port, and wait for the commit. Raises SwitchError."""
         for other in list(self._world.keys(TABLE)):
-            theirs = self._world.get(TABLE, other)
-            if other != name and theirs is not None and theirs.ids.get("iface-id") == ids["iface-id"]:
-                self._world.put(TABLE, other, PodPort({k: v for k, v in theirs.ids.items() if k != "iface-id"}))
+            existing = self._world.get(TABLE, other)
+            if other != name and existing is not None and existing.ids.get("iface-id") == ids["iface-id"]:
+                self._world.put(TABLE, other, PodPort({k: v for k, v in existing.ids.items() if k != "iface-id"}))
         self._world.put(TABLE, name, PodPort(ids))
         self._changed()
         await self._switch.expect(lambda: self._has(name, ids), f"port {name}")
 
     async def remove(self, name: str) -> None:
-        """The port is gone, and with it what Kube-OVN made for its pod's limits. Raises SwitchError."""
+        """Remove a port and Kube-OVN's QoS rows for its pod, and wait for the commit. Raises SwitchError."""
         row = self._switch.interface(name)
         owner = pod_of(row["external_ids"]) if row else ""
         self._world.put(TABLE, name, None)
-        self._keeper.touch([("Port", name), *self._old_limits(owner)])
+        self._reconciler.touch([("Port", name), *self._old_limits(owner)])
         self._changed()
         await self._switch.expect(lambda: self._switch.interface(name) is None, f"port {name}")
 
     def limit(self, name: str, settings: str) -> None:
-        """These limits are in force, and what Kube-OVN made for others goes."""
+        """Record the limits in force on a port, and remove Kube-OVN's QoS rows for its pod."""
         if port := self._world.get(TABLE, name):
             self._world.put(TABLE, name, msgspec.structs.replace(port, limits=settings))
-            self._keeper.touch(self._old_limits(pod_of(port.ids)))
+            self._reconciler.touch(self._old_limits(pod_of(port.ids)))
             self._changed()
 
     def _old_limits(self, owner: str) -> list[RowKey]:
-        return [(t, k) for t in ("QoS", "Queue") for k in self._keeper.replica.keys(t) if owner and k[0] == owner]
+        return [(t, k) for t in ("QoS", "Queue") for k in self._reconciler.replica.keys(t) if owner and k[0] == owner]
 
     def _has(self, name: str, ids: Mapping[str, str]) -> bool:
         row = self._switch.interface(name)

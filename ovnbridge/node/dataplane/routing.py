@@ -1,8 +1,7 @@
-"""Links, routes and ip rules: reads those that may be ours, and writes changes through netlink.
+"""Reads and writes links, routes and ip rules through netlink.
 
-Fed by `keeper` with the differ's changes, links first. In the main table only routes over `ovn0` are
-rows; in other tables, all routes. They are read anew before each comparison: there are few, and an administrator's own
-route to the same place counts as present.
+In the main table, only routes through `ovn0` are rows; in other tables, all routes are. They are few, so they are read
+again for each comparison. An administrator's route to the same destination satisfies a desired route.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _MISSING: Final = frozenset({errno.ESRCH, errno.ENOENT, errno.ENODEV})
 
 
 class Routing:
-    """See the module's docstring; a `Facility`."""
+    """The backend for `Link`, `Route` and `Rule` rows."""
 
     tables: Final = frozenset({LINK, ROUTE, RULE})
 
@@ -41,11 +40,11 @@ class Routing:
         self._kernel = kernel
 
     async def read(self, desired: DesiredStore) -> Rows:
-        """All rows. Raises OSError."""
+        """Read all rows. Raises OSError."""
         return await self._kernel.run(_read, wanted_rows(desired, ROUTE), wanted_rows(desired, LINK))
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Make the changes one after the other. Returns what was refused, and why."""
+        """Apply the changes one by one. Return the error of each row that failed."""
         return await self._kernel.run(_write, changes, desired)
 
 
@@ -85,7 +84,7 @@ def _prefix(message: Any, attribute: str, length: str) -> str:
 
 
 def _route(message: Any, table: int) -> dict[str, Any]:
-    """IPv6 routes come back with the kernel's default metric."""
+    """Convert a route message to columns. The kernel's default IPv6 metric is reported as 0."""
     metric = message.get_attr("RTA_PRIORITY") or 0
     return {
         "table": table,
@@ -98,7 +97,7 @@ def _route(message: Any, table: int) -> dict[str, Any]:
 
 
 def _write(changes: Sequence[Change], desired: DesiredStore) -> dict[RowKey, str]:
-    refused: dict[RowKey, str] = {}
+    failed: dict[RowKey, str] = {}
     with Netlink() as sock:
         index = {name: number for number, name in socket.if_nameindex()}.get(NODE_INTERFACE, 0)
         for change in changes:
@@ -109,17 +108,17 @@ def _write(changes: Sequence[Change], desired: DesiredStore) -> dict[RowKey, str
                     if row is not None and isinstance(change, Update):
                         links.write(sock, change, row.columns)
                 except OSError as error:
-                    refused[at] = str(error)
+                    failed[at] = str(error)
                 continue
             codes = sock.attempt(list(_requests(change, dict(row.columns) if row else {}, index)))
             code = codes[-1] if codes else errno.ENODEV
             if code and not (isinstance(change, Delete) and code in _MISSING):
-                refused[at] = os.strerror(code)
-    return refused
+                failed[at] = os.strerror(code)
+    return failed
 
 
 def _requests(change: Change, columns: Mapping[str, Any], link: int) -> Iterable[Any]:
-    """Requests of which the last one must succeed; none while `ovn0` does not exist."""
+    """Yield the netlink requests for a change; only the last must succeed. Main-table routes need `ovn0` to exist."""
     assert isinstance(change.key, tuple)
     if change.table == RULE:
         priority, source, table = int(change.key[0]), str(change.key[1]), int(change.key[2])

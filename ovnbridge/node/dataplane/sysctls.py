@@ -1,4 +1,4 @@
-"""Network settings of the kernel as rows. Fed by `keeper` with changes of `Sysctl` rows, whose key is sysctl's name."""
+"""Reads and writes network sysctls. The key of a `Sysctl` row is the sysctl's dotted name."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from ovnbridge.node.linux import netlink
 from ovnbridge.node.names import NODE_INTERFACE
 
 NOTIFICATIONS: Final = 1 << 23 | 1 << 24
-"""The kernel's groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF."""
+"""The netlink groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF."""
 _ALL_LINKS: Final = -1
 
 
 class Sysctls:
-    """See the module's docstring; a `Facility`."""
+    """The backend for `Sysctl` rows."""
 
     tables: Final = frozenset({SYSCTL})
 
     async def read(self, desired: DesiredStore) -> Rows:
-        """The wanted settings that this kernel has. Raises OSError."""
+        """Read the desired sysctls that exist in this kernel. Raises OSError."""
         rows: Rows = {}
         for name in wanted_rows(desired, SYSCTL):
             with suppress(FileNotFoundError):
@@ -35,25 +35,25 @@ class Sysctls:
         return rows
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Set them. Returns what was refused, and why."""
-        refused = {}
+        """Write the sysctls. Return the error of each row that failed."""
+        failed = {}
         for change in changes:
             if row := desired.row(SYSCTL, change.key):
                 try:
                     _path(change.key).write_text(str(row.columns["value"]))
                 except OSError as error:
-                    refused[SYSCTL, change.key] = str(error)
-        return refused
+                    failed[SYSCTL, change.key] = str(error)
+        return failed
 
 
 def of_all_links(data: bytes) -> bool:
-    """Whether notifications are about the whole node, not about one link. Their first attribute is the link's index."""
+    """Return whether a netconf notification concerns `all` links. Its first attribute is the ifindex."""
     return any(netlink.index_in(payload, 8) == _ALL_LINKS for _, _, _, payload in netlink.split(data))
 
 
 def of_node(data: bytes) -> bool:
-    """Whether notifications are about the whole node or about `ovn0`."""
-    with suppress(OSError):  # there is no such link yet
+    """Return whether a netconf notification concerns `all` links or `ovn0`."""
+    with suppress(OSError):  # ovn0 does not exist yet
         index = socket.if_nametoindex(NODE_INTERFACE)
         if any(netlink.index_in(payload, 8) == index for _, _, _, payload in netlink.split(data)):
             return True

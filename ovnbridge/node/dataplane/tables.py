@@ -1,7 +1,4 @@
-"""Rows of the kernel as the differ sees them: what was read last, kept up to date with our own writes.
-
-Filled by a facility (`nftables`, `routing`), compared by `engine/diff.py`.
-"""
+"""Caches kernel rows for the differ (`engine/diff.py`): the result of the last read, plus the agent's later writes."""
 
 from __future__ import annotations
 
@@ -14,18 +11,18 @@ from ovnbridge.model.kernel import KERNEL, NFT_MAP, NFT_SET
 from ovnbridge.model.ovn import Key, Ref
 
 Rows: TypeAlias = dict[RowKey, dict[str, Any]]
-"""Columns by table and natural key. Sets and maps are replaced, never changed in place."""
+"""Columns by table and natural key. Set and map values are replaced, never mutated."""
 
 _EMPTY: Mapping[str, dict[str, Any]] = {NFT_SET: {"elements": frozenset()}, NFT_MAP: {"elements": {}}}
 
 
 def wanted_rows(desired: DesiredStore, table: str) -> dict[Key, Mapping[str, Any]]:
-    """Columns of a table's desired rows, by key."""
+    """Return the columns of a table's desired rows, by key."""
     return {key: row.columns for name, key in desired.row_keys() if name == table and (row := desired.row(name, key))}
 
 
 class KernelTables:
-    """See the module's docstring; an `Actual`."""
+    """The cached rows of one backend. Implements the differ's `Actual` protocol."""
 
     def __init__(self) -> None:
         self.rows: Rows = {}
@@ -34,28 +31,28 @@ class KernelTables:
         return iter(self.rows)
 
     def find(self, table: str, key: Key) -> ActualRow | None:
-        """One row."""
+        """Return a row, or None."""
         columns = self.rows.get((table, key))
         return None if columns is None else ActualRow("", columns)
 
     def extra(self, table: str, key: Key) -> Iterable[ActualRow]:
-        """None: the kernel has each thing once."""
+        """Return no rows, because the kernel has no duplicates."""
         return ()
 
     def uuid_of(self, ref: Ref) -> str:
-        """Rows of the kernel have no uuid."""
+        """Return "", because kernel rows have no UUID."""
         return ""
 
     def has_column(self, table: str, column: str) -> bool:
-        """Whether the table has the column."""
+        """Return whether the table has the column."""
         return column in KERNEL[table].columns
 
     def known_columns(self, table: str) -> Set[str]:
-        """The table's columns."""
+        """Return the table's columns."""
         return frozenset(KERNEL[table].columns)
 
     def follow(self, change: Change) -> None:
-        """A change was written."""
+        """Apply a successfully written change to the cache."""
         at = change.table, change.key
         if isinstance(change, Insert):
             self.rows[at] = {**_EMPTY.get(change.table, {}), **change.columns}

@@ -1,1 +1,1 @@
-"""Encrypted tunnels: strongSwan and the node's keys."""
+"""IPsec for the tunnels between nodes: the strongSwan configuration and the node's keys."""

@@ -1,8 +1,8 @@
-"""This node's IPsec key and certificate, and the CAs that it trusts.
+"""Manages this node's IPsec key and certificate, and the CAs that it trusts.
 
-The certificate is asked for when there is none, after half of its life, and when the authority has changed. A change
-costs no connection: a node trusts both authorities for some minutes before it asks the new one for a certificate, so
-that all others do too. The files lie where strongSwan's `swanctl` looks for them.
+A certificate is requested if there is none, after half of its validity, and when the CA changes. A CA change drops no
+connection: a node trusts both CAs for some minutes before it switches, so all other nodes trust the new CA by then. The
+files are in the directories that `swanctl` reads.
 """
 
 from __future__ import annotations
@@ -21,35 +21,35 @@ from ovnbridge.ovn.tools import ToolError, run
 
 SIGNER: Final = "kubeovn.io/signer"
 AUTHORITY: Final = "ovn-ipsec-ca"
-"""Name of the Secret with the authority, and of the ConfigMap that says whom to trust."""
+"""The name of the Secret with the CA, and of the ConfigMap with the trust bundle."""
 KEYS: Final = Path("/etc/ovs_ipsec_keys")
-"""The usual directory: the host's, shared with strongSwan's pod."""
+"""The default directory, a host path that is shared with strongSwan's pod."""
 CERTIFICATE: Final = "tunnels.pem"
-"""Name of the certificate's file."""
-_ALL_KNOW_SECONDS: Final = 300.0
-"""After which every node has heard of a new authority; each asks for news every minute."""
+"""The file name of the certificate and of its key."""
+_PROPAGATION_SECONDS: Final = 300.0
+"""The time after which every node is assumed to trust a new CA. Each node polls once a minute."""
 
 
 class TunnelKeys:
-    """The files of one node. Nothing here waits: each call goes one step further."""
+    """The key files of one node. No method waits for the signer; callers retry."""
 
     def __init__(self, directory: Path, node: str, seconds: int, now: Callable[[], float] = time.time) -> None:
-        """`seconds`: how long certificates are to be valid."""
+        """`seconds` is the validity to request for a certificate."""
         self._certificate = directory / "x509" / CERTIFICATE
         self._key = directory / "private" / CERTIFICATE
-        self._authorities = directory / "x509ca"
+        self._ca_directory = directory / "x509ca"
         self._signer = Signer(SIGNER, f"ovn-ipsec-{node}-", "ipsec tunnel", seconds=seconds)
         self._now = now
 
     def look(self, chassis: str) -> str:
-        """Have a certificate that others believe; returns why it is not renewed, when it should be.
+        """Ensure that the node has a trusted certificate. Return why a due renewal failed, or "".
 
-        Raises ToolError as long as there is none.
+        Raises ToolError while there is no valid certificate.
         """
         try:
             trusted = self._trust()
         except ToolError as error:
-            if self._issuer(chassis, self._authorities.glob("*")) is None:
+            if self._issuer(chassis, self._ca_directory.glob("*")) is None:
                 raise
             return str(error)
         issuer = self._issuer(chassis, trusted)
@@ -67,31 +67,31 @@ class TunnelKeys:
         return ""
 
     def forget(self) -> bool:
-        """Remove everything; whether there was anything."""
-        files = [self._key, self._certificate, *self._authorities.glob("*")]
-        there = [file for file in files if file.exists()]
-        for file in there:
+        """Remove all files, and return whether any existed."""
+        files = [self._key, self._certificate, *self._ca_directory.glob("*")]
+        existing = [file for file in files if file.exists()]
+        for file in existing:
             file.unlink()
-        return bool(there)
+        return bool(existing)
 
     def _trust(self) -> list[Path]:
-        """The files of the authorities that nodes trust, the present one first. Raises ToolError."""
+        """Write the trusted CAs to files and return their paths, the current CA first. Raises ToolError."""
         namespace = os.environ.get("POD_NAMESPACE", "kube-system")
-        told = get(f"/api/v1/namespaces/{namespace}/configmaps/{AUTHORITY}?resourceVersion=0")
+        config_map = get(f"/api/v1/namespaces/{namespace}/configmaps/{AUTHORITY}?resourceVersion=0")
         trusted = []
-        for text in each(told["data"]["cacert"]):
-            file = self._authorities / f"{sha256(text.encode()).hexdigest()[:16]}.pem"
+        for text in each(config_map["data"]["cacert"]):
+            file = self._ca_directory / f"{sha256(text.encode()).hexdigest()[:16]}.pem"
             if not file.exists():
                 _write(file, text)
             trusted.append(file)
         if not trusted:
-            raise ToolError(f"ConfigMap {AUTHORITY} names no authority")
-        for file in set(self._authorities.glob("*")).difference(trusted):
+            raise ToolError(f"ConfigMap {AUTHORITY} contains no CA certificate")
+        for file in set(self._ca_directory.glob("*")).difference(trusted):
             file.unlink()
         return trusted
 
     def _issuer(self, chassis: str, trusted: Iterable[Path]) -> Path | None:
-        """Who has signed the present certificate; None when there is none that others believe."""
+        """Return the trusted CA that signed the certificate, or None if it is missing or not valid for this chassis."""
         try:
             if run("openssl", "x509", "-in", self._certificate, "-noout", "-subject", "-nameopt", "RFC2253") != (
                 f"subject=CN={chassis}"
@@ -99,25 +99,25 @@ class TunnelKeys:
                 return None
         except ToolError:
             return None
-        for authority in trusted:
+        for ca in trusted:
             try:
-                run("openssl", "verify", "-CAfile", authority, self._certificate)
-            except ToolError:  # somebody else's, or no longer valid
+                run("openssl", "verify", "-CAfile", ca, self._certificate)
+            except ToolError:  # signed by another CA, or expired
                 continue
-            return authority
+            return ca
         return None
 
     def _outdated(self, issuer: Path, present: Path) -> bool:
-        """Whether it is time for another one."""
-        if issuer != present and self._now() - present.stat().st_mtime > _ALL_KNOW_SECONDS:
+        """Return whether the certificate is due for renewal."""
+        if issuer != present and self._now() - present.stat().st_mtime > _PROPAGATION_SECONDS:
             return True
-        said = run("openssl", "x509", "-in", self._certificate, "-noout", "-dates")
-        begin, end = (ssl.cert_time_to_seconds(line.partition("=")[2]) for line in said.splitlines())
+        dates = run("openssl", "x509", "-in", self._certificate, "-noout", "-dates")
+        begin, end = (ssl.cert_time_to_seconds(line.partition("=")[2]) for line in dates.splitlines())
         return self._now() > (begin + end) / 2
 
 
 def _write(file: Path, text: str) -> None:
-    """`swanctl` takes every file of these directories, so what is not complete must be elsewhere."""
+    """Write a file atomically. The temporary file is in the parent directory, because `swanctl` loads every file."""
     file.parent.mkdir(parents=True, exist_ok=True)
     new = file.parent.with_name(f".{file.name}")
     new.write_text(text)

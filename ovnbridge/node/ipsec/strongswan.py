@@ -1,10 +1,9 @@
-"""Encrypts what this node sends to others through tunnels.
+"""Configures strongSwan to encrypt this node's tunnels.
 
-ovn-controller names the other end in a tunnel's row when NB says that tunnels are encrypted. For each of them
-strongSwan, which runs in a pod of its own, is told of a connection, and of the keys (`tunnel_keys.py`). Unlike
-`ovs-monitor-ipsec`, which ends all connections whenever one tunnel comes or goes, this leaves those alone that stay.
-
-Where nothing is to be encrypted, or not any more, what is left of it goes.
+If IPsec is enabled in NB, ovn-controller writes the peer's chassis name into each tunnel interface. This module loads
+one connection for each tunnel, and the keys (`keys.py`), into strongSwan, which runs in its own pod. Unlike
+`ovs-monitor-ipsec`, it keeps existing connections when a tunnel is added or removed. If IPsec is disabled, it removes
+any remaining keys and kernel state.
 """
 
 from __future__ import annotations
@@ -25,18 +24,18 @@ from ovnbridge.node.ovs import Changes, LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
 from ovnbridge.ovn.tools import ToolError, run
+from ovnbridge.retry import Backoff, wait_for_event
 
 log = logger(__name__)
 
 _KEYS_SECONDS: Final = 60.0
-_RETRY_SECONDS: Final = (1.0, 30.0)
-_PATIENCE: Final = 20.0
-"""Seconds after which Kubernetes is told of a problem."""
+_REPORT_AFTER_SECONDS: Final = 20.0
+"""The seconds after which a persistent problem is reported as a Node event."""
 _PORTS: Final = {"geneve": "udp/6081", "vxlan": "udp/4789", "stt": "tcp/7471"}
 _SELECTORS: Final = tuple(
     f"proto {port.replace('/', f' {side} ')}" for port in _PORTS.values() for side in ("sport", "dport")
 )
-"""How `ip xfrm` writes the traffic selectors of tunnels."""
+"""The traffic selectors of tunnels, as `ip xfrm` prints them."""
 _STATE: Final = ("src", "127.0.0.1", "dst", "127.0.0.1", "proto", "esp", "spi")
 _CONNECTION: Final = """\
   {name} {{
@@ -73,22 +72,22 @@ _CHILD: Final = "mode = transport\n        esp_proposals = aes256gcm16-ecp256\n 
 
 
 class Tunnel(NamedTuple):
-    """A tunnel that is to be encrypted."""
+    """A tunnel to encrypt."""
 
     peer: str
-    """The other node's chassis."""
+    """The chassis name of the other node."""
     remote: str
     local: str
     kind: str
 
     @property
     def name(self) -> str:
-        """Of the connection, as strongSwan knows it."""
+        """The name of the strongSwan connection."""
         return re.sub(r"[^A-Za-z0-9-]", "-", f"{self.peer}-{self.remote}")
 
 
 def tunnels(interfaces: Iterable[Mapping[str, Any]]) -> Iterator[Tunnel]:
-    """Those among the interfaces of Open vSwitch, as rows."""
+    """Yield the tunnels to encrypt from OVS Interface rows."""
     for row in interfaces:
         options = row["options"]
         if row["type"] in _PORTS and options.get("remote_name"):
@@ -96,7 +95,7 @@ def tunnels(interfaces: Iterable[Mapping[str, Any]]) -> Iterator[Tunnel]:
 
 
 def configuration(chassis: str, wanted: Iterable[Tunnel]) -> str:
-    """What `swanctl` reads."""
+    """Return the content of swanctl.conf."""
     connections = (
         _CONNECTION.format(
             name=tunnel.name,
@@ -132,7 +131,7 @@ def tunnel_states(policies: str, states: str) -> Iterator[str]:
 
 
 class StrongSwan:
-    """The daemon of this node, which reads `directory` when it starts and when it is told to. All this blocks."""
+    """Controls the node's strongSwan daemon, which reads `directory` at start and on reload. All methods block."""
 
     def __init__(self, directory: Path, socket: Path) -> None:
         self._directory = directory
@@ -142,7 +141,7 @@ class StrongSwan:
         self._trusted: frozenset[Path] = frozenset()
 
     def load(self, chassis: str, wanted: Iterable[Tunnel]) -> bool:
-        """Let it work with the present files and these tunnels; whether that was new. Raises ToolError."""
+        """Load the current keys and these tunnels. Return whether anything changed. Raises ToolError."""
         wanted = frozenset(wanted)
         file = self._directory / "swanctl.conf"
         text = configuration(chassis, wanted)
@@ -155,12 +154,12 @@ class StrongSwan:
         if state == self._loaded:
             return False
         trusted = frozenset(self._directory.glob("x509ca/*"))
-        # It would go on trusting an authority that is gone.
-        self._ask("--load-all", "--noprompt", *(["--clear"] if self._trusted - trusted else []))
+        # Without --clear, strongSwan keeps trusting a removed CA.
+        self._swanctl("--load-all", "--noprompt", *(["--clear"] if self._trusted - trusted else []))
         names = frozenset(tunnel.name for tunnel in wanted)
         for name in self._known - names:
-            with contextlib.suppress(ToolError):  # nothing has been sent there
-                self._ask("--terminate", "--ike", name, "--force")
+            with contextlib.suppress(ToolError):  # the connection was never established
+                self._swanctl("--terminate", "--ike", name, "--force")
         self._loaded, self._known, self._trusted = state, names, trusted
         return True
 
@@ -173,15 +172,15 @@ class StrongSwan:
         for selector in _SELECTORS:
             run("ip", "xfrm", "policy", "deleteall", *selector.split())
 
-    def _ask(self, *words: str) -> None:
+    def _swanctl(self, *words: str) -> None:
         try:
             run("env", f"SWANCTL_DIR={self._directory}", "swanctl", *words, "--uri", f"unix://{self._socket}")
-        except ToolError as error:  # what it says before is about plug-ins that it does not need
+        except ToolError as error:  # earlier lines are warnings about unused plug-ins
             raise ToolError(f"strongSwan: {str(error).splitlines()[-1]}") from None
 
 
 def check_kernel() -> None:
-    """Raises ToolError when this kernel cannot encrypt packets."""
+    """Raise ToolError if the kernel does not support ESP with AES-GCM."""
     number = f"0x{secrets.randbits(31) | 1 << 30:x}"
     cipher = ("aead", "rfc4106(gcm(aes))", f"0x{secrets.token_hex(36)}", "128")
     try:
@@ -193,7 +192,7 @@ def check_kernel() -> None:
 
 
 class Encryption:
-    """See the module's docstring."""
+    """Reconciles the node's IPsec keys and connections with its tunnels."""
 
     def __init__(
         self,
@@ -213,19 +212,20 @@ class Encryption:
         self._wanted = wanted
         self._dirty = asyncio.Event()
         self._since = 0.0
-        self._told = False
+        self._reported = False
         self.problem = "this node has no certificate for encrypted tunnels yet" if wanted else ""
-        """Why this node cannot encrypt what it is to encrypt, empty when it can."""
+        """Why the node cannot encrypt its tunnels, or ""."""
 
     async def run(self) -> None:
-        """Keep the connections until cancelled."""
+        """Reconcile until cancelled. If IPsec is disabled, clean up and return."""
         await self._switch.synced()
         if not self._wanted:
-            await self._forget()
+            await self._clean_up()
             return
         self._switch.subscribe(self._on_rows)
         self._since = time.monotonic()
-        renewed, able, delay = -_KEYS_SECONDS, False, _RETRY_SECONDS[0]
+        renewed, annotated = -_KEYS_SECONDS, False
+        backoff = Backoff(first=2.0, longest=30.0, jitter=False)
         while True:
             self._dirty.clear()
             try:
@@ -237,16 +237,11 @@ class Encryption:
                     log.info("encrypted tunnels", number=len(self._tunnels()))
             except (ToolError, OSError) as error:
                 self._failed(str(error))
-                delay = min(delay * 2, _RETRY_SECONDS[1])
             else:
-                delay = _RETRY_SECONDS[0]
-                self.problem, self._told = "", False
-                able = able or await self._reporter.annotate_node({ENCRYPTS: "true"})
-            try:
-                async with asyncio.timeout(delay if self.problem else _KEYS_SECONDS):
-                    await self._dirty.wait()
-            except TimeoutError:
-                pass
+                backoff.reset()
+                self.problem, self._reported = "", False
+                annotated = annotated or await self._reporter.annotate_node({ENCRYPTS: "true"})
+            await wait_for_event(self._dirty, backoff.next() if self.problem else _KEYS_SECONDS)
 
     @property
     def _chassis(self) -> str:
@@ -261,13 +256,13 @@ class Encryption:
 
     async def _renew(self) -> None:
         if self._switch.userspace:
-            raise ToolError("a userspace datapath sends packets past the kernel, which would encrypt them")
+            raise ToolError("IPsec needs the kernel datapath: a userspace datapath bypasses the kernel's encryption")
         if self.problem:
             await self._kernel.run(check_kernel)
         if reason := await self._kernel.run(self._keys.look, self._chassis):
             log.warning("certificate for encrypted tunnels not renewed", reason=reason)
 
-    async def _forget(self) -> None:
+    async def _clean_up(self) -> None:
         try:
             if await self._kernel.run(self._keys.forget):
                 await self._reporter.mark_node(labels={}, annotations={ENCRYPTS: None})
@@ -283,6 +278,6 @@ class Encryption:
         if problem != self.problem:
             log.warning("tunnels of this node cannot be encrypted", reason=problem)
         self.problem = problem
-        if not self._told and now - self._since > _PATIENCE:
+        if not self._reported and now - self._since > _REPORT_AFTER_SECONDS:
             self._reporter.node_event(reason="TunnelsNotEncrypted", message=problem)
-            self._told = True
+            self._reported = True

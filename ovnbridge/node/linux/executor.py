@@ -1,7 +1,4 @@
-"""Worker threads for everything that the kernel does while a system call waits.
-
-`cni/service` and `host` call the blocking functions of `pod_link`, `host_kernel` and `packets` through this.
-"""
+"""Runs the blocking functions of this package in worker threads, off the event loop."""
 
 from __future__ import annotations
 
@@ -20,18 +17,18 @@ P = ParamSpec("P")
 T = TypeVar("T")
 _THREADS: Final = 4
 _GONE: Final = (errno.ENODEV, errno.ENXIO)
-"""The interface has been removed meanwhile, as pods' are every day."""
+"""The errors of an interface that was removed in the meantime, which is routine for pods."""
 
 
 class Kernel:
-    """A few threads for requests that somebody waits for, one for what nobody waits for."""
+    """A thread pool for calls that are awaited, and one thread for background work."""
 
     def __init__(self) -> None:
         self._pool = ThreadPoolExecutor(_THREADS, thread_name_prefix="kernel")
         self._background = ThreadPoolExecutor(1, thread_name_prefix="kernel-background")
 
     async def run(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Run `work` in a thread. Once begun it is finished even if the caller is cancelled."""
+        """Run `work` in a thread. Once it has started, it completes even if the caller is cancelled."""
         future = self._pool.submit(work, *args, **kwargs)
         try:
             return await asyncio.shield(asyncio.wrap_future(future))
@@ -42,17 +39,17 @@ class Kernel:
             raise
 
     def later(self, work: Callable[P, Any], *args: P.args, **kwargs: P.kwargs) -> None:
-        """Run `work` in the background; an error is logged."""
+        """Run `work` in the background, and log any error."""
         self._background.submit(work, *args, **kwargs).add_done_callback(_report)
 
     def close(self) -> None:
-        """Stop taking work, finish what has begun."""
+        """Cancel queued work and wait for running work."""
         self._pool.shutdown(cancel_futures=True)
         self._background.shutdown(cancel_futures=True)
 
 
 async def _settled(future: Future[Any]) -> None:
-    """Wait until the thread is done with it, however that ends: the caller is about to undo it."""
+    """Wait until the future ends, ignoring cancellation, so that the caller can safely undo its effect."""
     done = asyncio.get_running_loop().create_future()
     loop = asyncio.get_running_loop()
 

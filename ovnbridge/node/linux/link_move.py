@@ -1,10 +1,10 @@
-"""Moves addresses, routes and permanent neighbours from one link of this machine to another. Blocking.
+"""Moves addresses, routes and permanent neighbours from one host link to another. Blocking.
 
-Nothing is removed before its copy is there, so that a run that was killed anywhere is repeated to the same end. What
-the kernel has told is sent back to it with another link's index: nothing of a route is lost that we do not know.
+Each item is copied before it is removed, so an interrupted move can be repeated safely. The kernel's own messages are
+sent back with the other link's index, which preserves route attributes that this module does not know.
 
-A floating address does not move. kube-vip or keepalived will delete it from the link where they added it, so it stays
-there, and the other link has a copy for as long as it does.
+A floating address does not move, because kube-vip or keepalived will delete it from the link where they added it. The
+other link has a copy for as long as the original exists.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 
 _HEADER: Final = struct.Struct("=IHHII")
 _INDEX: Final = 4
-"""Offset of the link's index in messages about addresses and neighbours."""
+"""The offset of the ifindex in address and neighbour messages."""
 _ADDRESS_HEADER, _ROUTE_HEADER, _NEIGHBOUR_HEADER = 8, 12, 12
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_FLAGS, _IFA_PRIORITY = 1, 2, 4, 8, 9
 _PERMANENT: Final = 0x80
@@ -41,7 +41,7 @@ _COPY_METRIC: Final = struct.pack("=I", 1079)
 _RTA_OIF, _RTA_MULTIPATH, _RTA_CACHEINFO, _RTA_NEXTHOP = 4, 9, 12, 30
 _NDA_CACHEINFO, _NDA_PROBES = 3, 4
 _BY_KERNEL: Final = 2
-"""Protocol of routes that come and go with an address."""
+"""The protocol of the routes that the kernel creates and removes with an address."""
 _ON_LINK: Final = 4
 _INET6: Final = 10
 _FAMILIES: Final = (2, _INET6)
@@ -49,12 +49,12 @@ _REMOVAL: Final = {RTM_NEWADDR: RTM_DELADDR, RTM_NEWROUTE: RTM_DELROUTE, RTM_NEW
 _GONE: Final = (errno.ESRCH, errno.EADDRNOTAVAIL, errno.ENOENT)
 
 Things: TypeAlias = list[tuple[int, bytes]]
-"""Kind and payload of the messages that tell of addresses, routes and neighbours."""
+"""The type and payload of netlink messages that describe addresses, routes and neighbours."""
 _Prefix: TypeAlias = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 
 
 class _Message(dict[str, Any]):
-    """A request in the form that `Netlink` sends, with a payload that is ready."""
+    """A netlink request with a pre-encoded payload, in the form that `Netlink` sends."""
 
     data: bytes
 
@@ -69,13 +69,16 @@ class _Message(dict[str, Any]):
 
 
 def move(source: int, target: int) -> int:
-    """Move everything from a link to another, by index; returns how many things. Raises NetlinkError, all undone."""
+    """Move everything between two links, given by index, and return the number of items.
+
+    On failure, the move is rolled back and NetlinkError is raised.
+    """
     with Netlink() as sock:
         return _move(sock, source, target, _read(sock, source))
 
 
 def move_to_bridge(interface: int, bridge: int) -> int:
-    """Like `move`, but floating addresses stay on the interface, and the bridge gets or loses their copies."""
+    """Move like `move`, but leave floating addresses on the interface and synchronize their copies on the bridge."""
     with Netlink() as sock:
         addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
         floating = _floating(addresses, interface, bridge)
@@ -88,13 +91,13 @@ def move_to_bridge(interface: int, bridge: int) -> int:
 
 
 def snapshot(*links: int) -> Things:
-    """Everything that `move` would take from these links."""
+    """Return everything that `move` would take from these links."""
     with Netlink() as sock:
         return list(dict.fromkeys(thing for link in links for thing in _copies(_read(sock, link), link, 0)))
 
 
 def carried(bridge: int, interface: int) -> Things:
-    """What the bridge has after `move_to_bridge`, without the copies of floating addresses."""
+    """Return what the bridge will have after `move_to_bridge`, without the copies of floating addresses."""
     with Netlink() as sock:
         floating = _floating(_dump(sock, netlink.get_addresses(), RTM_NEWADDR), interface, bridge)
         found = (_copies(_read(sock, link, without=floating), link, 0) for link in (bridge, interface))
@@ -109,7 +112,7 @@ def leased(link: int) -> list[str]:
 
 
 def restore(link: int, things: Things) -> None:
-    """Give a link what another one had. Raises NetlinkError."""
+    """Add the items of a snapshot to a link. Raises NetlinkError."""
     with Netlink() as sock:
         _create(sock, _copies(things, 0, link))
 
@@ -123,7 +126,7 @@ def _move(sock: Netlink, source: int, target: int, found: Things) -> int:
         _create(sock, copies)
         _remove(sock, originals)
     except NetlinkError:
-        with contextlib.suppress(NetlinkError):  # the kernel tries every request, whichever fail
+        with contextlib.suppress(NetlinkError):  # the kernel processes every request even if some fail
             _create(sock, originals)
         with contextlib.suppress(NetlinkError):
             _remove(sock, [thing for thing in copies if thing not in before])
@@ -132,10 +135,10 @@ def _move(sock: Netlink, source: int, target: int, found: Things) -> int:
 
 
 def _floating(addresses: list[bytes], interface: int, bridge: int) -> list[bytes]:
-    """The permanent addresses that another program has added to the interface beside the host's own.
+    """Return the permanent addresses that another program added to the interface beside the host's own.
 
-    These are single addresses (/32, /128) beside a subnet of their family, and new addresses of a subnet that has
-    moved to the bridge.
+    These are host addresses (/32, /128) if the link also has a subnet of that family, and new addresses in a subnet
+    that has moved to the bridge.
     """
     here = {_prefix(payload): payload for payload in addresses if _moves(payload, interface)}
     there = {_prefix(payload) for payload in addresses if _moves(payload, bridge)}
@@ -153,13 +156,13 @@ def _remove(sock: Netlink, things: Things) -> None:
 
 
 def _create(sock: Netlink, things: Things) -> None:
-    append = {RTM_NEWROUTE: NLM_F_APPEND}  # beside the one that is there, and never in its place
+    append = {RTM_NEWROUTE: NLM_F_APPEND}  # never replace an existing route
     requests = [_Message(kind, payload, flags=NLM_F_CREATE | append.get(kind, 0)) for kind, payload in things]
     sock.apply(requests, tolerate=(errno.EEXIST,))
 
 
 def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
-    """Addresses, then routes, then neighbours of a link. `without` are payloads of addresses to leave out."""
+    """Read a link's addresses, routes and neighbours, in that order. `without` lists addresses to omit."""
     left_out = set(map(_prefix, without))
     addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
     addresses = [payload for payload in addresses if _moves(payload, link) and _prefix(payload) not in left_out]
@@ -176,7 +179,7 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
         for payload in _dump(sock, netlink.get_neighbours(family), RTM_NEWNEIGH)
         if _index(payload) == link and struct.unpack_from("=H", payload, 8)[0] == netlink.NUD_PERMANENT
     ]
-    # Routes over gateways need the routes to these: the narrowest scope has the highest number.
+    # Routes to gateways must come first. The narrowest scope has the highest number.
     routes.sort(key=lambda payload: -payload[6])
     return [
         *((RTM_NEWADDR, payload) for payload in addresses),
@@ -186,12 +189,12 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
 
 
 def _copies(things: Things, source: int, target: int) -> Things:
-    """The same things of another link."""
+    """Rewrite the items for another link."""
     return [(kind, _COPY[kind](payload, source, target)) for kind, payload in things]
 
 
 def _dump(sock: Netlink, request: Any, reply: int) -> list[bytes]:
-    """Payloads as they came. A dump that is repeated, because something changed, gives the same ones again."""
+    """Return the raw payloads of a dump, without the duplicates that a restarted dump produces."""
     found: dict[bytes, None] = {}
 
     def keep(payload: bytes) -> bool:
@@ -207,7 +210,7 @@ def _index(payload: bytes) -> int:
 
 
 def _moves(payload: bytes, link: int) -> bool:
-    """Whether an address is on the link, and is neither a copy nor the IPv6 address that each link has of its own."""
+    """Return whether an address is on the link and is neither a copy nor IPv6 link-local."""
     if _index(payload) != link or _is_copy(payload):
         return False
     return payload[0] != _INET6 or not _prefix(payload).ip.is_link_local
@@ -223,7 +226,7 @@ def _is_copy(payload: bytes) -> bool:
 
 
 def _address(payload: bytes, _source: int, link: int, *, copy: bool = False) -> bytes:
-    """An address without label and lifetime; it is in use already, so nobody needs to be asked for it."""
+    """Rewrite an address without its label and lifetime. It is already in use, so DAD is disabled."""
     kept = (_IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_PRIORITY)
     found = dict(_attributes(payload, _ADDRESS_HEADER))
     flags = struct.unpack("=I", found.get(_IFA_FLAGS, bytes(4)))[0] & _NO_PREFIX_ROUTE
@@ -237,7 +240,7 @@ def _address(payload: bytes, _source: int, link: int, *, copy: bool = False) -> 
 
 
 def _separate_hops(payload: bytes) -> Iterator[bytes]:
-    """An IPv6 route with several next hops as one route for each, which is how the kernel adds and deletes them."""
+    """Split an IPv6 multipath route into one route for each next hop, as the kernel adds and deletes them."""
     attributes = dict(_attributes(payload, _ROUTE_HEADER)) if payload[0] == _INET6 else {}
     hops = attributes.pop(_RTA_MULTIPATH, b"")
     if not hops:
@@ -257,7 +260,7 @@ def _leads_to(payload: bytes, link: int) -> bool:
 
 
 def _route(payload: bytes, source: int, target: int) -> bytes:
-    """A route with `target` wherever `source` stands."""
+    """Rewrite a route to use the link `target` in place of `source`."""
     flags = struct.unpack_from("=I", payload, 8)[0] & _ON_LINK
     attributes = []
     for kind, value in _attributes(payload, _ROUTE_HEADER):
@@ -275,7 +278,7 @@ def _route(payload: bytes, source: int, target: int) -> bytes:
 
 
 def _hops(value: bytes) -> Iterator[tuple[int, int]]:
-    """Offset and link of each next hop (struct rtnexthop)."""
+    """Yield the offset and ifindex of each next hop (struct rtnexthop)."""
     offset = 0
     while offset + 8 <= len(value):
         length, _, _, link = struct.unpack_from("=HBBi", value, offset)
@@ -286,7 +289,7 @@ def _hops(value: bytes) -> Iterator[tuple[int, int]]:
 
 
 def _neighbour(payload: bytes, _source: int, link: int) -> bytes:
-    """A neighbour without what the kernel counts."""
+    """Rewrite a neighbour entry without the kernel's statistics."""
     attributes = _attributes(payload, _NEIGHBOUR_HEADER)
     kept = [(kind, value) for kind, value in attributes if kind not in (_NDA_CACHEINFO, _NDA_PROBES)]
     return payload[:_INDEX] + struct.pack("=i", link) + payload[8:_NEIGHBOUR_HEADER] + _encoded(kept)

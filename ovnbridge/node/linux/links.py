@@ -1,6 +1,6 @@
-"""Links that Open vSwitch has made, with their addresses, as rows: `ovn0`, the tunnels' link, the mirror's. Blocking.
+"""Reads and configures the links that Open vSwitch creates: `ovn0`, the tunnel link and the mirror. Blocking.
 
-`routing` reads and writes them together with the routes, which need them. Only links that a unit speaks of are read.
+`dataplane/routing` handles them together with the routes that depend on them. Only desired links are read.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.plan import link_local
 
 _ATTRIBUTES: Final = {"mac": "address", "mtu": "mtu", "queue_length": "txqlen", "up": "up"}
-"""Columns, and what `netlink.change_link` calls them."""
+"""Maps column names to the arguments of `netlink.change_link`."""
 
 
 def read(sock: Netlink, name: str) -> dict[str, Any] | None:
-    """The columns of a link, None while it does not exist. Raises OSError."""
+    """Return the columns of a link, or None if it does not exist. Raises OSError."""
     link = read_link(sock, name)
     if link is None:
         return None
@@ -41,10 +41,10 @@ def read(sock: Netlink, name: str) -> dict[str, Any] | None:
 
 
 def write(sock: Netlink, change: Update, wanted: Mapping[str, Any]) -> None:
-    """Give a link those of the `wanted` columns that differ. Raises OSError."""
+    """Apply the changed columns to a link. Raises OSError."""
     name, changed = str(change.key), change.columns
     index = socket.if_nametoindex(name)
-    # The link first: one that is down refuses the routes of IPv6 addresses.
+    # Change the link first, because the kernel rejects IPv6 routes on a link that is down.
     requests = [netlink.change_link(index, **{word: wanted[c]}) for c, word in _ATTRIBUTES.items() if c in changed]
     lacking = [link_local(wanted["mac"])] if "link_local" in changed else []
     if "addresses" in changed:

@@ -1,9 +1,10 @@
-"""Route netlink, synchronous and batched: pyroute2's message codecs over our own socket.
+"""A synchronous, batching rtnetlink client that uses pyroute2's message codecs on its own socket.
 
-Used from worker threads (`kernel`), never on the event loop: the kernel carries a request out inside `send`, and taking
-a veth down waits there for an RCU grace period (16 ms measured), which no asynchronous wrapper avoids. Many
-requests go in one `send`; each has its own answer. Measured: address, routes, MAC and link-up of a pod in one batch
-0.24 ms; pyroute2's own AsyncIPRoute in another namespace forks and takes 6-10 ms to open.
+Use it only in worker threads (`executor`). The kernel executes a request inside `send`, and deleting a veth waits there
+for an RCU grace period (measured: 16 ms). An asynchronous wrapper cannot avoid that.
+
+One `send` carries many requests, each with its own acknowledgement. Configuring a pod's address, routes, MAC and link
+state takes 0.24 ms. In contrast, pyroute2's AsyncIPRoute forks to enter a namespace and takes 6-10 ms to open.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ LOCAL_TABLE: Final = 255
 _LOCAL: Final = 2
 _SCOPE_HOST: Final = 254
 _COMPATIBLE_TABLE: Final = 252
-"""Stands in the header for a table above 255, whose number is an attribute."""
+"""RT_TABLE_COMPAT: the header value for a table whose number is given in an attribute."""
 _UNICAST: Final = 1
 _TO_TABLE: Final = 1
 _NLMSG_ERROR: Final = 2
@@ -77,13 +78,13 @@ _DECODERS: Final[dict[int, Callable[[bytes], Any]]] = {
 
 
 class NetlinkError(OSError):
-    """The kernel refused a request; `errno` says why."""
+    """The kernel rejected a request. `errno` holds the reason."""
 
 
 class Netlink:
-    """One NETLINK_ROUTE socket of the network namespace that the thread is in when it is made.
+    """A NETLINK_ROUTE socket in the network namespace of the thread that creates it.
 
-    `groups`: the notifications that it receives. Its requests count up from `sequence`.
+    `groups` selects the notifications to receive. Request sequence numbers start after `sequence`.
     """
 
     def __init__(self, *, groups: int = 0, sequence: int = 0) -> None:
@@ -105,14 +106,14 @@ class Netlink:
         self.socket.close()
 
     def apply(self, messages: Sequence[Any], *, tolerate: Iterable[int] = ()) -> None:
-        """Carry out all requests in one go. Raises NetlinkError for the first that failed otherwise than tolerated."""
+        """Send the requests in one batch. Raises NetlinkError for the first error that is not in `tolerate`."""
         tolerated = frozenset(tolerate)
         for code, message in zip(self.attempt(messages), messages, strict=True):
             if code and code not in tolerated:
                 raise NetlinkError(code, f"{os.strerror(code)} ({describe(message)})")
 
     def attempt(self, messages: Sequence[Any]) -> list[int]:
-        """Carry out all requests in one go; the errno of each, 0 for success."""
+        """Send the requests in one batch. Return the errno of each, or 0 for success."""
         if not messages:
             return []
         first = self._sequence + 1
@@ -133,9 +134,9 @@ class Netlink:
         return [answers[sequence] for sequence in sorted(answers)]
 
     def dump(self, message: Any, *, reply: int, keep: Callable[[bytes], bool] = lambda _: True) -> list[Any]:
-        """All objects that match a dump request, decoded; read again when they changed meanwhile.
+        """Return the decoded objects of a dump. An interrupted dump is repeated.
 
-        `keep` sees the payload before it is decoded, which is what costs.
+        `keep` filters the raw payloads, which avoids the cost of decoding.
         """
         for _ in range(8):
             found, consistent = self._dump_once(message, reply, keep)
@@ -169,7 +170,7 @@ class Netlink:
 
 
 def split(data: bytes) -> list[tuple[int, int, int, bytes]]:
-    """The messages in one datagram: (type, flags, sequence, payload)."""
+    """Split a datagram into (type, flags, sequence, payload) messages."""
     found = []
     offset = 0
     while offset + _HEADER.size <= len(data):
@@ -182,14 +183,14 @@ def split(data: bytes) -> list[tuple[int, int, int, bytes]]:
 
 
 def decode(kind: int, flags: int, sequence: int, payload: bytes) -> Any:
-    """One message as a pyroute2 object."""
+    """Decode a message into a pyroute2 object."""
     message = _DECODERS[kind](_HEADER.pack(_HEADER.size + len(payload), kind, flags, sequence, 0) + payload)
     message.decode()
     return message
 
 
 def describe(message: Any) -> str:
-    """What a request was about, for error texts."""
+    """Describe a request for an error message."""
     kind = type(message).__name__.removesuffix("msg")
     wanted = ("IFLA_IFNAME", "IFA_LOCAL", "RTA_DST", "RTA_GATEWAY", "NDA_DST", "FRA_SRC")
     parts = [str(value) for name, value in message["attrs"] if name in wanted]
@@ -207,12 +208,12 @@ def _message(cls: Callable[[], Any], kind: int, flags: int, fields: dict[str, An
 
 
 def family(ip: str) -> int:
-    """AF_INET or AF_INET6."""
+    """Return AF_INET or AF_INET6."""
     return int(socket.AF_INET6 if ":" in ip else socket.AF_INET)
 
 
 def new_veth(host: str, *, peer: str, netns_fd: int, mac: str, mtu: int, queue_length: int = 1000) -> Any:
-    """Create a pair at its final places: host end up, peer in its namespace with name and MAC."""
+    """Build a request for a veth pair: the host end up, and the peer in its namespace with its name and MAC."""
     inside: list[Any] = [("IFLA_IFNAME", peer), ("IFLA_NET_NS_FD", netns_fd)]
     outside: list[Any] = [("IFLA_IFNAME", host), ("IFLA_TXQLEN", queue_length)]
     if mac:
@@ -226,56 +227,56 @@ def new_veth(host: str, *, peer: str, netns_fd: int, mac: str, mtu: int, queue_l
 
 
 def new_vlan(name: str, *, lower: int, tag: int) -> Any:
-    """Create a VLAN interface, up."""
+    """Build a request that creates a VLAN interface and sets it up."""
     info = {"attrs": [("IFLA_INFO_KIND", "vlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_VLAN_ID", tag)]})]}
     attrs = [("IFLA_IFNAME", name), ("IFLA_LINK", lower), ("IFLA_LINKINFO", info)]
     return _message(ifinfmsg, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, {"flags": IFF_UP, "change": IFF_UP}, attrs)
 
 
 def change_link(index: int, *, up: bool = False, down: bool = False, **attributes: Any) -> Any:
-    """Change a link; `attributes` are pyroute2 names without prefix, such as `mtu`, `address`, `txqlen`."""
+    """Build a request that changes a link. `attributes` are IFLA names in lower case, such as `mtu` or `txqlen`."""
     attrs = [(f"IFLA_{name.upper()}", value) for name, value in attributes.items()]
     fields = {"index": index, "flags": IFF_UP if up else 0, "change": IFF_UP if up or down else 0}
     return _message(ifinfmsg, RTM_NEWLINK, 0, fields, attrs)
 
 
 def delete_link(name: str) -> Any:
-    """Remove a link by name."""
+    """Build a request that deletes a link by name."""
     return _message(ifinfmsg, RTM_DELLINK, 0, {}, [("IFLA_IFNAME", name)])
 
 
 def get_link(name: str) -> Any:
-    """Read one link by name (for `one`)."""
+    """Build a request that reads a link by name. Send it with `one`."""
     return _message(ifinfmsg, RTM_GETLINK, 0, {}, [("IFLA_IFNAME", name), ("IFLA_EXT_MASK", 0)])
 
 
 def get_links() -> Any:
-    """Dump request for links."""
+    """Build a dump request for links."""
     return _message(ifinfmsg, RTM_GETLINK, 0, {}, [("IFLA_EXT_MASK", 0)])
 
 
 def index_in(payload: bytes, offset: int = 4) -> int:
-    """The link's index in an undecoded message about a link, an address or a queueing discipline."""
+    """Return the ifindex from a raw link, address or qdisc message."""
     return int(struct.unpack_from("=i", payload, offset)[0]) if len(payload) >= offset + 4 else 0
 
 
 def address_of(message: Any) -> str:
-    """`ip/prefixlen` of a decoded address message."""
+    """Return `ip/prefixlen` of a decoded address message."""
     return f"{message.get_attr('IFA_LOCAL') or message.get_attr('IFA_ADDRESS')}/{message['prefixlen']}"
 
 
 def get_addresses() -> Any:
-    """Dump request for addresses."""
+    """Build a dump request for addresses."""
     return _message(ifaddrmsg, RTM_GETADDR, 0, {}, [])
 
 
 def get_routes(family_: int) -> Any:
-    """Dump request for routes."""
+    """Build a dump request for routes."""
     return _message(rtmsg, RTM_GETROUTE, 0, {"family": family_}, [])
 
 
 def get_neighbours(family_: int) -> Any:
-    """Dump request for the neighbour cache."""
+    """Build a dump request for the neighbour table."""
     return _message(ndmsg, RTM_GETNEIGH, 0, {"family": family_}, [])
 
 
@@ -289,17 +290,17 @@ def _address(kind: int, flags: int, index: int, address: str, address_flags: int
 
 
 def new_address(index: int, address: str, *, flags: int = 0) -> Any:
-    """Add `ip/prefixlen` to a link, or keep it."""
+    """Build a request that adds or replaces `ip/prefixlen` on a link."""
     return _address(RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, index, address, flags)
 
 
 def delete_address(index: int, address: str) -> Any:
-    """Remove an address from a link."""
+    """Build a request that removes an address from a link."""
     return _address(RTM_DELADDR, 0, index, address, 0)
 
 
 def _route(kind: int, flags: int, index: int, destination: str, fields: dict[str, Any], attrs: list[Any]) -> Any:
-    """`index` 0: the kernel finds the link."""
+    """Build a route request. With `index` 0, the kernel chooses the link."""
     network, _, length = destination.partition("/")
     table = fields.pop("table", MAIN_TABLE)
     fields = {
@@ -327,7 +328,7 @@ def replace_route(
     metric: int = 0,
     table: int = MAIN_TABLE,
 ) -> Any:
-    """Set the route of `destination` on a link; with index 0 on the one that leads to the gateway."""
+    """Build a request that adds or replaces a route. With `index` 0, the kernel finds the gateway's link."""
     attrs: list[Any] = []
     if gateway:
         attrs.append(("RTA_GATEWAY", gateway))
@@ -340,19 +341,19 @@ def replace_route(
 
 
 def local_route(index: int, destination: str, *, protocol: int) -> Any:
-    """Make the kernel take an address for its own."""
+    """Build a request for a local route, which makes the kernel treat the address as its own."""
     fields = {"proto": protocol, "scope": _SCOPE_HOST, "table": LOCAL_TABLE, "type": _LOCAL}
     return _route(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, index, destination, fields, [])
 
 
 def delete_route(index: int, destination: str, *, gateway: str = "", table: int = MAIN_TABLE) -> Any:
-    """Remove a route of a link; with index 0 of any."""
+    """Build a request that deletes a route of a link, or of any link if `index` is 0."""
     attrs: list[Any] = [("RTA_GATEWAY", gateway)] if gateway else []
     return _route(RTM_DELROUTE, 0, index, destination, {"scope": 255, "type": 0, "table": table}, attrs)
 
 
 def get_rules(family_: int) -> Any:
-    """Dump request for ip rules."""
+    """Build a dump request for ip rules."""
     return _message(fibmsg, RTM_GETRULE, 0, {"family": family_}, [])
 
 
@@ -373,35 +374,35 @@ def _rule(kind: int, flags: int, source: str, table: int, priority: int, protoco
 
 
 def new_rule(source: str, *, table: int, priority: int, protocol: int, mark: int = 0) -> Any:
-    """Make packets from a prefix look into a table; with a mark only those that have these bits in theirs."""
+    """Build a request for an ip rule that looks up `table` for a source prefix and, optionally, mark bits."""
     return _rule(RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, source, table, priority, protocol, mark)
 
 
 def delete_rule(source: str, *, table: int, priority: int) -> Any:
-    """Remove such a rule."""
+    """Build a request that deletes an ip rule."""
     return _rule(RTM_DELRULE, 0, source, table, priority)
 
 
 def use_neighbour(index: int, ip: str) -> Any:
-    """Make the kernel resolve a neighbour now, as if a packet waited for it."""
+    """Build a request that makes the kernel resolve a neighbour now."""
     fields = {"family": family(ip), "ifindex": index, "state": NUD_NONE, "flags": NTF_USE}
     return _message(ndmsg, RTM_NEWNEIGH, NLM_F_CREATE, fields, [("NDA_DST", ip)])
 
 
 def forget_neighbour(index: int, ip: str) -> Any:
-    """Drop what the kernel knows about a neighbour, also that it has just asked in vain."""
+    """Build a request that deletes a neighbour entry, including a failed or incomplete one."""
     return _message(ndmsg, RTM_DELNEIGH, 0, {"family": family(ip), "ifindex": index}, [("NDA_DST", ip)])
 
 
 def answer_for(index: int, ip: str, *, answer: bool = True) -> Any:
-    """Answer a link's neighbours who ask for an address that no interface has, or end that."""
+    """Build a request that adds a proxy neighbour entry, or deletes it if `answer` is false."""
     fields = {"family": family(ip), "ifindex": index, "flags": NTF_PROXY}
     kind, flags = (RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE) if answer else (RTM_DELNEIGH, 0)
     return _message(ndmsg, kind, flags, fields, [("NDA_DST", ip)])
 
 
 def one(netlink: Netlink, message: Any) -> Any | None:
-    """The single link that a get request names, or None when it does not exist."""
+    """Send a get request and return the link, or None if it does not exist."""
     netlink._sequence += 1
     message["header"]["sequence_number"] = netlink._sequence
     message["header"]["flags"] = NLM_F_REQUEST

@@ -1,7 +1,7 @@
-"""Work inside another network namespace: enter it in a worker thread, open sockets there, set sysctls, switch offloads.
+"""Enters another network namespace to open sockets, set sysctls and change offloads. Blocking.
 
-A socket stays in the namespace that it was made in, so a visit takes 0.1 ms; everything later goes through the sockets.
-All functions block and belong into a `kernel` worker thread: the namespace is a property of the thread.
+A socket stays in the namespace where it was created, so a thread enters only briefly (0.1 ms). The namespace is a
+property of the thread, so call these functions only in a worker thread (`executor`).
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class NamespaceGone(Exception):
-    """The path is no network namespace (any more)."""
+    """The path is not, or is no longer, a network namespace."""
 
 
 def exists(path: str) -> bool:
-    """Whether a namespace is mounted at `path`; a bare file is what is left of one that was removed."""
+    """Return whether a namespace is mounted at `path`. A removed namespace may leave a plain file."""
     try:
         return os.stat(path).st_dev != os.stat(os.path.dirname(path)).st_dev
     except OSError:
@@ -42,7 +42,7 @@ def exists(path: str) -> bool:
 
 @contextmanager
 def entered(path: str) -> Iterator[int]:
-    """The calling thread is in the namespace at `path`; yields a descriptor of it. Raises NamespaceGone."""
+    """Move the calling thread into the namespace at `path`, and yield its descriptor. Raises NamespaceGone."""
     try:
         target = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
     except OSError as error:
@@ -59,7 +59,7 @@ def entered(path: str) -> Iterator[int]:
                 yield target
             finally:
                 if _libc.setns(home, _CLONE_NEWNET):
-                    # Going on would configure the node's interfaces inside a pod.
+                    # Continuing would configure the node's interfaces inside a pod.
                     os.abort()
         finally:
             os.close(home)
@@ -68,7 +68,7 @@ def entered(path: str) -> Iterator[int]:
 
 
 def allow_ipv6() -> None:
-    """Let IPv6 addresses be set on new links, and no router change them. A read-only /proc is left alone."""
+    """Enable IPv6 and ignore router advertisements on new links. Do nothing if /proc is read-only."""
     for scope in ("all", "default"):
         for name, wanted in _SYSCTLS:
             path = f"/proc/sys/net/ipv6/conf/{scope}/{name}"
@@ -83,9 +83,9 @@ def allow_ipv6() -> None:
 
 
 def open_socket(path: str, address: str, kind: int) -> socket.socket:
-    """A non-blocking socket (`SOCK_STREAM`, `SOCK_DGRAM`) of the address's family in the namespace at `path`.
+    """Open a non-blocking socket of the address's family in the namespace at `path`.
 
-    Raises NamespaceGone, OSError.
+    `kind` is `SOCK_STREAM` or `SOCK_DGRAM`. Raises NamespaceGone, OSError.
     """
     with entered(path):
         made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind)
@@ -94,14 +94,14 @@ def open_socket(path: str, address: str, kind: int) -> socket.socket:
 
 
 def tx_checksum(sock: socket.socket, interface: str) -> bool:
-    """Whether an interface in the namespace of `sock` leaves checksums to its device."""
+    """Return whether transmit checksum offload is on for an interface in the namespace of `sock`."""
     return bool(_ethtool(sock, interface, _ETHTOOL_GTXCSUM, 0))
 
 
 def disable_tx_checksum(sock: socket.socket, interface: str) -> bool:
-    """`ethtool -K interface tx off` in the namespace of `sock`; False when it is off already.
+    """Do `ethtool -K interface tx off` in the namespace of `sock`. Return False if it was already off.
 
-    Needed on every veth that originates traffic into a userspace datapath: else TCP fails and ping works (gotcha G1).
+    Every veth that sends into a userspace datapath needs this. Without it, ping works but TCP fails.
     """
     if not tx_checksum(sock, interface):
         return False

@@ -1,4 +1,4 @@
-"""The few packets that a node sends itself: ARP, neighbour advertisement, ICMP echo. Pure, except `announce`."""
+"""Builds and parses ARP, neighbour advertisement and ICMP echo packets. Pure, except for `announce`."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ _ECHO: Final = {4: (8, 0), 6: (128, 129)}
 
 
 def mac_bytes(mac: str) -> bytes:
-    """`aa:bb:…` as six bytes."""
+    """Convert `aa:bb:…` to six bytes."""
     return bytes.fromhex(mac.replace(":", ""))
 
 
 def mac_text(mac: bytes) -> str:
-    """Six bytes as `aa:bb:…`."""
+    """Format six bytes as `aa:bb:…`."""
     return mac.hex(":")
 
 
 def checksum(data: bytes) -> int:
-    """The Internet checksum."""
+    """Return the Internet checksum."""
     data += bytes(len(data) % 2)
     total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
     while total >> 16:
@@ -43,7 +43,7 @@ def checksum(data: bytes) -> int:
 
 
 def arp_request(mac: str, *, sender: str, target: str) -> bytes:
-    """An ARP request frame; sender 0.0.0.0 makes it a probe, sender = target a gratuitous announcement."""
+    """Build an ARP request frame. Sender 0.0.0.0 makes it a probe; sender equal to target makes it gratuitous."""
     source = mac_bytes(mac)
     body = _ARP.pack(
         1,
@@ -60,7 +60,7 @@ def arp_request(mac: str, *, sender: str, target: str) -> bytes:
 
 
 def arp_conflict(frame: bytes, *, own_mac: str, ip: str) -> str | None:
-    """MAC of another host that uses `ip`, or probes for it, according to this frame (RFC 5227, 2.1.1)."""
+    """Return the sender's MAC if the frame shows that another host uses or probes `ip` (RFC 5227, 2.1.1)."""
     if len(frame) < 14 + _ARP.size or frame[12:14] != struct.pack("!H", ETH_ARP):
         return None
     hardware, protocol, _, _, operation, sender_mac, sender_ip, _, target_ip = _ARP.unpack_from(frame, 14)
@@ -72,7 +72,7 @@ def arp_conflict(frame: bytes, *, own_mac: str, ip: str) -> str | None:
 
 
 def neighbour_advertisement(mac: str, ip: str) -> bytes:
-    """An unsolicited neighbour advertisement with the override flag, to all nodes."""
+    """Build an unsolicited neighbour advertisement to all nodes, with the override flag."""
     source, address = mac_bytes(mac), ipaddress.IPv6Address(ip).packed
     body = struct.pack("!BBHI", _NEIGHBOUR_ADVERTISEMENT, 0, 0, _OVERRIDE) + address + b"\x02\x01" + source
     pseudo = address + _ALL_NODES.packed + struct.pack("!II", len(body), _NEXT_ICMPV6)
@@ -82,7 +82,7 @@ def neighbour_advertisement(mac: str, ip: str) -> bytes:
 
 
 def echo_request(version: int, identifier: int, sequence: int) -> bytes:
-    """An ICMP echo request; the kernel fills in the ICMPv6 checksum."""
+    """Build an ICMP echo request. For ICMPv6, the kernel fills in the checksum."""
     kind = _ECHO[version][0]
     payload = b"ovnbridge"
     header = struct.pack("!BBHHH", kind, 0, 0, identifier, sequence)
@@ -91,7 +91,7 @@ def echo_request(version: int, identifier: int, sequence: int) -> bytes:
 
 
 def is_echo_reply(version: int, packet: bytes, identifier: int) -> bool:
-    """Whether a packet of a raw socket answers one of our requests (IPv4 ones come with their IP header)."""
+    """Return whether a raw packet is an echo reply with this identifier. IPv4 packets include the IP header."""
     if version == 4:
         if len(packet) < 20:
             return False
@@ -100,9 +100,10 @@ def is_echo_reply(version: int, packet: bytes, identifier: int) -> bool:
 
 
 def announce(path: str, interface: str, mac: str, ips: Iterable[str]) -> None:
-    """Tell neighbours which MAC the addresses have now: one gratuitous ARP, one unsolicited advertisement. Blocking.
+    """Send a gratuitous ARP or an unsolicited neighbour advertisement for each address. Blocking.
 
-    Takes 16 ms, since closing a packet socket waits for an RCU grace period. An empty path is our own namespace.
+    An empty `path` means the current namespace. This takes 16 ms, because closing a packet socket waits for an RCU
+    grace period.
     """
     if path:
         with netns.entered(path):

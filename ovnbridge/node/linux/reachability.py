@@ -1,7 +1,7 @@
-"""Data path checks: gateway reachability and duplicate address detection. The first answer ends a check.
+"""Checks gateway reachability and detects duplicate addresses. A check ends at the first reply.
 
-Used by `cni/service` for pods (neighbour resolution inside the sandbox, which also warms the pod's neighbour cache) and
-by `host` for `ovn0` (ICMP echo).
+For pods, `cni/connect` resolves the gateway inside the sandbox, which also fills the pod's neighbour table. For `ovn0`,
+`host` sends ICMP echo requests.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from typing import Any, Final
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REQUEST
 from pyroute2.netlink.rtnl import RTM_NEWADDR, RTM_NEWNEIGH
 
-from ovnbridge.node.linux import netlink, netns, packets
-from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux import netlink, netns, packets, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netlink import NUD_REACHABLE, Netlink
+from ovnbridge.retry import wait_for_event
 
 RETRY_SECONDS: Final = 1.0
 _DETECTION_SECONDS: Final = 5.0
@@ -31,13 +31,13 @@ _ECHO_IDENTIFIER: Final = 0x6F62
 _PROBES: Final = 3
 _PROBE_WAIT, _PROBE_MIN, _PROBE_MAX, _ANNOUNCE_WAIT = 1.0, 1.0, 2.0, 2.0  # RFC 5227, 1.1
 _LINK_AND_STATE: Final = struct.Struct("=4xiH")
-"""The beginning of a neighbour message (`struct ndmsg`)."""
+"""The start of a neighbour message (`struct ndmsg`)."""
 _USABLE: Final = NUD_REACHABLE | 0x08 | 0x10 | netlink.NUD_PERMANENT  # reachable, delay, probe, permanent
 
 
 @asynccontextmanager
 async def _readable(sock: socket.socket) -> AsyncIterator[asyncio.Event]:
-    """An event that is set when the socket has something to read."""
+    """Yield an event that is set when the socket is readable."""
     loop = asyncio.get_running_loop()
     event = asyncio.Event()
     sock.setblocking(False)
@@ -48,32 +48,23 @@ async def _readable(sock: socket.socket) -> AsyncIterator[asyncio.Event]:
         loop.remove_reader(sock.fileno())
 
 
-async def _wait(event: asyncio.Event, seconds: float) -> bool:
-    try:
-        async with asyncio.timeout(seconds):
-            await event.wait()
-    except TimeoutError:
-        return False
-    return True
-
-
 async def gateways_answer(
     kernel: Kernel, path: str, index: int, gateways: Iterable[str], *, tries: int
 ) -> dict[str, int]:
-    """Resolve gateways from inside a sandbox; returns the silent ones with the number of tries.
+    """Resolve gateways inside a sandbox. Return those that did not reply, with the number of attempts.
 
-    The first tries follow each other quickly, so that one lost packet does not cost the pod a second.
+    The first retries are quick, so that one lost packet does not delay the pod by a second.
     """
     missing = dict.fromkeys(gateways, 0)
     if not missing:
         return missing
-    sock, echo = await kernel.run(pod_link.neighbour_sockets, path)
+    sock, echo = await kernel.run(veth.neighbour_sockets, path)
     with sock, echo:
         async with _readable(sock.socket) as event:
             for attempt in range(tries):
                 for gateway in missing:
                     missing[gateway] += 1
-                _kick(sock, echo, index, missing)
+                _solicit(sock, echo, index, missing)
                 pause = _FIRST_PAUSES[attempt] if attempt < len(_FIRST_PAUSES) else RETRY_SECONDS
                 await _until_answered(sock, event, index, missing, pause)
                 if not missing:
@@ -81,18 +72,19 @@ async def gateways_answer(
     return missing
 
 
-def _kick(sock: Netlink, echo: socket.socket, index: int, missing: dict[str, int]) -> None:
-    """Ask the kernel to resolve, and read what it knows already.
+def _solicit(sock: Netlink, echo: socket.socket, index: int, missing: dict[str, int]) -> None:
+    """Trigger neighbour resolution, and request the current neighbour table.
 
-    For IPv6 by a packet: without one it asks from the link-local address, which is not usable for a second or two.
+    IPv6 is triggered with a packet. Otherwise the kernel solicits from the link-local address, which is tentative for a
+    second or two.
     """
     for gateway, tries in missing.items():
-        if tries > 1:  # the kernel itself would ask again only after a second
+        if tries > 1:  # the kernel would retry only after a second
             _send(sock, netlink.forget_neighbour(index, gateway), NLM_F_REQUEST)
         if ":" in gateway:
             try:
                 echo.sendto(packets.echo_request(6, _ECHO_IDENTIFIER, 1), (gateway, 0))
-            except OSError:  # no route or no buffer just now: the next round tries again
+            except OSError:  # no route or no buffer yet; the next attempt retries
                 continue
         else:
             _send(sock, netlink.use_neighbour(index, gateway), NLM_F_REQUEST | NLM_F_CREATE)
@@ -106,7 +98,7 @@ def _send(sock: Netlink, message: Any, flags: int) -> None:
     try:
         sock.socket.send(message.data)
     except BlockingIOError:
-        return  # the next round asks again
+        return  # the next attempt retries
 
 
 async def _until_answered(
@@ -116,7 +108,7 @@ async def _until_answered(
     while missing:
         _read_neighbours(sock, index, missing)
         left = deadline - asyncio.get_running_loop().time()
-        if not missing or left <= 0 or not await _wait(event, left):
+        if not missing or left <= 0 or not await wait_for_event(event, left):
             return
         event.clear()
 
@@ -127,13 +119,13 @@ def _read_neighbours(sock: Netlink, index: int, missing: dict[str, int]) -> None
             data = sock.socket.recv(1 << 16)
         except BlockingIOError:
             return
-        except OSError:  # ENOBUFS: some notifications are lost, the next round asks again
+        except OSError:  # ENOBUFS: notifications were lost; the next attempt dumps the table again
             return
         for kind, flags, sequence, payload in netlink.split(data):
             if kind != RTM_NEWNEIGH:
                 continue
             link, state = _LINK_AND_STATE.unpack_from(payload)
-            if missing and link == index and state & _USABLE:  # decoding is what costs
+            if missing and link == index and state & _USABLE:  # filter first, because decoding is slow
                 missing.pop(netlink.decode(kind, flags, sequence, payload).get_attr("NDA_DST"), None)
 
 
@@ -145,7 +137,7 @@ def _packet_socket(path: str, interface: str) -> socket.socket:
 
 
 async def address_conflict(kernel: Kernel, path: str, interface: str, mac: str, ip: str) -> str | None:
-    """MAC of another host that has the IPv4 address (RFC 5227 probes, 4-7 s), or None."""
+    """Return the MAC of another host that uses the IPv4 address, or None. Sends RFC 5227 probes for 4-7 s."""
     sock = await kernel.run(_packet_socket, path, interface)
     try:
         async with _readable(sock) as event:
@@ -165,7 +157,7 @@ async def address_conflict(kernel: Kernel, path: str, interface: str, mac: str, 
 async def _listen(sock: socket.socket, event: asyncio.Event, seconds: float, mac: str, ip: str) -> str | None:
     deadline = asyncio.get_running_loop().time() + seconds
     while (left := deadline - asyncio.get_running_loop().time()) > 0:
-        if not await _wait(event, left):
+        if not await wait_for_event(event, left):
             return None
         event.clear()
         while True:
@@ -180,7 +172,7 @@ async def _listen(sock: socket.socket, event: asyncio.Event, seconds: float, mac
 
 
 async def ping(ip: str, *, interface: str, tries: int) -> bool:
-    """ICMP echo, once a second until the first reply. Raises OSError when it cannot be sent at all."""
+    """Ping once a second, and return whether a reply came. Raises OSError if the last request cannot be sent."""
     version = 6 if ":" in ip else 4
     family = socket.AF_INET6 if version == 6 else socket.AF_INET
     protocol = socket.IPPROTO_ICMPV6 if version == 6 else socket.IPPROTO_ICMP
@@ -191,7 +183,7 @@ async def ping(ip: str, *, interface: str, tries: int) -> bool:
             for sequence in range(1, tries + 1):
                 try:
                     sock.sendto(packets.echo_request(version, identifier, sequence), (ip, 0))
-                except OSError:  # the link is down just now, or the neighbour failed to resolve
+                except OSError:  # the link is down, or neighbour resolution failed
                     if sequence == tries:
                         raise
                 if await _echoed(sock, event, version, identifier):
@@ -202,7 +194,7 @@ async def ping(ip: str, *, interface: str, tries: int) -> bool:
 async def _echoed(sock: socket.socket, event: asyncio.Event, version: int, identifier: int) -> bool:
     deadline = asyncio.get_running_loop().time() + RETRY_SECONDS
     while (left := deadline - asyncio.get_running_loop().time()) > 0:
-        if not await _wait(event, left):
+        if not await wait_for_event(event, left):
             return False
         event.clear()
         while True:
@@ -221,19 +213,19 @@ def _address_socket(path: str) -> Netlink:
 
 
 async def duplicate_addresses(kernel: Kernel, path: str, index: int) -> list[str]:
-    """IPv6 addresses of a link that duplicate address detection refused, once it is done; at most 5 s."""
+    """Wait up to 5 s for IPv6 DAD on a link. Return the addresses that failed it or are still tentative."""
     sock = await kernel.run(_address_socket, path)
     deadline = asyncio.get_running_loop().time() + _DETECTION_SECONDS
     with sock:
         async with _readable(sock.socket) as event:
             while True:
                 states = await kernel.run(_address_flags, path, index)
-                refused = [ip for ip, flags in states.items() if flags & netlink.IFA_F_DADFAILED]
+                failed = [ip for ip, flags in states.items() if flags & netlink.IFA_F_DADFAILED]
                 tentative = [ip for ip, flags in states.items() if flags & netlink.IFA_F_TENTATIVE]
                 left = deadline - asyncio.get_running_loop().time()
-                if refused or not tentative or left <= 0:
-                    return refused or tentative
-                await _wait(event, left)
+                if failed or not tentative or left <= 0:
+                    return failed or tentative
+                await wait_for_event(event, left)
                 event.clear()
                 _drain(sock.socket)
 

@@ -1,6 +1,6 @@
-"""The kernel of this machine, as far as `host` needs it: a snapshot and notifications. Blocking.
+"""Reads the host's links and addresses, and watches netlink notifications.
 
-Only what matters is decoded: a node has hundreds of pod links, each with a link-local address and routes of its own.
+Only relevant messages are decoded, because a node has hundreds of pod links, each with a link-local address and routes.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.plan import HostAddress, HostLink
 
 MONITOR_GROUPS: Final = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x40000
-"""Links, and IPv4 and IPv6 addresses, routes and rules."""
+"""The netlink groups for links, and for IPv4 and IPv6 addresses, routes and rules."""
 _SOL_NETLINK, _LISTEN_ALL_NSID = 270, 8
 _SCOPE_LINK: Final = 253
 _UNICAST: Final = 1
 _RTA_OIF: Final = 4
-_BOOT: Final = 3  # protocol of routes that no daemon set
+_BOOT: Final = 3  # RTPROT_BOOT, the protocol of manually added routes
 
 
 class HostState(msgspec.Struct, frozen=True, kw_only=True):
-    """This machine's addresses and links.
+    """The host's addresses and links.
 
-    Of links without an address, except `ovn0`, only name and index are read.
+    For links without an address, except `ovn0`, only the name and the index are read.
     """
 
     links: Mapping[str, HostLink]
@@ -51,12 +51,12 @@ class HostState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def ips(self) -> frozenset[str]:
-        """The bare addresses."""
+        """The addresses without prefix lengths."""
         return frozenset(entry.address.partition("/")[0] for entry in self.addresses)
 
 
 def read() -> HostState:
-    """Take a snapshot."""
+    """Take a snapshot of the host's addresses and links. Blocking."""
     names = dict(socket.if_nameindex())
     with Netlink() as sock:
         addresses = tuple(
@@ -78,11 +78,13 @@ def _of_main_table(payload: bytes) -> bool:
 def watching(
     concerns: Callable[[bytes], bool], changed: Callable[[], None], groups: int = MONITOR_GROUPS, *, pods: bool = False
 ) -> Iterator[None]:
-    """Meanwhile `changed` is called when the kernel notifies something that `concerns` the caller, or when
-    notifications were lost. `pods`: also of the namespaces that hold the other ends of this one's veth pairs."""
+    """Call `changed`, while the context is open, for each notification that `concerns` accepts and after an overflow.
+
+    With `pods`, also listen to the namespaces that hold the peers of the host's veth pairs.
+    """
     with Netlink(groups=groups) as monitor:
         if pods:
-            with contextlib.suppress(PermissionError):  # without CAP_NET_BROADCAST only this one is heard
+            with contextlib.suppress(PermissionError):  # needs CAP_NET_BROADCAST
                 monitor.socket.setsockopt(_SOL_NETLINK, _LISTEN_ALL_NSID, 1)
         monitor.socket.setblocking(False)
 
@@ -92,7 +94,7 @@ def watching(
                     data = monitor.socket.recv(1 << 16)
                 except BlockingIOError:
                     return
-                except OSError:  # ENOBUFS: some were lost
+                except OSError:  # ENOBUFS: notifications were lost
                     changed()
                     continue
                 if concerns(data):
@@ -107,7 +109,7 @@ def watching(
 
 
 def concerns_host(data: bytes, links: Iterable[int], names: Collection[str] = ()) -> bool:
-    """Whether notifications are about links with these indexes or names, our routes, a rule or a global address."""
+    """Return whether notifications concern the given links, a managed route, any rule or a global address."""
     indexes = frozenset(links)
     for kind, _, _, payload in netlink.split(data):
         if kind in (RTM_NEWLINK, RTM_DELLINK):
@@ -125,7 +127,7 @@ def concerns_host(data: bytes, links: Iterable[int], names: Collection[str] = ()
 
 
 def _output(payload: bytes) -> int:
-    """RTA_OIF of a route message."""
+    """Return the RTA_OIF attribute of a route message."""
     offset = 12
     while offset + 4 <= len(payload):
         length, kind = struct.unpack_from("=HH", payload, offset)

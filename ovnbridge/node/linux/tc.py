@@ -1,9 +1,8 @@
-"""Rate limits and disturbances of one pod interface, as queueing disciplines of the kernel. Blocking.
+"""Applies rate limits and netem settings to a pod interface, using qdiscs. Blocking.
 
-`shaping/pods` calls `shape` in worker threads. A token bucket on the node's end of the veth pair holds back what the
-pod receives, one on the pod's end what it sends. So limits work with each datapath of Open vSwitch, leave the other
-direction alone, and treat TCP and UDP alike. Policing, which Kube-OVN uses for what pods send, drops packets instead,
-and TCP then stays far below the limit.
+A token bucket on the host end of the veth pair limits what the pod receives, and one on the pod's end limits what it
+sends. This works with every OVS datapath, keeps the directions independent, and treats TCP and UDP alike. Kube-OVN
+polices pod egress instead, which drops packets and keeps TCP far below the limit.
 """
 
 from __future__ import annotations
@@ -24,42 +23,45 @@ from ovnbridge.node.linux.netlink import Netlink, NetlinkError, split
 from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.plan import HostLink
 
-_BUCKET, _DISTURBANCE, _INNER_BUCKET = 0xB0010000, 0xB0020000, 0xB0030000
-"""Handles: by them the kernel knows which discipline is changed and which replaced. Open vSwitch uses 1:0."""
+_BUCKET, _NETEM, _INNER_BUCKET = 0xB0010000, 0xB0020000, 0xB0030000
+"""The qdisc handles. The kernel changes a qdisc with the same handle and replaces any other. Open vSwitch uses 1:0."""
 _SPLITS: Final = 0x00100000
-"""In the handle of a bucket that splits segments. What waits in another may be too large for it, and would stop it for
-ever: so it replaces the other with all that waits, which TCP sends again."""
+"""The handle bit of a bucket that splits GSO segments.
+
+A segment queued in a non-splitting bucket could be too large for a splitting one and block it forever. A different
+handle makes the kernel replace the qdisc and drop its queue, which TCP retransmits.
+"""
 NOTIFICATIONS: Final = 0x8
-"""The kernel's group for them."""
+"""The netlink group RTMGRP_TC."""
 _OWN, _MOST_REQUESTS = 0xB0000000, 16
-"""Sequence numbers of the requests of `shape`. The kernel repeats them in its notifications."""
+"""The range of sequence numbers that `shape` uses. The kernel repeats them in its notifications."""
 _LINK_AND_HANDLE: Final = struct.Struct("=iI")
 _TICKS: Final = 1_000_000_000 // 64
-"""A second in the kernel's units."""
+"""The number of scheduler ticks in a second."""
 _ETHERNET: Final = 1
 _HEADER: Final = 22
-"""Bytes before a packet: Ethernet with two tags."""
+"""The size in bytes of an Ethernet header with two VLAN tags."""
 _MOST: Final = 2**32 - 1
 _SECONDS_QUEUED: Final = 0.05
 _SECONDS_SAVED: Final = 0.02
 _LEAST_QUEUE: Final = 1 << 16
-"""Bytes: a segment as large as TCP hands it over must fit."""
+"""The minimum queue size in bytes, which fits one GSO segment."""
 _LEAST_BURST: Final = 10_000
-"""Bytes: a packet of a large MTU must fit."""
+"""The minimum burst in bytes, which fits one jumbo frame."""
 _SPLIT_BELOW: Final = 125_000_000
-"""Bytes a second: from there on, to split segments costs more than the limit leaves."""
+"""The rate in bytes per second above which splitting segments is too slow to reach the limit."""
 _PACKETS: Final = 1000
 
 
 class Rate(msgspec.Struct, frozen=True):
-    """A limit in bytes a second; `burst` bytes may pass at once after silence, 0 for a proper default."""
+    """A limit in bytes per second. `burst` is in bytes, and 0 selects a default."""
 
     rate: int
     burst: int = 0
 
 
-class Disturbance(msgspec.Struct, frozen=True):
-    """Delay in seconds, loss from 0 to 1; `limit` packets wait at most."""
+class Netem(msgspec.Struct, frozen=True):
+    """The netem settings: latency and jitter in seconds, loss from 0 to 1, and the queue limit in packets."""
 
     latency: float = 0
     jitter: float = 0
@@ -68,20 +70,20 @@ class Disturbance(msgspec.Struct, frozen=True):
 
 
 class Shape(msgspec.Struct, frozen=True):
-    """What is done to the traffic of an interface, seen from the pod; None for nothing."""
+    """The traffic shaping of an interface, with directions as the pod sees them. None disables a part."""
 
     ingress: Rate | None = None
     egress: Rate | None = None
-    disturbance: Disturbance | None = None
-    """Of what the pod sends."""
+    disturbance: Netem | None = None
+    """The netem settings, which apply to pod egress."""
 
 
-class CannotDisturb(Exception):
-    """The node's kernel has no netem; the rates are in force."""
+class NetemUnavailable(Exception):
+    """The kernel has no netem. The rate limits were applied."""
 
 
 def shape(host: str, path: str, wanted: Shape) -> None:
-    """Make it so on both ends of a pair. Raises NamespaceGone, NetlinkError, CannotDisturb."""
+    """Configure the qdiscs on both ends of a veth pair. Raises NamespaceGone, NetlinkError, NetemUnavailable."""
     with Netlink(sequence=_OWN) as outside:
         link = _host_end(outside, host)
         _set(outside, link.index, [_bucket(link.index, wanted.ingress, link.mtu)] if wanted.ingress else [])
@@ -91,20 +93,20 @@ def shape(host: str, path: str, wanted: Shape) -> None:
             if wanted.disturbance is None:
                 _set(inside, index, bucket)
                 return
-            inner = [_bucket(index, wanted.egress, link.mtu, _INNER_BUCKET, _DISTURBANCE + 1)] if wanted.egress else []
+            inner = [_bucket(index, wanted.egress, link.mtu, _INNER_BUCKET, _NETEM + 1)] if wanted.egress else []
             try:
-                if not inner:  # a bucket of before may be inside
+                if not inner:  # remove any earlier bucket under netem
                     _set(inside, index, [])
                 _set(inside, index, [_netem(index, wanted.disturbance), *inner])
             except NetlinkError as error:
                 if error.errno != errno.ENOENT:
                     raise
                 _set(inside, index, bucket)
-                raise CannotDisturb from None
+                raise NetemUnavailable from None
 
 
 def rates(host: str, path: str) -> dict[str, int]:
-    """Bytes a second of our token buckets, by `ingress` and `egress`. Raises NamespaceGone, NetlinkError."""
+    """Return the token bucket rates in bytes per second, by direction. Raises NamespaceGone, NetlinkError."""
     with Netlink() as outside:
         link = _host_end(outside, host)
         with netns.entered(path), Netlink() as inside:
@@ -113,11 +115,11 @@ def rates(host: str, path: str) -> dict[str, int]:
 
 
 def changed_by_others(data: bytes) -> bool:
-    """Whether these notifications tell that somebody else changed or removed a queueing discipline of ours."""
+    """Return whether notifications show that another process changed or removed one of these qdiscs."""
     return any(
         kind in (RTM_NEWQDISC, RTM_DELQDISC)
         and not _OWN < sequence < _OWN + _MOST_REQUESTS
-        and _link_and_handle(payload)[1] in (_BUCKET, _DISTURBANCE, _INNER_BUCKET)
+        and _link_and_handle(payload)[1] in (_BUCKET, _NETEM, _INNER_BUCKET)
         for kind, _, sequence, payload in split(data)
     )
 
@@ -136,7 +138,7 @@ def _buckets(socket: Netlink, index: int) -> list[Any]:
 
 
 def _rate(bucket: Any) -> int:
-    """0 for another kind of discipline that somebody gave our handle."""
+    """Return a bucket's rate, or 0 if another kind of qdisc has its handle."""
     return int(bucket.get(("TCA_OPTIONS", "TCA_TBF_PARMS", "rate"))) if bucket.get("TCA_KIND") == "tbf" else 0
 
 
@@ -146,7 +148,7 @@ def _link_and_handle(payload: bytes) -> tuple[int, int]:
 
 
 def counters() -> tuple[float, dict[str, tuple[int, int]]]:
-    """The time in seconds, and of each interface of the node what has come from it and gone to it in bytes."""
+    """Return the monotonic time, and the received and transmitted bytes of each host interface."""
     lines = Path("/proc/thread-self/net/dev").read_text().splitlines()[2:]
     found = {name.strip(): rest.split() for name, _, rest in (line.partition(":") for line in lines)}
     return time.monotonic(), {name: (int(fields[0]), int(fields[8])) for name, fields in found.items()}
@@ -161,7 +163,7 @@ def _set(socket: Netlink, index: int, disciplines: list[Any]) -> None:
 
 
 def _bucket(index: int, limit: Rate, mtu: int, handle: int = _BUCKET, parent: int = TC_H_ROOT) -> Any:
-    """A token bucket (tbf). It splits large segments before they wait, so that it follows a changed rate at once."""
+    """Build a request for a token bucket (tbf). It splits segments before queueing, so rate changes apply at once."""
     burst = max(limit.burst or int(limit.rate * _SECONDS_SAVED), _LEAST_BURST)
     parameters = {
         "rate": limit.rate,
@@ -169,14 +171,14 @@ def _bucket(index: int, limit: Rate, mtu: int, handle: int = _BUCKET, parent: in
         "limit": min(burst + max(int(limit.rate * _SECONDS_QUEUED), _LEAST_QUEUE), _MOST),
         "buffer": min(burst * _TICKS // limit.rate, _MOST),
     }
-    if limit.rate <= _SPLIT_BELOW:  # what does not fit through at the peak rate is split
+    if limit.rate <= _SPLIT_BELOW:  # a peak rate makes tbf split segments larger than the MTU
         parameters |= {"peak": _MOST, "peak___reserved": _ETHERNET, "mtu": (mtu + _HEADER) * _TICKS // _MOST + 1}
         handle |= _SPLITS
     options = {"attrs": [("TCA_TBF_PARMS", parameters)]}
     return _message(RTM_NEWQDISC, handle, index, parent, _REPLACE, [("TCA_KIND", "tbf"), ("TCA_OPTIONS", options)])
 
 
-def _netem(index: int, wanted: Disturbance) -> Any:
+def _netem(index: int, wanted: Netem) -> Any:
     options = {
         "delay": min(int(wanted.latency * _TICKS), _MOST),
         "jitter": min(int(wanted.jitter * _TICKS), _MOST),
@@ -184,7 +186,7 @@ def _netem(index: int, wanted: Disturbance) -> Any:
         "limit": wanted.limit or _PACKETS,
     }
     attrs = [("TCA_KIND", "netem"), ("TCA_OPTIONS", options)]
-    return _message(RTM_NEWQDISC, _DISTURBANCE, index, TC_H_ROOT, _REPLACE, attrs)
+    return _message(RTM_NEWQDISC, _NETEM, index, TC_H_ROOT, _REPLACE, attrs)
 
 
 _REPLACE: Final = NLM_F_CREATE | NLM_F_REPLACE
@@ -197,3 +199,8 @@ def _message(kind: int, handle: int, index: int, parent: int, flags: int, attrs:
     message["index"], message["handle"], message["parent"] = index, handle, parent
     message["attrs"] = attrs
     return message
+
+
+# Former names, kept for compatibility.
+CannotDisturb = NetemUnavailable
+Disturbance = Netem

@@ -1,7 +1,6 @@
-"""The veth pair of a pod: made at its final places, configured inside, inspected, removed. Blocking.
+"""Creates, configures, checks and removes the veth pair of a pod. Blocking.
 
-`cni/service` calls this in worker threads. Everything is "make it so": what is right already is not touched, so a
-repeated ADD changes nothing, and what a failed one left behind is replaced.
+All operations are idempotent: a repeated ADD changes nothing, and the leftovers of a failed ADD are replaced.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ _GONE: Final = (errno.ENODEV, errno.ENXIO)
 
 
 class LinkTaken(Exception):
-    """The sandbox has another interface of that name."""
+    """The sandbox already has another interface with this name."""
 
 
 class Interface(msgspec.Struct, frozen=True, kw_only=True):
-    """What a pod's interface must look like inside."""
+    """The desired configuration of a pod's veth pair."""
 
     name: str
     host: str
@@ -36,11 +35,11 @@ class Interface(msgspec.Struct, frozen=True, kw_only=True):
     mac: str
     mtu: int
     addresses: tuple[str, ...]
-    """`ip/prefixlen` each."""
+    """The addresses as `ip/prefixlen`."""
     gateways: tuple[str, ...] = ()
     routes: tuple[Route, ...] = ()
     duplicate_detection: bool = False
-    """Whether the kernel verifies that nobody else has an IPv6 address (a second or more); OVN's IPAM guarantees it."""
+    """Whether to run IPv6 DAD, which takes a second or more. In an overlay, IPAM guarantees unique addresses."""
     software_checksum: bool = False
 
 
@@ -54,7 +53,7 @@ class Built(msgspec.Struct, frozen=True):
 
 
 def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: None) -> Built:
-    """Make the pair, tell `on_pair`, configure the inner end. Raises NamespaceGone, LinkTaken, NetlinkError."""
+    """Create the pair, call `on_pair`, and configure the pod's end. Raises NamespaceGone, LinkTaken, NetlinkError."""
     with Netlink() as outside, netns.entered(path) as target:
         netns.allow_ipv6()
         with Netlink() as inside:
@@ -71,12 +70,12 @@ def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: No
 
 
 def _as_made(wanted: Interface) -> HostLink:
-    """The inner end of a new pair. Decoding it from the kernel would hold up the event loop, which adds the port."""
+    """Describe the pod's end of a new pair without reading it. Decoding would delay the event loop's OVS work."""
     return HostLink(name=wanted.name, index=socket.if_nametoindex(wanted.name), mac=wanted.mac, mtu=wanted.mtu)
 
 
 def _make_pair(outside: Netlink, inside: Netlink, wanted: Interface, target: int) -> bool:
-    """Create the pair; True when it is new. What stands in the way is kept if right, replaced if ours."""
+    """Create the pair and return whether it is new. A correct pair is kept, and a stale host end is replaced."""
     for _ in range(2):
         request = netlink.new_veth(wanted.host, peer=wanted.name, netns_fd=target, mac=wanted.mac, mtu=wanted.mtu)
         (code,) = outside.attempt([request])
@@ -104,7 +103,7 @@ def _configure(inside: Netlink, wanted: Interface, link: HostLink, *, fresh: boo
             requests.append(netlink.change_link(link.index, mtu=wanted.mtu))
         present = set(read_addresses(inside, link.index))
         requests += [netlink.delete_address(link.index, address) for address in sorted(present - set(wanted.addresses))]
-    if link.alias != wanted.alias or not link.up:  # fast-path modules know our links by the alias
+    if link.alias != wanted.alias or not link.up:  # fast-path kernel modules identify pod links by the alias
         requests.append(netlink.change_link(link.index, up=True, ifalias=wanted.alias))
     for address in wanted.addresses:
         if address not in present:
@@ -120,7 +119,7 @@ def _configure(inside: Netlink, wanted: Interface, link: HostLink, *, fresh: boo
 
 
 def _add_routes(inside: Netlink, wanted: Interface, index: int) -> None:
-    """Further routes one by one: a bad one must not take the others with it."""
+    """Add the additional routes. Errors are ignored, so that one bad route does not affect the others."""
     requests = []
     for route in wanted.routes:
         destination = route.dst or _default(route.gw)
@@ -142,7 +141,7 @@ def _default(gateway: str) -> str:
 
 
 def remove(host: str) -> bool:
-    """Remove the pair by its host end; False when there is none."""
+    """Delete the pair by its host end. Return False if it does not exist."""
     with Netlink() as outside:
         link = read_link(outside, host)
         if link is None:
@@ -153,7 +152,7 @@ def remove(host: str) -> bool:
 
 
 def problems(wanted: Interface, path: str) -> list[str]:
-    """How the interface differs from what it should be, for CHECK. Raises NamespaceGone."""
+    """Return how the interface differs from its desired configuration, for CHECK. Raises NamespaceGone."""
     with Netlink() as outside, netns.entered(path), Netlink() as inside:
         host, link = read_link(outside, wanted.host), read_link(inside, wanted.name)
         if host is None or link is None:
@@ -189,9 +188,9 @@ def drop_default_routes(path: str, families: Iterable[int]) -> None:
 
 
 def neighbour_sockets(path: str) -> tuple[Netlink, socket.socket]:
-    """In the sandbox: a socket that hears of its neighbours, and one for ICMPv6. The caller closes them.
+    """Open two sockets in the sandbox: one for neighbour notifications and one for ICMPv6.
 
-    Raises NamespaceGone.
+    The caller closes them. Raises NamespaceGone.
     """
     with netns.entered(path):
         echo = socket.socket(socket.AF_INET6, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.IPPROTO_ICMPV6)
@@ -200,13 +199,13 @@ def neighbour_sockets(path: str) -> tuple[Netlink, socket.socket]:
 
 
 def read_link(socket_: Netlink, name: str) -> HostLink | None:
-    """One link by name."""
+    """Read a link by name."""
     message = netlink.one(socket_, netlink.get_link(name))
     return to_link(message) if message is not None else None
 
 
 def to_link(message: Any) -> HostLink:
-    """A link from its netlink message."""
+    """Convert a netlink message to a `HostLink`."""
     info = message.get_attr("IFLA_LINKINFO")
     return HostLink(
         name=message.get_attr("IFLA_IFNAME"),
@@ -222,7 +221,7 @@ def to_link(message: Any) -> HostLink:
 
 
 def read_addresses(socket_: Netlink, index: int) -> list[str]:
-    """Addresses of one link without link-local ones, `ip/prefixlen`."""
+    """Return a link's addresses as `ip/prefixlen`, excluding link-local ones."""
     found = []
     for message in socket_.dump(netlink.get_addresses(), reply=RTM_NEWADDR):
         if message["index"] != index:

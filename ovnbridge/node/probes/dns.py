@@ -1,7 +1,7 @@
-"""Checks from inside each VpcDns pod of this node that the VpcDns address resolves names.
+"""Checks from inside each local VpcDns pod that the VpcDns address resolves names.
 
-Only a pod of the VPC reaches the address: the question goes out of a server's own network namespace and comes back
-through the load balancer, as everybody's in that VPC. Which servers got an answer an annotation of the Node tells the
+Only pods of the VPC can reach the address. The query is therefore sent from the server's own network namespace, and
+passes through the load balancer like any client's. A Node annotation lists the servers that got a reply, for the
 controller (`compile/services/vpc_dns.py`).
 """
 
@@ -34,7 +34,7 @@ _NO_ERROR, _NO_SUCH_NAME = 0, 3
 
 
 class NameServers:
-    """See the module's docstring."""
+    """Probes the VpcDns pods of this node and annotates the Node with the result."""
 
     def __init__(self, *, cluster: ClusterView, switch: LocalSwitch, kernel: Kernel, reporter: Reporter) -> None:
         self._cluster = cluster
@@ -43,15 +43,15 @@ class NameServers:
         self._reporter = reporter
 
     async def run(self) -> None:
-        """Ask until cancelled."""
+        """Probe until cancelled."""
         wake = asyncio.Event()
         self._cluster.subscribe(lambda _plural, _key: wake.set())
         await self._cluster.node_synced.wait()
         await self._cluster.pods_synced.wait()
         while True:
             wake.clear()
-            asked = {key: pod.metadata.annotation(NAME_SERVER) for key, pod in sorted(self._cluster.pods.items())}
-            servers = {key: address for key, address in asked.items() if address}
+            annotated = {key: pod.metadata.annotation(NAME_SERVER) for key, pod in sorted(self._cluster.pods.items())}
+            servers = {key: address for key, address in annotated.items() if address}
             answers = await asyncio.gather(*(self._resolves(*server) for server in servers.items()))
             resolving = ",".join(key for key, good in zip(servers, answers, strict=True) if good)
             node = self._cluster.node
@@ -63,18 +63,18 @@ class NameServers:
                 await wake.wait()
 
     async def _resolves(self, pod: str, address: str) -> bool:
-        """Whether pods in this one's place get an answer from the address."""
+        """Return whether a DNS query from the pod's namespace to the address gets a valid reply."""
         path = self._namespace(pod)
         for _ in range(_ATTEMPTS):
             try:
                 async with asyncio.timeout(_ANSWER_SECONDS):
-                    if await self._ask(path, address):
+                    if await self._query(path, address):
                         return True
             except (OSError, TimeoutError, netns.NamespaceGone):
                 continue
         return False
 
-    async def _ask(self, path: str, address: str) -> bool:
+    async def _query(self, path: str, address: str) -> bool:
         loop = asyncio.get_running_loop()
         with await self._kernel.run(netns.open_socket, path, address, socket.SOCK_DGRAM) as sock:
             await loop.sock_connect(sock, (address, _PORT))
@@ -83,7 +83,7 @@ class NameServers:
             while True:
                 answer = await loop.sock_recv(sock, 4096)
                 if len(answer) >= _HEADER.size and _HEADER.unpack_from(answer)[0] == number:
-                    return tells(answer)
+                    return is_conclusive(answer)
 
     def _namespace(self, pod: str) -> str:
         interfaces = (row["external_ids"] for row in self._switch.interfaces())
@@ -91,12 +91,16 @@ class NameServers:
 
 
 def question(number: int, name: str, version: int) -> bytes:
-    """A DNS message that asks for the addresses of a name (RFC 1035, section 4.1)."""
+    """Build a DNS query for the addresses of a name (RFC 1035, section 4.1)."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     return _HEADER.pack(number, _RECURSION_DESIRED, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, _TYPES[version], 1)
 
 
-def tells(answer: bytes) -> bool:
-    """Whether a DNS message says if the name exists: no refusal and no failure of the server."""
+def is_conclusive(answer: bytes) -> bool:
+    """Return whether a DNS message is a response with NOERROR or NXDOMAIN."""
     flags = _HEADER.unpack_from(answer)[1]
     return bool(flags & _RESPONSE) and flags & 0xF in (_NO_ERROR, _NO_SUCH_NAME)
+
+
+# The former name, kept for compatibility.
+tells = is_conclusive

@@ -1,8 +1,8 @@
-"""Takes kubelets' probes into custom VPCs from the node to their pods.
+"""Relays kubelet probes from the host to pods in custom VPCs.
 
-The rules of `node/compile/probes.py` lead them to a socket on the loopback interface. What arrives there is connected
-to the pod's own address from inside the pod's network namespace: no network is between them, so none must be routed,
-and a pod's policies do not matter, as for all probes. The rules hear from here which ports are open.
+The rules of `node/compile/probes.py` redirect probes to a loopback socket. The relay connects to the pod's address from
+inside the pod's network namespace. No routing is needed and, as for all probes, network policies do not apply. The
+relay also reports which probe ports are listening.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ log = logger(__name__)
 
 _ORIGINAL_DESTINATION: Final = 80
 _CONNECT_SECONDS: Final = 5.0
-_LOOK_SECONDS: Final = (0.2, 1.0)
-"""Between looks for open ports: while one is closed that is waited for, and otherwise."""
+_POLL_SECONDS: Final = (0.2, 1.0)
+"""The interval between checks for listening ports: while any is closed, and while all are open."""
 _LISTENS: Final = "0A"
 
 
 class ProbeRelay:
-    """See the module's docstring."""
+    """A TCP proxy from the host's loopback interface into pod namespaces."""
 
     def __init__(
         self, *, cluster: ClusterView, machine: Machine, switch: LocalSwitch, kernel: Kernel, port: int
@@ -58,12 +58,12 @@ class ProbeRelay:
                     log.warning("probes not served", address=host, port=self._port, error=error)
                 else:
                     await stack.enter_async_context(server)
-            await self._look_for_open_ports()
+            await self._poll_open_ports()
 
     # ---- connections
 
     async def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Join the prober with its pod; who cannot be reached is reported as a reset."""
+        """Connect an accepted probe to its pod. Reset the connection if the pod is unreachable."""
         accepted = writer.get_extra_info("socket")
         try:
             async with asyncio.timeout(_CONNECT_SECONDS):
@@ -79,7 +79,7 @@ class ProbeRelay:
         await asyncio.gather(_copy(reader, to_pod), _copy(from_pod, writer))
 
     def _namespace(self, address: str) -> str:
-        """Of the pod with this address that is probed. Raises ConnectionRefusedError when there is none."""
+        """Return the namespace of the probed pod with this address. Raises ConnectionRefusedError if there is none."""
         for key in self._cluster.pods:
             if any(target.address == address for target in self._machine.ask(probes.targets, key)):
                 namespace = key.partition("/")[0]
@@ -91,7 +91,7 @@ class ProbeRelay:
 
     # ---- open ports
 
-    async def _look_for_open_ports(self) -> None:
+    async def _poll_open_ports(self) -> None:
         wake = asyncio.Event()
         self._cluster.subscribe(lambda _plural, _key: wake.set())
         while True:
@@ -101,7 +101,7 @@ class ProbeRelay:
             if self._machine.world.replace(LISTENING, dict.fromkeys(found, True)):
                 self._machine.wake()
             if wanted:
-                await asyncio.sleep(_LOOK_SECONDS[len(found) == len(wanted)])
+                await asyncio.sleep(_POLL_SECONDS[len(found) == len(wanted)])
             else:
                 await wake.wait()
 
@@ -114,7 +114,7 @@ class ProbeRelay:
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Everything, then the end."""
+    """Copy a stream to its end, and then forward the EOF."""
     with contextlib.suppress(OSError):
         while data := await reader.read(1 << 16):
             writer.write(data)
@@ -125,7 +125,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 def _destination(accepted: socket.socket) -> tuple[str, int]:
-    """Where the prober wanted to go, before our rules led it here."""
+    """Return the connection's original destination, before DNAT."""
     if accepted.family == socket.AF_INET6:
         data = accepted.getsockopt(socket.IPPROTO_IPV6, _ORIGINAL_DESTINATION, 28)
         return socket.inet_ntop(socket.AF_INET6, data[8:24]), struct.unpack_from("!H", data, 2)[0]
@@ -134,7 +134,7 @@ def _destination(accepted: socket.socket) -> tuple[str, int]:
 
 
 def _listening(path: str) -> set[tuple[str, int]]:
-    """Address ("" for all) and port of each socket that listens in a namespace. Raises NamespaceGone, OSError."""
+    """Return the address ("" for any) and port of each TCP listener in a namespace. Raises NamespaceGone, OSError."""
     found = set()
     with netns.entered(path):
         texts = [Path(f"/proc/thread-self/net/{name}").read_text() for name in ("tcp", "tcp6")]

@@ -1,9 +1,10 @@
-"""Provider networks on this node: an OVS bridge for each, the interface as its port, and the host's addresses on it.
+"""Sets up provider networks on this node: creates each bridge, attaches its interface, and moves the host's addresses.
 
-Woken by Kubernetes (`cluster`), the local Open vSwitch (`ovs`) and the kernel; each time everything is compared, so
-that a run that was killed anywhere is finished by the next one. Each step on the way changes the network's
-`ProviderBridge` in the World, and the node's engine keeps the rows. What a bridge is for stands in its own row, and so
-does what it carries for the host: a userspace datapath loses the bridge's link with each restart.
+Changes in Kubernetes, Open vSwitch and the kernel trigger a full pass, so the next pass completes an interrupted one.
+Each step updates the network's `ProviderBridge` in the World, and the engine writes the OVS rows.
+
+A bridge's row records its network and the host addresses that it holds, because a userspace datapath loses the bridge's
+link on every restart.
 """
 
 from __future__ import annotations
@@ -22,8 +23,7 @@ from ovnbridge.model.names import label_value
 from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.compile.provider_network import ProviderBridge, Uplink, read_bridge, read_bridges, uplinks
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import link_move, netlink, packets
-from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux import link_move, netlink, packets, snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link
@@ -32,11 +32,11 @@ from ovnbridge.node.plan import HostLink
 from ovnbridge.node.provider import uplink as uplink_link
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 
 SUFFIX: Final = ".provider-network.kubernetes.io/"
-_RETRY_SECONDS: Final = (1.0, 30.0)
 _LINK_SECONDS: Final = 5.0
 _FAILED_MOVE_SECONDS: Final = 600.0
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
@@ -45,11 +45,11 @@ _PLURALS: Final = frozenset({"provider-networks", "vlans", NODES})
 
 
 class UnderlayError(Exception):
-    """An interface cannot be lent to OVN; the text says why and is for users."""
+    """An interface cannot be attached to a provider bridge. The message is shown to users."""
 
 
 class _State(msgspec.Struct, frozen=True):
-    """What Kubernetes is told about a network."""
+    """The state of a provider network that is reported on the Node."""
 
     uplink: Uplink
     mtu: int = 0
@@ -57,7 +57,7 @@ class _State(msgspec.Struct, frozen=True):
 
 
 class _Failure(msgspec.Struct, frozen=True):
-    """A move that the kernel rejected: what the interface had, and until when the agent does not repeat it."""
+    """A move that the kernel rejected: the interface's snapshot, the error, and when to retry."""
 
     things: link_move.Things
     problem: str
@@ -65,7 +65,7 @@ class _Failure(msgspec.Struct, frozen=True):
 
 
 class Underlay:
-    """See the module's docstring."""
+    """Reconciles the provider bridges of this node."""
 
     def __init__(
         self, *, machine: Machine, cluster: ClusterView, switch: LocalSwitch, kernel: Kernel, reporter: Reporter
@@ -81,30 +81,27 @@ class Underlay:
         self._problems: dict[str, str] = {}
         self._failed: dict[str, _Failure] = {}
         self._announced: dict[str, int] = {}
-        """Network → index of the link whose addresses this process has announced; an earlier one may not have."""
+        """For each network, the ifindex on which this process has announced the addresses. A restart announces again.
+        """
         cluster.subscribe(self._on_object)
         switch.subscribe(self._on_rows)
 
     async def run(self) -> None:
-        """Keep the networks until cancelled."""
+        """Reconcile until cancelled."""
         await self._switch.synced()
         await asyncio.gather(self._cluster.node_synced.wait(), self._cluster.listed.wait())
-        with host_kernel.watching(self._concerned, self._dirty.set):
-            await self._keep()
+        with snapshot.watching(self._concerned, self._dirty.set):
+            await self._reconcile_loop()
 
-    async def _keep(self) -> None:
-        delay = _RETRY_SECONDS[0]
+    async def _reconcile_loop(self) -> None:
+        backoff = Backoff(first=1.0, longest=30.0, jitter=False)
         while True:
             self._dirty.clear()
             if await self.reconcile():
-                delay = _RETRY_SECONDS[0]
+                backoff.reset()
                 await self._dirty.wait()
-                continue
-            try:
-                async with asyncio.timeout(delay):
-                    await self._dirty.wait()
-            except TimeoutError:
-                delay = min(delay * 2, _RETRY_SECONDS[1])
+            else:
+                await backoff.wait(self._dirty)
 
     def _on_object(self, plural: str, _key: str) -> None:
         if plural in _PLURALS:
@@ -115,40 +112,40 @@ class Underlay:
             self._dirty.set()
 
     def _concerned(self, data: bytes) -> bool:
-        return bool(self._links) and host_kernel.concerns_host(data, self._links)
+        return bool(self._links) and snapshot.concerns_host(data, self._links)
 
-    # ---- one round
+    # ---- one pass
 
     async def reconcile(self) -> bool:
-        """Compare and correct once; whether all is as wanted."""
+        """Run one pass, and return whether everything is as desired."""
         node = self._cluster.node
         if node is None:
-            return True  # nobody has said that the node is to give anything back
+            return True  # a missing Node is no reason to remove bridges
         world = self._cluster.world
         networks, vlans = ([world.get(kind, key) for key in world.keys(kind)] for kind in ("ProviderNetwork", "Vlan"))
         wanted = uplinks(filter(None, networks), filter(None, vlans), node.metadata.name, node.metadata.all_labels())
         self._links = set()
         self._names = {name for uplink in wanted.values() for name in (uplink.bridge, uplink.port) if name}
         self._failed = {network: failure for network, failure in self._failed.items() if network in wanted}
-        well = True
+        ok = True
         for network, bridge in self._bridges().items():
             uplink = wanted.get(network)
             if uplink is None or (uplink.bridge, uplink.port) != (bridge.name, bridge.port):
-                well &= not await self._attempt(network, self._release(network, bridge))
+                ok &= not await self._attempt(network, self._release(network, bridge))
         in_use = {name for uplink in wanted.values() if uplink.interface for name in (uplink.network, uplink.port)}
         done, complete = await self._kernel.run(uplink_link.restore, in_use)
-        for told in done:
-            log.info("host interface restored", what=told)
-        well &= complete
+        for action in done:
+            log.info("host interface restored", what=action)
+        ok &= complete
         states = []
         for network, uplink in sorted(wanted.items()):
-            problem = await self._attempt(network, self._serve(uplink)) if uplink.interface else ""
+            problem = await self._attempt(network, self._set_up(uplink)) if uplink.interface else ""
             link = await self._link(uplink.port) if uplink.interface else None
             states.append(_State(uplink, link.mtu if link else 0, problem))
-        return await self._tell(states) and well and not any(state.problem for state in states)
+        return await self._report(states) and ok and not any(state.problem for state in states)
 
     def _bridges(self) -> dict[str, ProviderBridge]:
-        """The bridges that we keep, by network; those of an earlier life are as their rows say."""
+        """Return the managed bridges by network. Bridges from before a restart are adopted from their rows."""
         world = self._machine.world
         known = {network: bridge for network in world.keys(_TABLE) if (bridge := world.get(_TABLE, network))}
         kept = read_bridges(self._switch.rows) | known
@@ -156,19 +153,19 @@ class Underlay:
         return kept
 
     async def _put(self, network: str, bridge: ProviderBridge | None) -> None:
-        """Say what the bridge is to be, and wait until its rows say so. Raises SwitchError."""
+        """Set the desired bridge and wait until the database matches it. Raises SwitchError."""
         if self._machine.world.put(_TABLE, network, bridge):
             self._machine.wake()
         await self._switch.expect(lambda: read_bridges(self._switch.rows).get(network) == bridge, f"network {network}")
 
     async def _change(self, uplink: Uplink, **fields: Any) -> None:
-        """Change some fields of a network's bridge, which may be new, or Kube-OVN's."""
+        """Change fields of a network's bridge, creating it or adopting Kube-OVN's if necessary."""
         network = uplink.network
         before = self._bridges().get(network) or read_bridge(self._switch.rows, network, uplink.bridge, uplink.port)
         await self._put(network, msgspec.structs.replace(before, **fields))
 
     async def _attempt(self, network: str, work: Any) -> str:
-        """What went wrong, empty when nothing did; logged when it changes."""
+        """Await `work` and return its error message, or "". Log the message when it changes."""
         try:
             await work
         except (UnderlayError, SwitchError, OSError, LookupError) as error:
@@ -183,28 +180,28 @@ class Underlay:
     async def _link(self, name: str) -> HostLink | None:
         return await self._kernel.run(_read, name)
 
-    async def _serve(self, uplink: Uplink) -> None:
-        """Bridge first, and up, then the interface: nothing that arrives finds nobody."""
+    async def _set_up(self, uplink: Uplink) -> None:
+        """Set up one network. The bridge is up before the interface is attached, so that no packet is lost."""
         interface, switch = await self._interface(uplink), self._switch
         self._links.add(interface.index)
         holder = next((name for name, ports in _ports(switch).items() if uplink.port in ports), "")
         if holder not in ("", uplink.bridge):
             raise UnderlayError(f"interface {uplink.interface} is a port of the OVS bridge {holder}")
-        if reason := await self._kernel.run(uplink_link.refusal, interface, uplink.tags) if not holder else "":
+        if reason := await self._kernel.run(uplink_link.attach_error, interface, uplink.tags) if not holder else "":
             raise UnderlayError(reason)
         await self._check_earlier_failure(uplink, interface)
-        # In a userspace datapath the kernel hears what arrives too: with one MAC address it would answer twice.
-        # Open vSwitch would derive one from the UUID of the row, which is the same on every node.
+        # With a userspace datapath, the kernel also receives the interface's frames, and would reply twice if the
+        # bridge had the same MAC. Open vSwitch would derive a MAC from the row's UUID, which is the same on every node.
         mac = derived_mac(self._cluster.node_name, interface.mac) if switch.userspace else interface.mac
         await self._change(uplink, mac=mac)
-        bridge = await self._appeared(uplink.bridge, mac)
+        bridge = await self._wait_for_link(uplink.bridge, mac)
         self._links.add(bridge.index)
         for link in (bridge, interface):
             if not link.up:
                 await self._kernel.run(_up, link.index)
         await self._change(uplink, tags=uplink.tags)
         await self._restore(uplink, bridge)
-        await self._note(uplink, bridge, interface)  # before anything moves: the new link may go at any moment
+        await self._record(uplink, bridge, interface)  # first, because the bridge's link can vanish
         leased = await self._kernel.run(link_move.leased, interface.index)
         if moved := await self._move(uplink, interface, bridge):
             log.info("moved to the bridge", interface=uplink.interface, bridge=uplink.bridge, things=moved)
@@ -219,11 +216,11 @@ class Underlay:
         if moved or self._announced.get(uplink.network) != bridge.index:
             self._announced[uplink.network] = bridge.index
             self._kernel.later(_announce, bridge)
-        await self._note(uplink, bridge, interface)
+        await self._record(uplink, bridge, interface)
         await self._change(uplink, served=True)
 
     async def _move(self, uplink: Uplink, interface: HostLink, bridge: HostLink) -> int:
-        """Move the host's addresses. If the kernel rejects the first move, take the interface out of the bridge."""
+        """Move the host's addresses. If the kernel rejects the first move, detach the interface from the bridge."""
         try:
             return await self._kernel.run(link_move.move_to_bridge, interface.index, bridge.index)
         except NetlinkError as error:
@@ -240,7 +237,7 @@ class Underlay:
         raise UnderlayError(problem)
 
     async def _check_earlier_failure(self, uplink: Uplink, interface: HostLink) -> None:
-        """Raise UnderlayError if the same move failed a short time ago. Each attempt interrupts the host's traffic."""
+        """Raise UnderlayError if the same move failed recently. Each attempt interrupts the host's traffic."""
         failure = self._failed.get(uplink.network)
         if failure is None:
             return
@@ -250,20 +247,20 @@ class Underlay:
         del self._failed[uplink.network]
 
     async def _interface(self, uplink: Uplink) -> HostLink:
-        """The physical interface, under the name that it is to have."""
-        if uplink.exchanged and (told := await self._kernel.run(uplink_link.exchange, uplink.interface, uplink.port)):
-            log.info("interface of the host renamed", what=told)
+        """Return the physical interface, after renaming or creating it if necessary."""
+        if uplink.exchanged and (action := await self._kernel.run(uplink_link.exchange, uplink.interface, uplink.port)):
+            log.info("host interface renamed", what=action)
         link = await self._link(uplink.port)
         if link is None and uplink.made:
-            if told := await self._kernel.run(uplink_link.make_vlan, uplink.port, uplink.network):
-                log.info("interface of the host made", what=told)
+            if action := await self._kernel.run(uplink_link.make_vlan, uplink.port, uplink.network):
+                log.info("VLAN interface created", what=action)
             link = await self._link(uplink.port)
         if link is None:
             raise UnderlayError(f"interface {uplink.interface} does not exist on this node")
         return link
 
-    async def _appeared(self, name: str, mac: str) -> HostLink:
-        """The kernel link of a bridge that vswitchd is about to make; not one of before that it is about to remove."""
+    async def _wait_for_link(self, name: str, mac: str) -> HostLink:
+        """Wait for the bridge's kernel link. An older link that ovs-vswitchd is about to replace does not count."""
 
         def made() -> int:
             return int((self._switch.interface(name) or {}).get("ifindex") or 0)
@@ -274,51 +271,52 @@ class Underlay:
         await self._switch.until(ready, timeout=_LINK_SECONDS)
         link = await self._link(name)
         if link is None or link.index != made():
-            raise UnderlayError(f"ovs-vswitchd has not made the link {name}; see its log")
+            raise UnderlayError(f"ovs-vswitchd has not created the link {name}; see its log")
         return link
 
     async def _restore(self, uplink: Uplink, bridge: HostLink) -> None:
-        """A link that was made anew in the same life of the machine gets what the one before it had."""
-        boot, index, things = _noted(self._bridges()[uplink.network].carried)
+        """Restore the recorded addresses and routes if the bridge's link was recreated during this boot."""
+        boot, index, things = _decode_record(self._bridges()[uplink.network].carried)
         if things and boot == _boot() and index != bridge.index:
             await self._kernel.run(link_move.restore, bridge.index, things)
             log.info("restored on the bridge", bridge=uplink.bridge, things=len(things))
 
-    async def _note(self, uplink: Uplink, bridge: HostLink, interface: HostLink) -> None:
-        """Record in the bridge's row which addresses, routes and neighbours the bridge is to have."""
+    async def _record(self, uplink: Uplink, bridge: HostLink, interface: HostLink) -> None:
+        """Record in the bridge's row which addresses, routes and neighbours the bridge should have."""
         things = await self._kernel.run(link_move.carried, bridge.index, interface.index)
         for link in (bridge, interface):
             now = await self._link(link.name)
             if now is None or now.index != link.index or not now.up:
-                # What goes has lost its routes and addresses already: that is not what is to be remembered.
-                raise UnderlayError(f"link {link.name} went while its addresses were read")
+                # A disappearing link has already lost its routes and addresses, so do not record this snapshot.
+                raise UnderlayError(f"link {link.name} disappeared while its addresses were being read")
         text = msgspec.json.encode([_boot(), bridge.index, [[k, base64.b64encode(p).decode()] for k, p in things]])
         await self._change(uplink, carried=text.decode())
 
     async def _release(self, network: str, bridge: ProviderBridge) -> None:
-        """Give the interface back what it had, then take the bridge away."""
+        """Move the addresses back to the interface, and then remove the bridge."""
         await self._put(network, msgspec.structs.replace(bridge, served=False))
-        if told := await self._kernel.run(give_back, bridge):
-            log.info("provider network removed", network=network, what=told)
-        # Twice: after a kill only the bridge's row says that this is due, and the bridge answers ARP until it goes.
+        if action := await self._kernel.run(give_back, bridge):
+            log.info("provider network removed", network=network, what=action)
+        # Announce twice. After a crash, only the bridge's row shows that an announcement is due, but the bridge answers
+        # ARP until it is removed.
         await self._announce_port(bridge)
         await self._put(network, None)
         await self._announce_port(bridge)
 
     async def _announce_port(self, bridge: ProviderBridge) -> None:
         if (link := await self._link(bridge.port)) is not None:
-            with contextlib.suppress(OSError):  # a link that sends nothing is given back all the same
-                await self._kernel.run(_announce, link)  # not later: it may get its own name back next
+            with contextlib.suppress(OSError):  # release the interface even if it cannot send
+                await self._kernel.run(_announce, link)  # now, because the link may be renamed next
 
-    async def _tell(self, states: list[_State]) -> bool:
-        """Labels of the node, and an annotation with what is wrong; False when that failed."""
+    async def _report(self, states: list[_State]) -> bool:
+        """Report the states in the Node's labels and error annotations. Return False if the patch failed."""
         node = self._cluster.node
         if node is None:
             return True
-        known = {f"{state.uplink.network}{SUFFIX}vlan_interfaces" for state in states}  # of a node that we took over
+        known = {f"{state.uplink.network}{SUFFIX}vlan_interfaces" for state in states}  # keep Kube-OVN's labels
         labels: dict[str, str | None]
         labels = {key: None for key in node.metadata.all_labels() if SUFFIX in key and key not in known}
-        notes: dict[str, str | None] = {
+        errors: dict[str, str | None] = {
             key: None for key in node.metadata.all_annotations() if key.endswith(f"{SUFFIX}err_mesg")
         }
         for state in states:
@@ -326,42 +324,45 @@ class Underlay:
             if not state.uplink.interface:
                 labels[f"{prefix}exclude"] = "true"
             elif state.problem:
-                notes[f"{prefix}err_mesg"] = state.problem
+                errors[f"{prefix}err_mesg"] = state.problem
             else:
                 labels[f"{prefix}ready"] = "true"
                 labels[f"{prefix}interface"] = label_value(state.uplink.interface)
                 labels[f"{prefix}mtu"] = str(state.mtu)
         labels = {key: value for key, value in labels.items() if node.metadata.label(key) != (value or "")}
-        notes = {key: value for key, value in notes.items() if node.metadata.annotation(key) != (value or "")}
-        return not (labels or notes) or await self._reporter.mark_node(labels=labels, annotations=notes)
+        errors = {key: value for key, value in errors.items() if node.metadata.annotation(key) != (value or "")}
+        return not (labels or errors) or await self._reporter.mark_node(labels=labels, annotations=errors)
 
 
 def give_back(bridge: ProviderBridge) -> str:
-    """Take the host's addresses off a bridge, also when its link is gone or new; says what was done. Blocking."""
+    """Move the host's addresses from a bridge back to its interface, and describe the result. Blocking.
+
+    If the bridge's link is gone or was recreated, the recorded addresses are used.
+    """
     source, target = _read(bridge.name), _read(bridge.port)
     if target is None:
         return ""
-    boot, index, things = _noted(bridge.carried)
-    if boot == _boot() and (source is None or source.index != index):  # a userspace switch takes its links with it
+    boot, index, things = _decode_record(bridge.carried)
+    if boot == _boot() and (source is None or source.index != index):  # userspace links vanish with ovs-vswitchd
         link_move.restore(target.index, things)
     if source is not None:
         link_move.move(source.index, target.index)
-    return f"{bridge.name}: addresses and routes given back to {target.name}"
+    return f"{bridge.name}: addresses and routes moved back to {target.name}"
 
 
 def _ports(switch: LocalSwitch) -> dict[str, set[str]]:
-    """Names of the ports of each bridge."""
+    """Return the port names of each bridge."""
     ports = switch.rows.get("Port", {})
     bridges = switch.rows.get("Bridge", {}).values()
     return {row["name"]: {ports[uuid]["name"] for uuid in row["ports"] if uuid in ports} for row in bridges}
 
 
 def _boot() -> str:
-    """Which life of the machine this is."""
+    """Return the host's boot ID."""
     return _BOOT.read_text().strip()
 
 
-def _noted(text: str) -> tuple[str, int, link_move.Things]:
+def _decode_record(text: str) -> tuple[str, int, link_move.Things]:
     if not text:
         return "", 0, []
     boot, index, things = msgspec.json.decode(text, type=tuple[str, int, list[tuple[int, str]]])
@@ -379,7 +380,7 @@ def _up(index: int) -> None:
 
 
 def _announce(link: HostLink) -> None:
-    """Tell the neighbours which MAC address the host's addresses have now."""
+    """Announce the link's MAC address for all its IP addresses."""
     with Netlink() as sock:
         addresses = [address.partition("/")[0] for address in read_addresses(sock, link.index)]
     packets.announce("", link.name, link.mac, addresses)

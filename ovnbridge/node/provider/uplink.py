@@ -1,8 +1,7 @@
-"""The physical interface of a provider network: whether it can join the bridge, its name, its VLAN interfaces.
-Blocking.
+"""Checks, renames and creates the physical interface of a provider network. Blocking.
 
-Called by `underlay`. What was changed for a network stands in the link's alias, so that whoever finds it undoes it:
-`provider-name:eth1` has had that name before, `provider-vlan:NETWORK` was made for that network.
+Each change is recorded in the link's alias, so that a later run can undo it. `provider-name:eth1` holds the original
+name, and `provider-vlan:NETWORK` marks a VLAN interface that was created for that network.
 """
 
 from __future__ import annotations
@@ -21,46 +20,46 @@ from ovnbridge.node.plan import HostLink
 _NAMED: Final = "provider-name:"
 _MADE: Final = "provider-vlan:"
 _BRIDGES: Final = ("tun", "openvswitch")
-"""Kinds of links that Open vSwitch makes."""
+"""The link kinds that Open vSwitch creates."""
 
 
-def refusal(interface: HostLink, tags: Collection[int]) -> str:
-    """Why an interface that is in no bridge of OVS cannot come into one, empty when it can.
+def attach_error(interface: HostLink, tags: Collection[int]) -> str:
+    """Return why an interface cannot be attached to an OVS bridge, or "" if it can.
 
-    VLAN interfaces of the host on top of it keep their traffic: the kernel serves them before any bridge.
+    The host's VLAN interfaces on top of it keep their traffic, because the kernel delivers to them before any bridge.
     """
     with Netlink() as sock:
         for message in sock.dump(netlink.get_links(), reply=RTM_NEWLINK):
             name, info = message.get_attr("IFLA_IFNAME"), message.get_attr("IFLA_LINKINFO")
             if message["index"] == interface.index and message.get_attr("IFLA_MASTER"):
-                return f"interface {interface.name} belongs to a bond or bridge of the host: name that one instead"
+                return f"interface {interface.name} is a member of a host bond or bridge: specify that instead"
             kind = info.get_attr("IFLA_INFO_KIND") if info else ""
             if kind == "vlan" and message.get_attr("IFLA_LINK") == interface.index:
                 tag = info.get_attr("IFLA_INFO_DATA").get_attr("IFLA_VLAN_ID")
                 if tag in tags:
-                    own = f"VLAN interface {name} of the host takes all frames with tag {tag}, so that pods get none"
+                    own = f"host VLAN interface {name} receives all frames with tag {tag}, so pods would get none"
                     return f"{own}: remove it, or the Vlan with this id"
     return ""
 
 
 def exchange(name: str, port: str) -> str:
-    """Give the interface `name` the name `port`, so that a bridge can have its own; "" when that is done already."""
+    """Rename the interface `name` to `port`, so that the bridge can take its name. Return "" if nothing changed."""
     with Netlink() as sock:
         link, renamed = read_link(sock, name), read_link(sock, port)
         if renamed is not None:
-            if not renamed.alias:  # Kube-OVN has done it
+            if not renamed.alias:  # Kube-OVN renamed it
                 sock.apply([netlink.change_link(renamed.index, ifalias=f"{_NAMED}{name}")])
             return ""
         if link is None or link.kind in _BRIDGES:
             return ""
         _rename(sock, link, port, alias=f"{_NAMED}{name}")
-    return f"{name} is called {port}"
+    return f"{name} renamed to {port}"
 
 
 def restore(in_use: Collection[str]) -> tuple[list[str], bool]:
-    """Give interfaces their own names back, and remove VLAN interfaces that were made for networks not `in_use`.
+    """Restore the names of interfaces, and delete the created VLAN interfaces, that are not `in_use`.
 
-    Returns what was done, and whether that is all: the name may still be a bridge's.
+    Returns the actions taken and whether the work is complete. A bridge may still hold an original name.
     """
     done, complete = [], True
     with Netlink() as sock:
@@ -74,7 +73,7 @@ def restore(in_use: Collection[str]) -> tuple[list[str], bool]:
                     complete = False
                     continue
                 _rename(sock, link, before, alias="")
-                done.append(f"{link.name} is called {before} again")
+                done.append(f"{link.name} renamed back to {before}")
     return done, complete
 
 
@@ -85,9 +84,9 @@ def _aliased(sock: Netlink) -> Iterator[HostLink]:
 
 
 def _rename(sock: Netlink, link: HostLink, name: str, *, alias: str) -> None:
-    """At once where the kernel lets links that are up be renamed (6.2); else with what it loses when it is down."""
+    """Rename a link. Before Linux 6.2 it must be down, so its addresses and routes are restored afterwards."""
 
-    def change() -> Any:  # a message is sent once
+    def change() -> Any:  # a message object can be sent only once
         return netlink.change_link(link.index, ifname=name, ifalias=alias)
 
     try:
@@ -101,7 +100,7 @@ def _rename(sock: Netlink, link: HostLink, name: str, *, alias: str) -> None:
 
 
 def make_vlan(name: str, network: str) -> str:
-    """Make `eth1.10` on top of `eth1`; "" when the name says no such thing. Raises OSError."""
+    """Create a VLAN interface such as `eth1.10`. Return "" if the name or its parent is invalid. Raises OSError."""
     below, _, tag = name.rpartition(".")
     if not below or not tag.isdecimal() or not 0 < int(tag) < 4095:
         return ""
@@ -110,6 +109,10 @@ def make_vlan(name: str, network: str) -> str:
         if lower is None:
             return ""
         sock.apply([netlink.new_vlan(name, lower=lower.index, tag=int(tag))])
-        if (made := read_link(sock, name)) is not None:  # a new link takes no alias
+        if (made := read_link(sock, name)) is not None:  # the alias cannot be set at creation
             sock.apply([netlink.change_link(made.index, ifalias=f"{_MADE}{network}")])
-    return f"{name} made on {below}"
+    return f"{name} created on {below}"
+
+
+# The former name, kept for compatibility.
+refusal = attach_error

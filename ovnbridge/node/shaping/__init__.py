@@ -1,1 +1,1 @@
-"""Rate limits of pods, as their annotations say; changed while the pods run."""
+"""Applies the rate limits and netem settings of pod annotations, including changes to running pods."""

@@ -1,8 +1,8 @@
-"""Divides this node's shares of limited Namespaces and Subnets among the interfaces of its pods. Pure.
+"""Divides this node's share of a Namespace's or Subnet's rate limit among its pod interfaces. Pure.
 
-`shaping/shared` says what each interface has sent and received, once a second. Who uses all that he may have asks for
-much more, others for what they use and some room. Demands change in coarse steps only: a changed share is a changed
-queue, a changed demand of the node a write to Kubernetes.
+`shaping/shared` measures each interface once a second. An interface above 88 % of its cap requests 16 times its current
+rate. Any other requests its rate plus 20 % headroom. Demands change only in coarse steps, because a new cap changes a
+qdisc and a new node demand is a write to Kubernetes.
 """
 
 from __future__ import annotations
@@ -15,93 +15,93 @@ import msgspec
 from ovnbridge.model.shared_rate import DIRECTIONS, Share, divide
 
 _USED_UP: Final = 0.88
-"""Part of a rate from which on its user counts as held back."""
+"""The fraction of its cap above which an interface counts as throttled."""
 _GROWTH: Final = 16
-_ROOM: Final = 1.2
+_HEADROOM: Final = 1.2
 _TIGHT, _LOOSE = 1.14, 1.5
-"""A demand stays while it is between so many times what is used."""
-_TOLD_ROOM: Final = 1.1
-_TOLD_LOOSE: Final = 1.25
-"""The same for what the node asks for, of what its pods do."""
-_TRIFLE: Final = 256
-"""A demand of less than this part of a pool is not told."""
-_PATIENCE: Final = 5
-"""Measurements before the node asks for less."""
+"""A demand is unchanged while it is between these multiples of the measured rate."""
+_REPORT_HEADROOM: Final = 1.1
+_REPORT_SLACK: Final = 1.25
+"""The node lowers its reported demand only if that exceeds this multiple of its pods' demands."""
+_NEGLIGIBLE: Final = 256
+"""A demand below 1/256 of a pool is not reported."""
+_DECREASE_AFTER: Final = 5
+"""The number of measurements to wait before the node lowers its demand."""
 _BEGIN: Final = 32_000
-"""Who needs less than this may use so much at once, even if his part is less: the next measurement shows it."""
+"""The minimum cap of an interface whose demand is met. It can start sending, which the next measurement detects."""
 _LEAST, _MOST = 8_000, 2**32 - 1
-"""Rates of queues. With less a packet would wait for long, even if the rate is raised meanwhile."""
+"""The range of qdisc rates. Below the minimum, a queued packet would wait long even after the rate is raised."""
 
 
 class Member(msgspec.Struct, frozen=True):
-    """An interface of a pod."""
+    """A pod interface that shares a limit."""
 
     groups: tuple[str, ...]
-    """`Namespace/NAME` and `Subnet/NAME`: what the names of its pools begin with."""
+    """The prefixes of its pool names: `Namespace/NAME` and `Subnet/NAME`."""
     own: Mapping[str, int]
-    """Limits of its own by direction."""
+    """The interface's own limits by direction."""
 
 
 def demand(before: int, used: float, allowed: int) -> int:
-    """What somebody will need who uses `used` of `allowed`; `before` while that is about right."""
+    """Estimate an interface's demand from its rate `used` and its cap `allowed`. Keep `before` if it is close."""
     if used > allowed * _USED_UP:
         return max(before, int(used * _GROWTH))
-    return before if used * _TIGHT <= before <= used * _LOOSE else int(used * _ROOM)
+    return before if used * _TIGHT <= before <= used * _LOOSE else int(used * _HEADROOM)
 
 
 class Division:
-    """See the module's docstring."""
+    """Tracks the demands of interfaces and computes their caps."""
 
     def __init__(self) -> None:
         self.caps: dict[str, dict[str, int]] = {}
-        """What each interface may use, by direction."""
+        """The cap of each interface by direction, in bytes per second."""
         self._demands: dict[str, dict[str, int]] = {}
         self._needs: dict[str, int] = {}
         self._less: dict[str, int] = {}
-        """By pool: for how many measurements the node has needed less than it asks for."""
+        """For each pool, the number of consecutive measurements well below the reported demand."""
 
     def begin(self, interface: str) -> None:
-        """A new interface, which has used nothing yet."""
+        """Register a new interface with no demand."""
         self._demands.setdefault(interface, {})
 
     def measured(self, interface: str, used: Mapping[str, float], own: Mapping[str, int]) -> None:
-        """What an interface has used, by direction."""
+        """Update an interface's demands from its measured rates by direction."""
         before, caps = self._demands.get(interface, {}), self.caps.get(interface, {})
         self._demands[interface] = {
             way: demand(before.get(way, 0), used[way], min(caps.get(way, 0), own.get(way, _MOST))) for way in DIRECTIONS
         }
 
     def divide(self, shares: Mapping[str, Share], members: Mapping[str, Member]) -> None:
-        """Set `caps` anew for those `members` that have begun or been measured."""
+        """Recompute `caps` for the `members` that are registered or measured."""
         self._demands = {name: found for name, found in self._demands.items() if name in members}
         self.caps = {name: {} for name in self._demands}
         self._needs = {}
         for pool, share in shares.items():
             group, _, way = pool.rpartition("/")
-            asked = {
+            demands = {
                 name: min(self._demands[name].get(way, 0), _most(members[name], way, shares))
                 for name in self._demands
                 if group in members[name].groups
             }
-            self._needs[pool] = sum(asked.values())
-            for name, rate in divide(share.rate, asked).items():
-                least = _BEGIN if asked[name] <= rate else _LEAST
+            self._needs[pool] = sum(demands.values())
+            for name, rate in divide(share.rate, demands).items():
+                least = _BEGIN if demands[name] <= rate else _LEAST
                 self.caps[name][way] = min(self.caps[name].get(way, _MOST), max(rate, least))
 
     def needs(self, told: Mapping[str, int], shares: Mapping[str, Share]) -> dict[str, int]:
-        """What the node asks for of each pool, if it has asked for `told`. Call it after each measurement."""
+        """Return the node's demand for each pool, given its last report `told`. Call this after each measurement."""
         found = {}
         for pool, share in shares.items():
             need, before = self._needs.get(pool, 0), told.get(pool, 0)
-            self._less[pool] = self._less.get(pool, 0) + 1 if before > need * _TOLD_LOOSE else 0
-            if need > before or self._less[pool] > _PATIENCE:
-                before = min(int(need * _TOLD_ROOM), share.total)
-            if before * _TRIFLE > share.total:
+            self._less[pool] = self._less.get(pool, 0) + 1 if before > need * _REPORT_SLACK else 0
+            if need > before or self._less[pool] > _DECREASE_AFTER:
+                before = min(int(need * _REPORT_HEADROOM), share.total)
+            if before * _NEGLIGIBLE > share.total:
                 found[pool] = before
         return found
 
 
 def _most(member: Member, way: str, shares: Mapping[str, Share]) -> int:
-    """What no other limit would let an interface exceed."""
+    """Return the highest rate that an interface's own limit and its pools' totals allow."""
     others = [share.total for group in member.groups if (share := shares.get(f"{group}/{way}")) is not None]
     return min(member.own.get(way, _MOST), *others, _MOST)

@@ -1,9 +1,9 @@
-"""Keeps limits of this node's pods as their annotations say, also while they run.
+"""Reconciles the qdiscs of local pods with their annotations.
 
-Woken by changes of `cluster`; `cni/service` asks for each new interface before its pod starts. A pod without such
-annotations costs a look at its annotations' names. What is in force the node's engine notes on the pod's interface in
-Open vSwitch (`node/dataplane/ports.py`), so that a restart of the agent changes nothing. The engine finds limits that
-somebody has removed or changed (`shaping/table.py`).
+Pod changes trigger a pass, and `cni/service` applies the limits of a new interface before its pod starts. A pod without
+these annotations costs only a scan of its annotation keys. The limits in force are recorded on the OVS interface
+(`dataplane/ports.py`), so a restart of the agent changes nothing. `dataplane/qdiscs.py` detects limits that another
+process removed or changed.
 """
 
 from __future__ import annotations
@@ -17,14 +17,13 @@ from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.compile import limits
 from ovnbridge.node.compile.switch import PodPort
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import snapshot as host_kernel
-from ovnbridge.node.linux import tc as queues
+from ovnbridge.node.linux import snapshot, tc
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netns import NamespaceGone
 from ovnbridge.node.names import provider_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
-from ovnbridge.node.shaping import requests as wishes
+from ovnbridge.node.shaping import requests
 from ovnbridge.node.shaping.shared import SharedRates
 from ovnbridge.observe.log import logger
 
@@ -34,7 +33,7 @@ _RETRY_SECONDS: Final = 2.0
 
 
 class PodTraffic:
-    """See the module's docstring."""
+    """Applies the rate limits and netem settings of this node's pods."""
 
     def __init__(
         self,
@@ -48,15 +47,15 @@ class PodTraffic:
         self._cluster = cluster
         self._switch = switch
         self._ports = machine.ports
-        self._keeper = machine.limits
+        self._qdiscs = machine.limits
         self._kernel = kernel
         self._reporter = reporter
-        self._asked: dict[str, dict[str, str]] = {}
-        """Annotations about limits by pod, of pods that have some."""
-        self._told: dict[str, str] = {}
+        self._requested: dict[str, dict[str, str]] = {}
+        """The traffic annotations of each pod that has any."""
+        self._last_event: dict[str, str] = {}
         self._dirty: set[str] = set()
         self._lost: set[str] = set()
-        """Interfaces whose limits are to be set again."""
+        """The interfaces whose limits must be reapplied."""
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
         self._shared = SharedRates(
@@ -67,20 +66,20 @@ class PodTraffic:
 
     def _on_object(self, plural: str, key: str) -> None:
         if plural == PODS:
-            for name in (key,) if key else {*self._asked, *self._cluster.pods}:
-                self._look(name)
+            for name in (key,) if key else {*self._requested, *self._cluster.pods}:
+                self._on_pod(name)
 
-    def _look(self, key: str) -> None:
+    def _on_pod(self, key: str) -> None:
         pod = self._cluster.pods.get(key)
-        now = wishes.asked(pod.metadata.all_annotations()) if pod else {}
-        if now == self._asked.get(key, {}):
+        now = requests.asked(pod.metadata.all_annotations()) if pod else {}
+        if now == self._requested.get(key, {}):
             return
         if now:
-            self._asked[key] = now
+            self._requested[key] = now
         else:
-            del self._asked[key]
+            del self._requested[key]
         if pod is None:
-            self._told.pop(key, None)  # limits go with the pod's port
+            self._last_event.pop(key, None)  # the limits are removed with the pod's port
         else:
             self._dirty.add(key)
         self._wake.set()
@@ -90,36 +89,36 @@ class PodTraffic:
         self._wake.set()
 
     def _restore(self, name: str) -> None:
-        """The kernel has other limits for this interface than are noted."""
+        """Schedule an interface whose qdiscs differ from the recorded limits."""
         self._lost.add(name)
-        self._dirty.update(self._asked, self._shared.pods)
+        self._dirty.update(self._requested, self._shared.pods)
         self._wake.set()
 
     async def run(self) -> None:
-        """Keep it so until cancelled."""
+        """Reconcile until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._shared.run(), name="shared rates")
             tasks.create_task(self._run(), name="limits of pods")
 
     async def _run(self) -> None:
         await asyncio.gather(self._switch.synced(), self._cluster.pods_synced.wait())
-        self._dirty.update(self._cluster.pods)  # some have limits of Kube-OVN, or such as nobody asks for any more
-        with host_kernel.watching(queues.changed_by_others, self._keeper.look, queues.NOTIFICATIONS, pods=True):
+        self._dirty.update(self._cluster.pods)  # some may have Kube-OVN's limits, or outdated ones
+        with snapshot.watching(tc.changed_by_others, self._qdiscs.look, tc.NOTIFICATIONS, pods=True):
             while True:
                 self._wake.clear()
                 for key in tuple(self._dirty):
-                    await self._keep(key, tell=True)
+                    await self._reconcile_pod(key, notify=True)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_RETRY_SECONDS if self._dirty else None):
                         await self._wake.wait()
 
     async def connected(self, key: str) -> None:
-        """A pod has a new interface: its limits hold before it starts."""
-        if self._shared.begin(key) or key in self._asked:
-            await self._keep(key, tell=False)
+        """Apply the limits of a pod's new interface, before the pod starts."""
+        if self._shared.begin(key) or key in self._requested:
+            await self._reconcile_pod(key, notify=False)
 
-    async def _keep(self, key: str, *, tell: bool) -> None:
-        """Correct all interfaces of a pod; what fails stays to be done."""
+    async def _reconcile_pod(self, key: str, *, notify: bool) -> None:
+        """Reconcile all interfaces of a pod. After a failure, the pod stays queued."""
         self._dirty.discard(key)
         pod = self._cluster.pods.get(key)
         if pod is None:
@@ -127,45 +126,45 @@ class PodTraffic:
         async with self._lock:
             for name, port in self._ports.of(pod).items():
                 if not self._shared.known and limits.SHARED in limits.from_text(port.limits or ""):
-                    self._dirty.add(key)  # after a restart: what is in force stays until the pod's part is known
+                    self._dirty.add(key)  # after a restart, keep the limits until the pod's share is known
                     continue
                 try:
-                    await self._shape(pod, name, port, tell=tell)
+                    await self._shape(pod, name, port, notify=notify)
                 except NamespaceGone:
                     continue
                 except OSError as error:
-                    log.warning("limits of a pod not set", pod=key, error=error)
+                    log.warning("cannot set pod limits", pod=key, error=error)
                     self._dirty.add(key)
 
-    async def _shape(self, pod: Pod, name: str, port: PodPort, *, tell: bool) -> None:
+    async def _shape(self, pod: Pod, name: str, port: PodPort, *, notify: bool) -> None:
         meta, before = pod.metadata, limits.from_text(port.limits or "")
-        settings, problems = wishes.values(meta.all_annotations(), provider_of(port.ids), before)
+        settings, problems = requests.values(meta.all_annotations(), provider_of(port.ids), before)
         caps = self._shared.caps(name)
         text, own = limits.to_text(settings | limits.shared(caps)), limits.to_text(settings)
         before.pop(limits.SHARED, None)
         changed = own != limits.to_text(before)
         if caps or name in self._lost or text != (port.limits or ""):
             try:
-                await self._kernel.run(queues.shape, name, port.ids.get("pod_netns", ""), wishes.shape(settings, caps))
-            except queues.CannotDisturb:
+                await self._kernel.run(tc.shape, name, port.ids.get("pod_netns", ""), requests.shape(settings, caps))
+            except tc.NetemUnavailable:
                 problems.append(
                     "latency, jitter and loss have no effect: the kernel of this node has no netem; "
                     "load the module sch_netem there, remove the annotations and set them again"
                 )
             self._lost.discard(name)
         if changed:
-            log.info("limits of a pod set", pod=f"{meta.namespace}/{meta.name}", interface=name, limits=own or "none")
+            log.info("pod limits set", pod=f"{meta.namespace}/{meta.name}", interface=name, limits=own or "none")
         if text != port.limits:
             self._ports.limit(name, text)
         if problems:
-            self._tell(pod, "Warning", "PodQoSUpdateFailed", "; ".join(problems))
-        elif changed and tell:
-            self._tell(pod, "Normal", "PodQoSUpdated", f"limits in force: {own or 'none'}")
+            self._emit_event(pod, "Warning", "PodQoSUpdateFailed", "; ".join(problems))
+        elif changed and notify:
+            self._emit_event(pod, "Normal", "PodQoSUpdated", f"limits in force: {own or 'none'}")
 
-    def _tell(self, pod: Pod, kind: str, reason: str, message: str) -> None:
-        """An event, once for each state of affairs."""
+    def _emit_event(self, pod: Pod, kind: str, reason: str, message: str) -> None:
+        """Emit an event on the pod, unless it repeats the previous message."""
         meta = pod.metadata
         key = f"{meta.namespace}/{meta.name}"
-        if self._told.get(key) != message:
-            self._told[key] = message
+        if self._last_event.get(key) != message:
+            self._last_event[key] = message
             self._reporter.pod_event(meta.namespace, meta.name, meta.uid, kind=kind, reason=reason, message=message)

@@ -1,7 +1,7 @@
 """Parses a pod's rate and netem annotations for one interface. Pure.
 
-`shaping/pods` asks for it. Values are kept as text under the annotation's short name: so they are noted on the
-interface, and so a value that cannot be read leaves the one of before in force.
+Values stay strings, keyed by the annotation's short name, which is how they are recorded on the OVS interface. An
+invalid value leaves the previous one in force.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from ovnbridge.model.mirror import tunnel
 from ovnbridge.model.names import annotation
 from ovnbridge.model.shared_rate import MEGABIT
 from ovnbridge.node.compile.limits import own_rate
-from ovnbridge.node.linux.tc import Disturbance, Rate, Shape
+from ovnbridge.node.linux.tc import Netem, Rate, Shape
 
 _LARGEST: Final[Mapping[str, int]] = {
     "ingress_rate": 34_000,
@@ -31,12 +31,12 @@ _ENDINGS: Final = tuple(annotation(name, "") for name in (*_LARGEST, _MIRROR))
 
 
 def asked(notes: Mapping[str, str]) -> dict[str, str]:
-    """The annotations that are about traffic, of all interfaces."""
+    """Return the traffic annotations of all interfaces of a pod."""
     return {key: text for key, text in notes.items() if key.endswith(_ENDINGS)}
 
 
 def values(notes: Mapping[str, str], provider: str, before: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
-    """Settings of an interface by name, and what is wrong with annotations; there, the setting of `before` stays."""
+    """Return an interface's settings and its annotation errors. An invalid setting keeps its value from `before`."""
     found, problems = {}, []
     for name, most in _LARGEST.items():
         key = annotation(name, provider)
@@ -62,7 +62,7 @@ def _readable(name: str, text: str, most: int) -> bool:
 
 
 def shape(settings: Mapping[str, str], caps: Mapping[str, int]) -> Shape:
-    """The settings as rates and times; `caps` are bytes a second by direction, where less is to pass."""
+    """Convert settings to a `Shape`. `caps` holds the shared limits by direction, in bytes per second."""
 
     def rate(direction: str) -> Rate | None:
         limit, cap = own_rate(settings, direction), caps.get(direction, 0)
@@ -70,11 +70,11 @@ def shape(settings: Mapping[str, str], caps: Mapping[str, int]) -> Shape:
             return Rate(cap)
         return Rate(limit, int(settings.get(f"{direction}_burst", 0)) * MEGABIT) if limit else None
 
-    disturbance = Disturbance(
+    netem = Netem(
         latency=int(settings.get("latency", 0)) / 1000,
         jitter=int(settings.get("jitter", 0)) / 1000,
         loss=float(settings.get("loss", 0)) / 100,
         limit=int(settings.get("limit", 0)),
     )
-    disturbs = disturbance.latency or disturbance.jitter or disturbance.loss
-    return Shape(rate("ingress"), rate("egress"), disturbance if disturbs else None)
+    enabled = netem.latency or netem.jitter or netem.loss
+    return Shape(rate("ingress"), rate("egress"), netem if enabled else None)

@@ -1,8 +1,8 @@
-"""Follows this node's shares of Namespaces and Subnets whose pods share one rate, and says what its pods need.
+"""Applies this node's shares of Namespace and Subnet rate limits, and reports its pods' demand.
 
-The controller writes the shares on the Node (`model/shared_rate`). While there are some, the interfaces concerned are
-measured once a second and their parts set anew (`division`); `shaping/pods` puts them in force. When the agent dies,
-the last ones stay.
+The controller writes the shares to a Node annotation (`model/shared_rate`). While any exist, the affected interfaces
+are measured once a second, `fair_share` recomputes their caps, and `shaping/pods` applies them. If the agent stops, the
+last caps stay in force.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from ovnbridge.model.shared_rate import DEMANDS, DIRECTIONS, SHARES, Share, from
 from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.compile import limits
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import tc as queues
+from ovnbridge.node.linux import tc
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import provider_of
 from ovnbridge.node.reporter import Reporter
@@ -28,7 +28,7 @@ _RETRY_SECONDS: Final = 2.0
 
 
 class SharedRates:
-    """See the module's docstring. `changed` is called with the key of a pod whose parts have changed."""
+    """Measures the interfaces that share a limit. Calls `changed` with the key of each pod whose cap changed."""
 
     def __init__(
         self,
@@ -47,26 +47,26 @@ class SharedRates:
         self._division = Division()
         self._shares: dict[str, Share] = {}
         self._owners: dict[str, str] = {}
-        """Pods by interface, of those that are concerned."""
+        """The pod of each interface that shares a limit."""
         self._counted: tuple[float, dict[str, tuple[int, int]]] = (0.0, {})
-        self._told: dict[str, int] = {}
-        self._news = asyncio.Event()
+        self._reported: dict[str, int] = {}
+        self._demands_changed = asyncio.Event()
         self._wake = asyncio.Event()
         self.known = False
-        """False until, after a start, it has been seen what the pods use."""
+        """False after a start until the pods' rates have been measured."""
         cluster.subscribe(self._on_object)
 
     @property
     def pods(self) -> Iterable[str]:
-        """Keys of the pods that are concerned."""
+        """The keys of the pods that share a limit."""
         return self._owners.values()
 
     def caps(self, interface: str) -> Mapping[str, int]:
-        """What an interface may use by direction, in bytes a second; nothing where it shares no limit."""
+        """Return an interface's caps in bytes per second, for the directions in which it shares a limit."""
         return self._division.caps.get(interface, {})
 
     def begin(self, key: str) -> bool:
-        """A pod has a new interface; whether it shares a limit."""
+        """Register a pod's new interface, and return whether the pod shares a limit."""
         pod = self._cluster.pods.get(key) if self._shares else None
         if pod is None:
             return False
@@ -76,11 +76,11 @@ class SharedRates:
         return key in self.pods
 
     async def run(self) -> None:
-        """Keep it so until cancelled."""
+        """Measure and report until cancelled."""
         await asyncio.gather(self._cluster.node_synced.wait(), self._cluster.pods_synced.wait())
-        self._told = from_text(self._note(DEMANDS), int)
+        self._reported = from_text(self._node_annotation(DEMANDS), int)
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._tell(), name="rate demands")
+            tasks.create_task(self._report_demands(), name="rate demands")
             while True:
                 self._wake.clear()
                 await self._measure()
@@ -90,19 +90,19 @@ class SharedRates:
                     self.known = True
                     await self._wake.wait()
 
-    def _note(self, name: str) -> str:
+    def _node_annotation(self, name: str) -> str:
         node = self._cluster.node
         return node.metadata.annotation(name) if node is not None else ""
 
     def _on_object(self, plural: str, _: str) -> None:
-        if plural == NODES and (shares := from_text(self._note(SHARES), Share)) != self._shares:
+        if plural == NODES and (shares := from_text(self._node_annotation(SHARES), Share)) != self._shares:
             self._shares = shares
             self._divide()
             self._wake.set()
 
     async def _measure(self) -> None:
         before, counted = self._counted
-        now, counters = await self._kernel.run(queues.counters) if self._shares else (0.0, {})
+        now, counters = await self._kernel.run(tc.counters) if self._shares else (0.0, {})
         self._counted = now, counters
         members = self._members()
         for name in members.keys() & counters.keys() & counted.keys():
@@ -110,13 +110,13 @@ class SharedRates:
             self._division.measured(name, {"ingress": received, "egress": sent}, members[name].own)
         self.known = self.known or bool(before)
         self._divide()
-        told = self._division.needs(self._told, self._shares)
-        if told != self._told:
-            self._told = told
-            self._news.set()
+        demands = self._division.needs(self._reported, self._shares)
+        if demands != self._reported:
+            self._reported = demands
+            self._demands_changed.set()
 
     def _members(self) -> dict[str, Member]:
-        """Interfaces of pods that share a limit, by name."""
+        """Return the interfaces that share a limit, by name."""
         limited = {pool.rpartition("/")[0] for pool in self._shares}
         found: dict[str, Member] = {}
         self._owners = {}
@@ -138,13 +138,13 @@ class SharedRates:
             if caps.get(name) != self._division.caps.get(name):
                 self._changed(owners[name])
 
-    async def _tell(self) -> None:
+    async def _report_demands(self) -> None:
         while True:
-            await self._news.wait()
-            self._news.clear()
-            text = to_text(self._told) if self._told else None
+            await self._demands_changed.wait()
+            self._demands_changed.clear()
+            text = to_text(self._reported) if self._reported else None
             if not await self._reporter.mark_node(labels={}, annotations={DEMANDS: text}):
-                self._news.set()
+                self._demands_changed.set()
                 await asyncio.sleep(_RETRY_SECONDS)
 
 
