@@ -24,7 +24,7 @@ from ovnbridge.engine.items import Row
 from ovnbridge.model.ovn import NORTHBOUND, Ref
 from ovnbridge.observe.loop import settle_garbage_collector
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.ovsdb.committer import Committer
+from ovnbridge.ovsdb.commit.committer import Committer
 from ovnbridge.ovsdb.replica import Replica
 
 TARGETS = {10_000: 0.8, 50_000: 0.6}

@@ -41,7 +41,7 @@ SIGNING: Final = f"""\
   resourceNames: [{SIGNER}, {TUNNELS_SIGNER}]
   verbs: [approve, sign]
 """
-"""Certificates of nodes (`roles/node_certificates.py`)."""
+"""Certificates of nodes (`pki/signer.py`)."""
 OWN: Final = "kubeovn.io"
 EMPTY: Final = '""'
 CONNECTS_PODS: Final = (Kind(POD, Pod), Kind(NODE, Node), Kind(SUBNET, Subnet))

@@ -41,9 +41,9 @@ spec: {containers: [{name: pause, image: pause}]}
 
 async def certificates(lab: Any, target: Path) -> None:
     """Let the release make its CAs and the databases' certificate, and save the Secrets."""
-    from ovnbridge.kube.admission import SECRET
     from ovnbridge.ovsdb.transport import TlsFiles
-    from ovnbridge.roles.certificates import DatabaseCertificates
+    from ovnbridge.pki.databases import DatabaseCertificates
+    from ovnbridge.webhook.server import SECRET
 
     os.environ["ENABLE_SSL"] = "true"
     connection = await lab.connection()

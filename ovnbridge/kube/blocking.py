@@ -15,6 +15,7 @@ from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 from ovnbridge.kube import access
+from ovnbridge.programs import ToolError
 
 _SECONDS: Final = 10
 
@@ -47,6 +48,23 @@ def request(path: str, body: Mapping[str, Any] | None = None) -> Any:
         return json.loads(content)
     except (OSError, ValueError, http.client.HTTPException, access.CredentialsError) as error:
         raise RequestError(f"{server}{path}: {error}") from None
+
+
+def get(path: str) -> Any:
+    """GET `path` and return the decoded reply. Raises ToolError."""
+    return call(path)
+
+
+class NotFound(ToolError):
+    """The API server has no such object."""
+
+
+def call(path: str, body: Mapping[str, Any] | None = None) -> Any:
+    """Send a request like `request`, but raise ToolError, which the retry loops of the supervisors catch."""
+    try:
+        return request(path, body)
+    except RequestError as error:
+        raise (NotFound if error.status == 404 else ToolError)(str(error)) from None
 
 
 def _connection(server: str) -> http.client.HTTPSConnection:

@@ -38,8 +38,8 @@ from ovnbridge.operations.sources.live import from_cluster, open_connection
 from ovnbridge.operations.tracing import command as trace_command
 from ovnbridge.operations.tracing import ovn_trace
 from ovnbridge.output import FAILED, NEGATIVE, Command, Result, remark
+from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems, flags_of
-from ovnbridge.roles.ovn import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.settings import FLAGS_VARIABLE, KLOG_FLAGS, parse
 
 _AGAIN_SECONDS = 2.0

@@ -40,10 +40,10 @@ from ovnbridge.operations.plans.node import AGENT_PORT
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError, Malformed, Notes
 from ovnbridge.operations.sources.live import SECONDS, Unreadable, loaded, open_connection
 from ovnbridge.output import NEGATIVE, Result, Runner
+from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles
 from ovnbridge.roles.controller_flags import compile_options
-from ovnbridge.roles.ovn import northbound_remotes, southbound_remotes, tls_files
 
 _SEVERITIES: Final = ("error", "warning", "note")
 _CONTROLLER_PORT: Final = 10660

@@ -11,12 +11,13 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from ovnbridge.ovn import presence, raft, store, tls
+from ovnbridge.ovn import presence, raft, store
 from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUND, Database, run_directory
 from ovnbridge.ovn.members import latest, members_at_start, own_address
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import reconnect, run, say
 from ovnbridge.ovn.versions import newer
+from ovnbridge.pki import tls
 
 QUIET: Final = ("-vconsole:info", "-vsyslog:off", "-vfile:off")
 _CERTIFICATES: Final = "certificates, which ovnbridge's controller makes"

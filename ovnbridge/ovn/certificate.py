@@ -12,9 +12,9 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from ovnbridge.ovn import tls
-from ovnbridge.ovn.signing import Signer, each, have_key
-from ovnbridge.ovn.tools import ToolError, run, say
+from ovnbridge.ovn.tools import say
+from ovnbridge.pki import openssl, tls
+from ovnbridge.pki.requests import Signer
 
 SIGNER: Final = "ovnbridge.io/ovn-node"
 _RENEW_SECONDS: Final = 120 * 86400
@@ -41,7 +41,7 @@ class NodeCertificate:
         if self._valid(_RENEW_SECONDS):
             return
         key = self._directory / "key"
-        have_key(key)
+        openssl.have_key(key)
         self._write(self._signer.certificate(self._chassis, key))
 
     def check(self, remotes: Iterable[tuple[str, int]]) -> None:
@@ -73,16 +73,11 @@ class NodeCertificate:
 
     def _valid(self, seconds: int) -> bool:
         file = self._directory / "cert"
-        try:
-            said = run("openssl", "x509", "-in", file, "-noout", "-subject", "-nameopt", "RFC2253")
-            run("openssl", "x509", "-in", file, "-noout", "-checkend", str(seconds))
-        except ToolError:
-            return False
-        return said == f"subject=CN={self._chassis}"
+        return openssl.is_issued_to(file, self._chassis) and openssl.outlasts(file, seconds)
 
     def _write(self, chain: str) -> None:
         """The first certificate is ours; the others are by whom we know the databases (so defines it this signer)."""
-        own, *authorities = each(chain)
+        own, *authorities = openssl.each(chain)
         for name, content in (("cacert", "".join(authorities)), ("cert", own)):
             new = self._directory / f".{name}"
             new.write_text(content)

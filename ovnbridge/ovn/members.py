@@ -9,10 +9,11 @@ from __future__ import annotations
 import math
 import os
 import urllib.parse
-from collections.abc import Mapping
 from typing import Any
 
-from ovnbridge.kube.blocking import RequestError, request
+from ovnbridge.kube.blocking import NotFound as NotFound
+from ovnbridge.kube.blocking import call as call
+from ovnbridge.kube.blocking import get as get
 from ovnbridge.ovn.supervise import wait_for
 from ovnbridge.ovn.tools import ToolError, say
 
@@ -70,20 +71,3 @@ def address(node: dict[str, Any]) -> str:
     addresses = node["status"].get("addresses") or ()
     found = (one["address"] for kind in ("InternalIP", "ExternalIP") for one in addresses if one["type"] == kind)
     return str(next(found, ""))
-
-
-def get(path: str) -> Any:
-    """See `call`."""
-    return call(path)
-
-
-class NotFound(ToolError):
-    """The API server has no such object."""
-
-
-def call(path: str, body: Mapping[str, Any] | None = None) -> Any:
-    """Ask the API server as this pod's service account; with a body, create an object. Raises ToolError."""
-    try:
-        return request(path, body)
-    except RequestError as error:
-        raise (NotFound if error.status == 404 else ToolError)(str(error)) from None

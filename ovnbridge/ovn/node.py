@@ -18,7 +18,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.ovn import tls, versions
+from ovnbridge.ovn import versions
 from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
@@ -27,6 +27,7 @@ from ovnbridge.ovn.members import get, member_addresses
 from ovnbridge.ovn.reboot import remove_stale_bridges
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, reconnect, run, say
+from ovnbridge.pki import tls
 
 SCHEMA: Final = "/usr/share/openvswitch/vswitch.ovsschema"
 _FOLLOW: Final = 10.0

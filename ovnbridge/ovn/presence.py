@@ -14,9 +14,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 
-from ovnbridge.ovn import raft, tls
+from ovnbridge.ovn import raft
 from ovnbridge.ovn.databases import Database
 from ovnbridge.ovn.tools import run, say
+from ovnbridge.pki import tls
 
 _LISTED = "listed"
 _UNKNOWN = "unknown"

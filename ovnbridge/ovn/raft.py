@@ -9,9 +9,9 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from ovnbridge.ovn import tls
 from ovnbridge.ovn.databases import Database
 from ovnbridge.ovn.tools import ToolError, run
+from ovnbridge.pki import tls
 
 
 def patience() -> float:

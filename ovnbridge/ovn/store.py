@@ -20,10 +20,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.ovn import presence, tls
+from ovnbridge.ovn import presence
 from ovnbridge.ovn.databases import Database, run_directory
 from ovnbridge.ovn.raft import Other, ask, leader, patience, settled
 from ovnbridge.ovn.tools import ToolError, run, say
+from ovnbridge.pki import tls
 
 _PROBE: Final = 60_000
 """Milliseconds after which a silent client is asked whether it is there. A busy ovn-controller is silent for long."""

@@ -2,32 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import Final
 
-SECONDS: Final = 30
+from ovnbridge.programs import SECONDS, ToolError, run
 
-
-class ToolError(Exception):
-    """A tool failed; the text is what it said."""
-
-
-def run(*command: str | Path, timeout: float = SECONDS) -> str:
-    """The output of a command. Raises ToolError."""
-    words = [os.fspath(word) for word in command]
-    try:
-        done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, check=False)
-    except subprocess.TimeoutExpired:
-        raise ToolError(f"{words[0]}: no answer within {timeout:g} s") from None
-    except FileNotFoundError:
-        raise ToolError(f"{words[0]} is not installed") from None
-    if done.returncode:
-        raise ToolError(done.stderr.strip() or f"{words[0]}: status {done.returncode}")
-    return done.stdout.strip()
+__all__ = ["SECONDS", "ToolError", "reconnect", "run", "say"]
 
 
 def reconnect(control: Path, question: str, database: str) -> bool:

@@ -11,9 +11,9 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from ovnbridge.ovn import tls
 from ovnbridge.ovn.databases import SOUTHBOUND
 from ovnbridge.ovn.tools import ToolError, run
+from ovnbridge.pki import tls
 
 MISMATCH: Final = "ovn-version-mismatch"
 """Key in external_ids of Open_vSwitch, present during a mismatch. The readiness probe and the agent read it."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from ovnbridge.observe.collectors import Figure
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.ovsdb.committer import Committer
+from ovnbridge.ovsdb.commit.committer import Committer
 
 _PREFIX = "ovnbridge_committer"
 

@@ -19,7 +19,10 @@ from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import tunnel_keys
 from ovnbridge.compile.workloads.networks import pod_note
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, config_maps
+from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.metrics import publish
+from ovnbridge.controller.self_check import Checked, SelfChecks
+from ovnbridge.controller.term import TermConnection, TermFence
 from ovnbridge.engine.desired import RowKey, UnitKey
 from ovnbridge.engine.items import Event, ObjectItem
 from ovnbridge.features import FEATURES
@@ -38,24 +41,21 @@ from ovnbridge.observe.log import logger
 from ovnbridge.observe.loop import settle_garbage_collector, watch_loop
 from ovnbridge.observe.ovsdb import connection_observer, exchange_observer, transaction_observer
 from ovnbridge.ovn.certificate import SIGNER as DATABASES_SIGNER
-from ovnbridge.ovn.tls import enabled
+from ovnbridge.ovn.remotes import follow_members, northbound_remotes, remote_problems, southbound_remotes, tls_files
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.ovsdb.committer import Committer
+from ovnbridge.ovsdb.commit.committer import Committer
+from ovnbridge.ovsdb.commit.fence import NORTHBOUND_TABLE, SOUTHBOUND_TABLE
 from ovnbridge.ovsdb.errors import Deposed
-from ovnbridge.ovsdb.fence import NORTHBOUND_TABLE, SOUTHBOUND_TABLE
 from ovnbridge.ovsdb.metrics import figures as database_figures
 from ovnbridge.ovsdb.replica import Replica
-from ovnbridge.roles.certificates import DatabaseCertificates
-from ovnbridge.roles.conflicts import ConflictWatch
+from ovnbridge.pki.databases import DatabaseCertificates
+from ovnbridge.pki.ipsec import TunnelAuthority
+from ovnbridge.pki.signer import Issuer, NodeCertificates
+from ovnbridge.pki.tls import enabled
 from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems
-from ovnbridge.roles.node_certificates import Issuer, NodeCertificates
-from ovnbridge.roles.ovn import follow_members, northbound_remotes, remote_problems, southbound_remotes, tls_files
 from ovnbridge.roles.requirements import check_kubernetes
-from ovnbridge.roles.self_check import Checked, SelfChecks
 from ovnbridge.roles.serving import problems, serve
 from ovnbridge.roles.shared import Shared
-from ovnbridge.roles.term import TermConnection, TermFence
-from ovnbridge.roles.tunnel_authority import TunnelAuthority
 from ovnbridge.settings import Unusable
 
 log = logger(__name__)
@@ -74,7 +74,7 @@ class LeadershipLost(Exception):
     """Another controller leads, or may; the process ends and starts again as a candidate.
 
     When this is raised, everything that wrote has ended: `Elector.run` has cancelled and awaited it, before the lease
-    can have run out, or NB itself has refused the last write (`ovsdb/fence.py`).
+    can have run out, or NB itself has refused the last write (`ovsdb/commit/fence.py`).
     """
 
     exit_status = 3

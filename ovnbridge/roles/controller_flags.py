@@ -14,7 +14,7 @@ from ovnbridge.compile.options import PROTOCOLS, Options
 from ovnbridge.compile.vpcs.defaults import UNDERLAY
 from ovnbridge.features import FEATURES
 from ovnbridge.model import address
-from ovnbridge.roles.ovn import TLS_FLAGS
+from ovnbridge.ovn.remotes import TLS_FLAGS
 from ovnbridge.roles.serving import SERVING_FLAGS
 from ovnbridge.settings import (
     KLOG_FLAGS,

@@ -11,7 +11,7 @@ from typing import Final
 
 from ovnbridge.monitor.control import ControlError, control_socket
 from ovnbridge.monitor.ovn import OvnMonitor
-from ovnbridge.roles.ovn import TLS_FLAGS, northbound_remotes, remote_problems, southbound_remotes, tls_files
+from ovnbridge.ovn.remotes import TLS_FLAGS, northbound_remotes, remote_problems, southbound_remotes, tls_files
 from ovnbridge.roles.serving import SERVING_FLAGS, problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, boolean

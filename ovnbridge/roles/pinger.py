@@ -6,7 +6,6 @@ import argparse
 import asyncio
 import random
 import socket
-import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -17,13 +16,11 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.address import host_family
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import DAEMON_SET, NODE, POD
-from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.monitor.ovs import COLUMNS, SwitchMonitor
-from ovnbridge.monitor.query import select
+from ovnbridge.monitor.switch_health import ports_without_flows, responds
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.probe import targets
 from ovnbridge.probe.answers import answer
 from ovnbridge.probe.rounds import Here, Plan, Prober, problems_of_switch
@@ -35,9 +32,6 @@ log = logger(__name__)
 
 _SERVER, _JOB = "server", "job"
 _RUN = "/var/run/openvswitch"
-_PASSING: Final = 10.0
-"""Seconds in which a port is set up, or taken out of the switch after OVN has forgotten it."""
-
 FLAGS: Final = (
     Flag("port", 8080, "port of /metrics, /livez and /readyz; 0 for none", int),
     Flag("interval", 5, "seconds between two rounds", float),
@@ -189,8 +183,8 @@ class Pinger:
             "ovs-vswitchd": Path(values["system.run.dir"]),
             "ovn-controller": pid_file.parent,
         }
-        answering = {daemon: await _answers(place, daemon, values["ovs.timeout"]) for daemon, place in places.items()}
-        missing = await self._unserved()
+        answering = {daemon: await responds(place, daemon, values["ovs.timeout"]) for daemon, place in places.items()}
+        missing = await ports_without_flows(self._local, values["ovs.timeout"])
         metrics, labels = self._shared.health.metrics, {"nodeName": self._node}
         switch = answering["ovsdb-server"] and answering["ovs-vswitchd"]
         for name, up in (("ovs", switch), ("ovn_controller", answering["ovn-controller"])):
@@ -199,37 +193,6 @@ class Pinger:
         doc = "Ports of this node that OVN has not set up"
         metrics.gauge("pinger_inconsistent_port_binding", doc, len(missing), labels)
         return problems_of_switch(answering, missing)
-
-    async def _unserved(self) -> set[str]:
-        """Ports that are without flows for a while: those that come or go are for a moment."""
-        missing = await self._without_flows()
-        end = time.monotonic() + _PASSING
-        while missing and time.monotonic() < end:
-            await asyncio.sleep(0.5)
-            missing &= await self._without_flows()
-        return missing
-
-    async def _without_flows(self) -> set[str]:
-        """Ports in the local switch that OVN has not set up, or not any more; none while the database is away.
-
-        ovn-controller marks them: this needs no access to OVN's databases.
-        """
-        if self._local is None:
-            return set()
-        try:
-            async with asyncio.timeout(vars(self._settings)["ovs.timeout"]):
-                await self._local.synced.wait()  # a job asks at once
-            rows = [row["external_ids"] for row in await select(self._local, "Interface", ("external_ids",))]
-        except (OvsdbError, TimeoutError):
-            return set()
-        return {ids["iface-id"] for ids in rows if "iface-id" in ids and ids.get("ovn-installed") != "true"}
-
-
-async def _answers(directory: Path, daemon: str, seconds: float) -> bool:
-    try:
-        return bool(await ask(control_socket(directory, daemon), "version", seconds=seconds))
-    except ControlError:
-        return False
 
 
 async def _own_selector(connection: Connection, settings: argparse.Namespace) -> str:

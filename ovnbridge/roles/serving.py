@@ -15,8 +15,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.kube.admission import CertificateError, make_key_pair
 from ovnbridge.kube.guard import Guard
+from ovnbridge.pki.openssl import CertificateError
+from ovnbridge.pki.serving import make_key_pair
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, Unusable, boolean, comma_list
 

@@ -8,14 +8,10 @@ from __future__ import annotations
 import argparse
 import asyncio
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Final
 
 from ovnbridge.features import FEATURES
-from ovnbridge.kube.admission import AdmissionServer, CertificateError, inject, read_key_pair, shared_key_pair
 from ovnbridge.kube.cache import Cache
-from ovnbridge.kube.connection import ApiError
-from ovnbridge.observe.log import logger
 from ovnbridge.reactor import KubeSource
 from ovnbridge.roles.controller_flags import FLAGS as CONTROLLER_FLAGS
 from ovnbridge.roles.controller_flags import compile_options, flag_problems
@@ -23,8 +19,8 @@ from ovnbridge.roles.serving import problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, boolean
 from ovnbridge.validation import Judge, MalformedReview, answer
-
-log = logger(__name__)
+from ovnbridge.webhook.certificate import serve_with_certificate
+from ovnbridge.webhook.server import AdmissionServer
 
 _OWN: Final = (
     Flag("port", 8443, "port of the webhook (HTTPS)", int),
@@ -38,7 +34,6 @@ _OWN: Final = (
 _SHARED: Final = frozenset(flag.name for flag in _OWN)
 FLAGS: Final = (*(flag for flag in CONTROLLER_FLAGS if flag.name not in _SHARED), *_OWN)
 """The controller's flags say what is valid (CIDRs, names), so they are the webhook's as well."""
-_RETRY_SECONDS: Final = 5.0
 
 
 class Webhook:
@@ -74,7 +69,8 @@ class Webhook:
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._keep_up(), name="webhook world")
-                tasks.create_task(self._certificate(), name="webhook certificate")
+                connection = await shared.connection()
+                tasks.create_task(serve_with_certificate(self.server, settings, connection), name="webhook certificate")
         finally:
             await self.server.close()
 
@@ -90,45 +86,6 @@ class Webhook:
             self._changed.clear()
             self.judge.settle()
             await asyncio.sleep(0)
-
-    async def _certificate(self) -> None:
-        """Serve with the certificate in --cert-dir, or with one made here, as soon as there is one."""
-        settings = self._settings
-        directory = Path(settings.cert_dir)
-        while True:
-            try:
-                self.server.use(read_key_pair(directory))
-                await self.server.listen("", settings.port)
-                await self.server.follow(directory)
-            except CertificateError as error:
-                if not settings.inject_ca:
-                    log.warning("waiting for a certificate", directory=directory, error=error)
-                    await asyncio.sleep(_RETRY_SECONDS)
-                    continue
-            break
-        await self._self_made()
-
-    async def _self_made(self) -> None:
-        settings = self._settings
-        connection = await self._shared.connection()
-        service, namespace = settings.webhook_service, settings.pod_namespace
-        names = tuple(f"{service}{end}" for end in (f".{namespace}.svc", f".{namespace}.svc.cluster.local", ""))
-        while True:
-            try:
-                pair = await shared_key_pair(connection, namespace, settings.webhook_secret, names)
-                self.server.use(pair)
-                if not self.server.port:
-                    await self.server.listen("", settings.port)
-                if not await inject(connection, settings.webhook_configuration, pair.certificate):
-                    log.warning("no webhook configuration", configuration=settings.webhook_configuration)
-                    await asyncio.sleep(_RETRY_SECONDS)  # it may be the next object of the manifest
-                    continue
-            except (ApiError, CertificateError) as error:
-                log.warning("certificate not in place", error=error)
-                await asyncio.sleep(_RETRY_SECONDS)
-                continue
-            # An applied manifest takes the caBundle away again: look now and then.
-            await asyncio.sleep(_RETRY_SECONDS * 6)
 
 
 class _Role:

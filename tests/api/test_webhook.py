@@ -18,10 +18,10 @@ import yaml
 from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.kubernetes import API_SERVER, ETCD, KUBECTL, ControlPlaneError, RealControlPlane, find_binaries
 
-from ovnbridge.kube.admission import KeyPair, make_key_pair
 from ovnbridge.roles.shared import Shared
 from ovnbridge.roles.webhook import FLAGS, Webhook
 from ovnbridge.settings import parse
+from ovnbridge.webhook.server import KeyPair, make_key_pair
 from tests.support.hostile import hostile
 from tests.support.waiting import until as eventually
 
@@ -199,7 +199,7 @@ async def test_certificates_from_files(
     api: ApiServer, kubeconfig: Path, http: aiohttp.ClientSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """cert-manager's way: what is mounted is served, also after it changed, and nothing is made."""
-    monkeypatch.setattr("ovnbridge.kube.admission._RELOAD_SECONDS", 0.05)
+    monkeypatch.setattr("ovnbridge.webhook.server._RELOAD_SECONDS", 0.05)
     port = free_port()
 
     async def mount() -> KeyPair:

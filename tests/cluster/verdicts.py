@@ -18,8 +18,8 @@ from ovnbridge.operations.policy.check import Checker, check
 from ovnbridge.operations.sources.live import from_cluster
 from ovnbridge.operations.tracing import command as trace_command
 from ovnbridge.operations.tracing import ovn_trace
+from ovnbridge.ovn.remotes import tls_files
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
-from ovnbridge.roles.ovn import tls_files
 from ovnbridge.settings import FLAGS_VARIABLE, parse
 
 NB, SB = (os.environ["OVN_NB_ADDR"],), (os.environ["OVN_SB_ADDR"],)

@@ -27,9 +27,9 @@ from ovnbridge.node.ipsec.keys import TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.ovs import LocalSwitch
-from ovnbridge.ovn import signing
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.roles.certificates import make_authority, sign
+from ovnbridge.pki import requests as signing
+from ovnbridge.pki.databases import make_authority, sign
 
 ROOT = Path(__file__).parents[2]
 HOME = Path("/tmp/encrypted-tunnels")

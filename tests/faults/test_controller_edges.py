@@ -18,11 +18,11 @@ import pytest
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.cli import _serve, main
+from ovnbridge.controller.self_check import SelfChecks
 from ovnbridge.observe.http import HealthServer, _local
+from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.roles.controller import Controller, LeadershipLost
 from ovnbridge.roles.controller_flags import FLAGS
-from ovnbridge.roles.ovn import northbound_remotes, southbound_remotes, tls_files
-from ovnbridge.roles.self_check import SelfChecks
 from ovnbridge.settings import parse
 from tests.faults.harness import Harness
 from tests.faults.nursery import ROOT

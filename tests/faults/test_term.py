@@ -1,4 +1,4 @@
-"""The clock of a term: once it cannot be proven that we lead, neither edge sends a write (`roles/term.py`)."""
+"""The clock of a term: once it cannot be proven that we lead, neither edge sends a write (`controller/term.py`)."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import aiohttp
 import pytest
 from ovnbridge_lab.api import ApiServer
 
+from ovnbridge.controller.term import TermConnection, TermFence
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.lease import Leadership
 from ovnbridge.ovsdb.errors import Deposed
-from ovnbridge.roles.term import TermConnection, TermFence
 
 
 class Sent:

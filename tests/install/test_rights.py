@@ -25,7 +25,7 @@ from ovnbridge.model.resource import EVENT, IP, NODE, Resource
 from ovnbridge.node.ipsec.keys import TunnelKeys
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.tools import ToolError
-from ovnbridge.roles.node_certificates import REQUEST
+from ovnbridge.pki.signer import REQUEST
 from tests.support.ovsdb import Server, directory, free_port
 
 pytestmark = [

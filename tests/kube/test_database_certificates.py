@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from ovnbridge.kube.admission import SECRET
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.ovsdb.transport import TlsFiles, tls_context
-from ovnbridge.roles.certificates import DatabaseCertificates
+from ovnbridge.pki.databases import DatabaseCertificates
+from ovnbridge.webhook.server import SECRET
 
 
 def files(directory: Path) -> TlsFiles:

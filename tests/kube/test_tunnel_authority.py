@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from datetime import UTC, datetime, timedelta
 
-from ovnbridge.kube.admission import SECRET
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import CONFIG_MAP
-from ovnbridge.roles.tunnel_authority import TunnelAuthority
+from ovnbridge.pki.ipsec import TunnelAuthority
+from ovnbridge.webhook.server import SECRET
 
 SPACE, NAME = "kube-system", "ovn-ipsec-ca"
 

@@ -12,9 +12,9 @@ import pytest
 
 from ovnbridge.node.ipsec import keys as tunnel_keys
 from ovnbridge.node.ipsec.keys import TunnelKeys
-from ovnbridge.ovn import signing
 from ovnbridge.ovn.tools import ToolError
-from ovnbridge.roles.certificates import make_authority, sign
+from ovnbridge.pki import requests as signing
+from ovnbridge.pki.databases import make_authority, sign
 
 DAYS = 86400
 

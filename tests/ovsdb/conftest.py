@@ -49,4 +49,4 @@ def standalone(short_tmp: Path) -> Iterator[Callable[[Path], ovsdb.Server]]:
 @pytest.fixture
 def full_transactions(monkeypatch: pytest.MonkeyPatch) -> None:
     """For tests that count transactions: only its size ends one, not the time that a busy machine needs to fill it."""
-    monkeypatch.setattr("ovnbridge.ovsdb.committer._SLICE", 60.0)
+    monkeypatch.setattr("ovnbridge.ovsdb.commit.committer._SLICE", 60.0)

@@ -7,7 +7,7 @@ import pytest
 from ovnbridge.engine.diff import Mutate
 from ovnbridge.engine.items import Member, Row
 from ovnbridge.model.ovn import NORTHBOUND, Key
-from ovnbridge.ovsdb.committer import Committer
+from ovnbridge.ovsdb.commit.committer import Committer
 from ovnbridge.ovsdb.replica import RowKey
 from tests.ovsdb.world import World, acl, group, member, port, settled, switch
 from tests.support.ovsdb import Server, dump, eventually, nbctl, running

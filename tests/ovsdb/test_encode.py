@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from ovnbridge.model.ovn import NORTHBOUND, OPEN_VSWITCH, Ref
+from ovnbridge.ovsdb.commit.fence import KEY, Fence
 from ovnbridge.ovsdb.encode import MissingReference, decoder, encoder
-from ovnbridge.ovsdb.fence import KEY, Fence
 from ovnbridge.ovsdb.keys import derive, key_function
 from ovnbridge.ovsdb.schema import Column, DatabaseSchema, Kind
 

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from ovnbridge.ovsdb.fence import Fence
+from ovnbridge.ovsdb.commit.fence import Fence
 from tests.ovsdb.switches import rows, transactions
 from tests.ovsdb.world import World, acl, group, member, port, settled, switch
 from tests.support.ovsdb import Server, directory, eventually, nbctl

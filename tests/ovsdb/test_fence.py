@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from ovnbridge.ovsdb.commit.fence import KEY, Fence
 from ovnbridge.ovsdb.errors import Deposed
-from ovnbridge.ovsdb.fence import KEY, Fence
 from tests.ovsdb.world import World, port, settled, switch
 from tests.support.ovsdb import NB_SCHEMA, Server, create, dump, eventually, nbctl, running
 from tests.support.relay import Proxy

@@ -12,7 +12,7 @@ from ovnbridge.engine.diff import ActualRow, Change, Differ
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.model.ovn import NORTHBOUND, VENDOR, Key, Ref, TableFacts
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.ovsdb.committer import Committer
+from ovnbridge.ovsdb.commit.committer import Committer
 from ovnbridge.ovsdb.replica import Replica, RowKey, monitored_columns
 from tests.support.ovsdb import running
 

@@ -15,12 +15,12 @@ from typing import Any
 
 from ovnbridge.engine.diff import ActualRow, Change
 from ovnbridge.model.ovn import NORTHBOUND, SOUTHBOUND, Key, Ref, TableFacts
-from ovnbridge.ovsdb.dirty import DirtyKeys
+from ovnbridge.ovsdb.commit.dirty import DirtyKeys
+from ovnbridge.ovsdb.commit.transaction import Encoders, Transaction
 from ovnbridge.ovsdb.encode import decoder
 from ovnbridge.ovsdb.replica import Replica, RowKey
 from ovnbridge.ovsdb.schema import DatabaseSchema, Kind
 from ovnbridge.ovsdb.tables import Changes, RowChange, row_difference
-from ovnbridge.ovsdb.transaction import Encoders, Transaction
 
 _SET, _MAP, _OPTIONAL = {"min": 0, "max": "unlimited"}, {"min": 0, "max": "unlimited", "value": "string"}, {"min": 0}
 

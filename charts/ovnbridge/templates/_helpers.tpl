@@ -94,7 +94,7 @@ securityContext:
 
 {{/*
 The environment of a container in the host network. It adds the addresses of the API server and of OVN's databases: see
-ovnbridge/ovn/members.py and ovnbridge/roles/ovn.py. In a label selector, `key=` matches only the empty value.
+ovnbridge/ovn/members.py and ovnbridge/ovn/remotes.py. In a label selector, `key=` matches only the empty value.
 */}}
 {{- define "environment" -}}
 {{ include "environment.pod" . }}

@@ -16,7 +16,7 @@ from ovnbridge.engine.feature import Features
 from ovnbridge.engine.world import World
 from ovnbridge.model.ovn import OPEN_VSWITCH, Key
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.ovsdb.committer import Committer
+from ovnbridge.ovsdb.commit.committer import Committer
 from ovnbridge.ovsdb.followed import RowFacts
 from ovnbridge.ovsdb.replica import Replica, monitored_columns
 from ovnbridge.ovsdb.tables import Changes

@@ -8,20 +8,19 @@ files are in the directories that `swanctl` reads.
 from __future__ import annotations
 
 import os
-import ssl
 import time
 from collections.abc import Callable, Iterable
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.ovn.members import get
-from ovnbridge.ovn.signing import Signer, each, have_key
-from ovnbridge.ovn.tools import ToolError, run
+from ovnbridge.kube.blocking import get
+from ovnbridge.pki import openssl
+from ovnbridge.pki.requests import IPSEC_CA, Signer
+from ovnbridge.programs import ToolError
 
 SIGNER: Final = "kubeovn.io/signer"
-AUTHORITY: Final = "ovn-ipsec-ca"
-"""The name of the Secret with the CA, and of the ConfigMap with the trust bundle."""
+AUTHORITY: Final = IPSEC_CA
 KEYS: Final = Path("/etc/ovs_ipsec_keys")
 """The default directory, a host path that is shared with strongSwan's pod."""
 CERTIFICATE: Final = "tunnels.pem"
@@ -55,7 +54,7 @@ class TunnelKeys:
         issuer = self._issuer(chassis, trusted)
         if issuer is not None and not self._outdated(issuer, trusted[0]):
             return ""
-        have_key(self._key)
+        openssl.have_key(self._key)
         try:
             _write(self._certificate, self._signer.certificate(chassis, self._key))
         except ToolError as error:
@@ -79,7 +78,7 @@ class TunnelKeys:
         namespace = os.environ.get("POD_NAMESPACE", "kube-system")
         config_map = get(f"/api/v1/namespaces/{namespace}/configmaps/{AUTHORITY}?resourceVersion=0")
         trusted = []
-        for text in each(config_map["data"]["cacert"]):
+        for text in openssl.each(config_map["data"]["cacert"]):
             file = self._ca_directory / f"{sha256(text.encode()).hexdigest()[:16]}.pem"
             if not file.exists():
                 _write(file, text)
@@ -92,27 +91,15 @@ class TunnelKeys:
 
     def _issuer(self, chassis: str, trusted: Iterable[Path]) -> Path | None:
         """Return the trusted CA that signed the certificate, or None if it is missing or not valid for this chassis."""
-        try:
-            if run("openssl", "x509", "-in", self._certificate, "-noout", "-subject", "-nameopt", "RFC2253") != (
-                f"subject=CN={chassis}"
-            ):
-                return None
-        except ToolError:
+        if not openssl.is_issued_to(self._certificate, chassis):
             return None
-        for ca in trusted:
-            try:
-                run("openssl", "verify", "-CAfile", ca, self._certificate)
-            except ToolError:  # signed by another CA, or expired
-                continue
-            return ca
-        return None
+        return next((ca for ca in trusted if openssl.is_signed_by(self._certificate, ca)), None)
 
     def _outdated(self, issuer: Path, present: Path) -> bool:
         """Return whether the certificate is due for renewal."""
         if issuer != present and self._now() - present.stat().st_mtime > _PROPAGATION_SECONDS:
             return True
-        dates = run("openssl", "x509", "-in", self._certificate, "-noout", "-dates")
-        begin, end = (ssl.cert_time_to_seconds(line.partition("=")[2]) for line in dates.splitlines())
+        begin, end = openssl.validity(self._certificate)
         return self._now() > (begin + end) / 2
 
 

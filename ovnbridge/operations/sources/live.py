@@ -19,11 +19,11 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
 from ovnbridge.model.resource import Resource
 from ovnbridge.operations.sources.files import GIVE_SB, InputError, Malformed, Notes, held
+from ovnbridge.ovn.remotes import remote_problems
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.ovsdb.file import FileDatabase
 from ovnbridge.ovsdb.transport import TlsFiles
-from ovnbridge.roles.ovn import remote_problems
 
 SECONDS: Final = 10.0
 """Time for a server to answer, and for a small database to be read."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.engine.conflicts import Conflict, conflicts
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.items import STANDS, Absent, Annotations, Finalizer, Item, Labels, Member, Object, Row, Spec
 from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Facts
-from ovnbridge.roles.conflicts import ConflictWatch
 from tests.support.cluster import Cluster, namespace, settled
 from tests.support.everything import endpoints, service
 

@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
+from ovnbridge.kube import blocking
 from ovnbridge.kube.blocking import RequestError
-from ovnbridge.ovn import members, signing
 from ovnbridge.ovn.tools import ToolError
+from ovnbridge.pki import requests as signing
 
 
 @pytest.mark.parametrize(("status", "requests"), [(404, 2), (503, 1)])
@@ -24,7 +25,7 @@ def test_the_status_says_whether_a_request_is_gone(
         posted.append(body)
         return {"metadata": {"name": "node404-x"}}
 
-    monkeypatch.setattr(members, "request", request)
+    monkeypatch.setattr(blocking, "request", request)
     signing.have_key(tmp_path / "key")
     signer = signing.Signer("signer", "node404-")
     for _ in range(2):

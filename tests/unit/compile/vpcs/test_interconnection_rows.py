@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.engine.items import Labels
-from ovnbridge.ovn.interconnection import Configuration, configuration, wanted
+from ovnbridge.interconnect.state import Configuration, configuration, wanted
 from tests.support.cluster import Cluster, node, subnet, vpc
 
 ROWS = dict[str, dict[str, dict[str, Any]]]

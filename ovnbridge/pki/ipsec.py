@@ -12,13 +12,12 @@ import asyncio
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from ovnbridge.kube.admission import CertificateError
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import CONFIG_MAP
-from ovnbridge.node.ipsec.keys import AUTHORITY
 from ovnbridge.observe.log import logger
-from ovnbridge.ovn.signing import each
-from ovnbridge.roles.certificates import Secrets, sign
+from ovnbridge.pki.databases import Secrets
+from ovnbridge.pki.openssl import CertificateError, each, sign
+from ovnbridge.pki.requests import IPSEC_CA
 
 log = logger(__name__)
 
@@ -48,7 +47,7 @@ class TunnelAuthority:
 
     async def ensure(self) -> dict[str, bytes]:
         """The present authority, which nodes are told of. Raises ApiError, CertificateError."""
-        authority = await self._secrets.authority(AUTHORITY)
+        authority = await self._secrets.authority(IPSEC_CA)
         present = "".join(each(authority["cacert"].decode()))
         told = await self._told()
         before = each(told["data"]["cacert"]) if told else []
@@ -69,7 +68,7 @@ class TunnelAuthority:
 
     async def _told(self) -> dict[str, Any] | None:
         try:
-            return await self._connection.get(CONFIG_MAP, self._namespace, AUTHORITY)
+            return await self._connection.get(CONFIG_MAP, self._namespace, IPSEC_CA)
         except ApiError as error:
             if error.status == 404:
                 return None
@@ -77,7 +76,7 @@ class TunnelAuthority:
 
     async def _tell(self, authorities: list[str], told: dict[str, Any] | None) -> None:
         metadata: dict[str, Any] = {
-            "name": AUTHORITY,
+            "name": IPSEC_CA,
             "namespace": self._namespace,
             "annotations": {_CHANGED: datetime.now(UTC).isoformat(timespec="seconds")},
         }
@@ -86,4 +85,4 @@ class TunnelAuthority:
             await self._connection.create(CONFIG_MAP, self._namespace, body)
         else:
             metadata["resourceVersion"] = told["metadata"]["resourceVersion"]
-            await self._connection.replace(CONFIG_MAP, self._namespace, AUTHORITY, body)
+            await self._connection.replace(CONFIG_MAP, self._namespace, IPSEC_CA, body)

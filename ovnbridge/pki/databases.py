@@ -5,7 +5,7 @@ authority's own key is in another Secret, `ovnbridge-ovn-ca`, that only the cont
 signed by the same authority: it does not matter that mounted Secrets change at different times on different machines.
 
 Whoever has a certificate of this authority may write everything. Nodes have others, of an authority of their own
-(`roles/node_certificates.py`), whose certificate is under the key `nodes`: `ovnbridge ovn relay` lets them in.
+(`pki/signer.py`), whose certificate is under the key `nodes`: `ovnbridge ovn relay` lets them in.
 
 The controller itself cannot mount what does not exist yet: it writes the files where its database clients read them.
 The databases' pods start without the Secret and wait for it: a kubelet that cannot mount one tries ever more seldom.
@@ -16,35 +16,33 @@ from __future__ import annotations
 import asyncio
 import base64
 import os
-import re
-import subprocess
-import tempfile
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
 
-from ovnbridge.kube.admission import SECRET, CertificateError
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.observe.log import logger
-from ovnbridge.ovn.tls import enabled
 from ovnbridge.ovsdb.transport import TlsFiles
+from ovnbridge.pki.openssl import DATABASE_CA, CertificateError
+from ovnbridge.pki.openssl import make_authority as make_authority
+from ovnbridge.pki.openssl import make_certificate as make_certificate
+from ovnbridge.pki.openssl import requested_name as requested_name
+from ovnbridge.pki.openssl import sign as sign
+from ovnbridge.pki.serving import SECRET
+from ovnbridge.pki.tls import enabled
 from ovnbridge.settings import duration
 
 log = logger(__name__)
 
 _LEAVES: Final = "kube-ovn-tls"
-_AUTHORITY: Final = "ovnbridge-ovn-ca"
 _NODES_AUTHORITY: Final = "ovnbridge-node-ca"
 _NODES: Final = "nodes"
 _MADE: Final = "ovnbridge.io/made"
 _VERSION: Final = "ovnbridge.io/certificate"
 _READERS: Final = "app in (ovn-central,ovn-ic-controller)"
-_CURVE: Final = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes")
-_DAYS: Final = "3650"  # as Kube-OVN's; what is renewed in time never comes near it
 _NODE_DAYS: Final = "365"
 _LOOK_SECONDS: Final = 60.0
-_SUBJECT: Final = re.compile(r"^subject=CN=([A-Za-z0-9][A-Za-z0-9._-]{0,63})$", re.MULTILINE)
 
 
 class Secrets:
@@ -138,7 +136,7 @@ class DatabaseCertificates:
         return certificate + Path(self._files["cacert"]).read_bytes()
 
     async def _renew(self, old: dict[str, Any] | None) -> dict[str, Any]:
-        leaves = await asyncio.to_thread(make_certificate, await self._secrets.authority(_AUTHORITY))
+        leaves = await asyncio.to_thread(make_certificate, await self._secrets.authority(DATABASE_CA))
         leaves[_NODES] = (await self.nodes_authority())["cacert"]
         log.info("database certificate made", renewed=old is not None)
         found = await self._secrets.put(_LEAVES, leaves, old)
@@ -173,53 +171,3 @@ def _made(secret: dict[str, Any]) -> str:
 
 def _age(secret: dict[str, Any]) -> timedelta:
     return datetime.now(UTC) - datetime.fromisoformat(_made(secret))
-
-
-def make_authority(name: str = _AUTHORITY) -> dict[str, bytes]:
-    """A new authority: `cacert` and `cakey`. Raises CertificateError."""
-    with tempfile.TemporaryDirectory(prefix="ovnbridge-ca-") as directory:
-        extensions = ("-addext", "keyUsage=critical,keyCertSign,cRLSign")
-        files = ("-keyout", "cakey", "-out", "cacert")
-        _openssl(
-            directory, "req", "-x509", "-new", *_CURVE, "-days", _DAYS, "-subj", f"/CN={name}", *extensions, *files
-        )
-        return {name: Path(directory, name).read_bytes() for name in ("cacert", "cakey")}
-
-
-def make_certificate(authority: dict[str, bytes]) -> dict[str, bytes]:
-    """`cacert`, and a new `cert` and `key` that it vouches for. Raises CertificateError."""
-    with tempfile.TemporaryDirectory(prefix="ovnbridge-cert-") as directory:
-        _openssl(directory, "req", "-new", *_CURVE, "-subj", "/CN=ovn", "-keyout", "key", "-out", "request")
-        certificate = sign(authority, Path(directory, "request").read_bytes(), _DAYS)
-        return {"cacert": authority["cacert"], "cert": certificate, "key": Path(directory, "key").read_bytes()}
-
-
-def sign(authority: dict[str, bytes], request: bytes, days: str) -> bytes:
-    """A certificate for who asks by this request, with the name that it says. Raises CertificateError."""
-    with tempfile.TemporaryDirectory(prefix="ovnbridge-cert-") as directory:
-        for name, content in {**authority, "request": request}.items():
-            Path(directory, name).write_bytes(content)
-        signed_by = ("-CA", "cacert", "-CAkey", "cakey", "-CAcreateserial")
-        _openssl(directory, "x509", "-req", "-in", "request", *signed_by, "-days", days, "-out", "cert")
-        return Path(directory, "cert").read_bytes()
-
-
-def requested_name(request: bytes) -> str:
-    """The name that a request asks for, which must be all that its subject says. Raises CertificateError."""
-    with tempfile.TemporaryDirectory(prefix="ovnbridge-cert-") as directory:
-        Path(directory, "request").write_bytes(request)
-        said = _openssl(directory, "req", "-in", "request", "-verify", "-noout", "-subject", "-nameopt", "RFC2253")
-    found = _SUBJECT.search(said)
-    if found is None:
-        raise CertificateError(f"the request is for {said.strip()!r}, not for CN=NAME alone")
-    return found[1]
-
-
-def _openssl(directory: str, *arguments: str) -> str:
-    try:
-        done = subprocess.run(["openssl", *arguments], cwd=directory, capture_output=True, text=True, check=False)
-    except FileNotFoundError:
-        raise CertificateError("the openssl command is not installed") from None
-    if done.returncode:
-        raise CertificateError(f"openssl: {done.stderr.strip()}")
-    return done.stdout

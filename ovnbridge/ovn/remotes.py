@@ -16,12 +16,12 @@ from functools import cache
 from typing import Final
 
 from ovnbridge.observe.log import logger
-from ovnbridge.ovn import tls
 from ovnbridge.ovn.databases import DATABASES
 from ovnbridge.ovn.members import member_addresses, members_at_start
 from ovnbridge.ovn.tools import ToolError
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import Remote, TlsFiles
+from ovnbridge.pki import tls
 from ovnbridge.settings import Flag, Unusable, comma_list
 
 log = logger(__name__)

@@ -25,13 +25,13 @@ from ovnbridge.engine.diff import Change
 from ovnbridge.model.ovn import Key, TableFacts
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.ovsdb.deferred import Deferred
-from ovnbridge.ovsdb.dirty import DirtyKeys
+from ovnbridge.ovsdb.commit.deferred import Deferred
+from ovnbridge.ovsdb.commit.dirty import DirtyKeys
+from ovnbridge.ovsdb.commit.fence import Fence
+from ovnbridge.ovsdb.commit.losses import Losses
+from ovnbridge.ovsdb.commit.transaction import Encoders, Transaction
 from ovnbridge.ovsdb.errors import Deposed, NotConnected, OutcomeUnknown, TransactionError
-from ovnbridge.ovsdb.fence import Fence
-from ovnbridge.ovsdb.losses import Losses
 from ovnbridge.ovsdb.replica import Replica, RowKey
-from ovnbridge.ovsdb.transaction import Encoders, Transaction
 
 Differ: TypeAlias = Callable[[str, Key], list[Change]]
 Companions: TypeAlias = Callable[[str, Key, int], Iterable[RowKey]]

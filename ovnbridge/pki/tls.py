@@ -12,7 +12,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.ovn.tools import ToolError
+from ovnbridge.programs import ToolError
 
 _OPTIONS: Final = {"private-key": "key", "certificate": "cert", "ca-cert": "cacert"}
 

@@ -1,4 +1,4 @@
-"""Asks for certificates by CertificateSigningRequests; ovnbridge's controller answers (`roles/node_certificates.py`).
+"""Asks for certificates by CertificateSigningRequests; ovnbridge's controller answers (`pki/signer.py`).
 
 Keys never leave the node. They stay the same when a certificate is renewed: whoever uses the two files reads them at
 different moments.
@@ -7,32 +7,20 @@ different moments.
 from __future__ import annotations
 
 import base64
-import re
 import time
 from pathlib import Path
 from typing import Any, Final
 
-from ovnbridge.ovn.members import NotFound, call
-from ovnbridge.ovn.tools import ToolError, run
+from ovnbridge.kube.blocking import NotFound, call
+from ovnbridge.pki.openssl import each as each
+from ovnbridge.pki.openssl import have_key as have_key
+from ovnbridge.pki.openssl import make_request
+from ovnbridge.programs import ToolError
 
 _REQUESTS: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 _REFUSED_SECONDS: Final = 60.0
-_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----\n?", re.DOTALL)
-
-
-def each(certificates: str) -> list[str]:
-    """The certificates in a text, PEM."""
-    return _CERTIFICATE.findall(certificates)
-
-
-def have_key(file: Path) -> None:
-    """Make a private key if there is none. Raises ToolError."""
-    if not file.exists():
-        file.parent.mkdir(parents=True, exist_ok=True)
-        new = file.with_name(f".{file.name}")
-        new.touch(mode=0o600)
-        run("openssl", "genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-out", new)
-        new.replace(file)
+IPSEC_CA: Final = "ovn-ipsec-ca"
+"""The name of the Secret with the IPsec CA, and of the ConfigMap with the trust bundle."""
 
 
 class Signer:
@@ -62,7 +50,7 @@ class Signer:
 
     def _ask(self, chassis: str, key: Path) -> str:
         """Post a request; returns its name."""
-        request = run("openssl", "req", "-new", "-key", key, "-subj", f"/CN={chassis}") + "\n"
+        request = make_request(key, chassis)
         spec = {**self._spec, "request": base64.b64encode(request.encode()).decode()}
         head = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest"}
         made = call(_REQUESTS, {**head, "metadata": {"generateName": self._requests}, "spec": spec})

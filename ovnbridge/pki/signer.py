@@ -4,7 +4,7 @@ There are two kinds (`Issuer`). By one nodes speak with OVN SB: OVN's own access
 the chassis of a row (`ovnbridge ovn relay`). By the other they know each other where tunnels are encrypted
 (`tunnel_authority.py`).
 
-A node asks by a CertificateSigningRequest (`ovn/signing.py`); the API server adds who it was: the account, and the pod
+A node asks by a CertificateSigningRequest (`pki/requests.py`); the API server adds who it was: the account, and the pod
 whose token it was. The leading controller answers.
 """
 
@@ -18,7 +18,6 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from ovnbridge.kube.admission import CertificateError
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
 from ovnbridge.model.kube import Node
@@ -26,7 +25,7 @@ from ovnbridge.model.meta import ObjectMeta
 from ovnbridge.model.names import annotation
 from ovnbridge.model.resource import POD, Resource
 from ovnbridge.observe.log import logger
-from ovnbridge.roles.certificates import requested_name
+from ovnbridge.pki.openssl import CertificateError, requested_name
 
 log = logger(__name__)
 

@@ -13,8 +13,8 @@ from typing import Any
 
 from ovnbridge.engine.diff import Change, Delete, Insert, Mutate, Update
 from ovnbridge.model.ovn import Ref, TableFacts
+from ovnbridge.ovsdb.commit.fence import Fence
 from ovnbridge.ovsdb.encode import Encoder, MissingReference, encode_uuids, encoder
-from ovnbridge.ovsdb.fence import Fence
 from ovnbridge.ovsdb.replica import Replica, RowKey
 from ovnbridge.ovsdb.schema import Column, DatabaseSchema, Kind
 from ovnbridge.ovsdb.tables import Rows

@@ -1,8 +1,8 @@
-"""The writers of one leadership term. They send nothing once the lease may have expired.
+"""Stops the writers of a leadership term once the leader-election Lease may have expired.
 
-The elector cancels the writers when a term ends. A process that slept through the end of its term (paused, or its
-machine suspended) would run them for a moment more before it notices, so both edges look at the clock before each
-write. For OVN the database has the last word (`ovsdb/fence.py`); Kubernetes has only this and the objects' versions.
+The elector cancels the writers when a term ends. A process that was paused, or whose host was suspended, could run them
+briefly before it notices. Both clients therefore check the clock before each write. OVN also enforces the term in the
+database (`ovsdb/commit/fence.py`). Kubernetes has only this check and resource versions.
 """
 
 from __future__ import annotations
@@ -12,26 +12,29 @@ from typing import Any
 
 from ovnbridge.kube.connection import JSON, ApiError, Connection, Params, before_sending
 from ovnbridge.kube.lease import Leadership
+from ovnbridge.ovsdb.commit.fence import NORTHBOUND_TABLE, Fence
 from ovnbridge.ovsdb.errors import Deposed
-from ovnbridge.ovsdb.fence import NORTHBOUND_TABLE, Fence
 
 
 class TermFence(Fence):
-    """The fence of a term, which also knows when the term is over."""
+    """An OVSDB fence that also checks the expiry of the leader-election Lease."""
 
     def __init__(self, leadership: Leadership, table: str = NORTHBOUND_TABLE) -> None:
         super().__init__(leadership.epoch, table)
         self._leadership = leadership
 
     def check(self, rows: Mapping[str, Mapping[str, Any]]) -> None:
-        """See `Fence.check`; raises Deposed too when leadership cannot be proven at this moment."""
+        """Check like `Fence.check`, and also raise Deposed if the Lease may have expired."""
         if not self._leadership.valid():
             raise Deposed("the leader-election Lease has expired")
         super().check(rows)
 
 
 class TermConnection(Connection):
-    """The process's Kubernetes connection, for requests of one term; does not own it."""
+    """A view of the process's Kubernetes connection that writes only during one term.
+
+    It does not own the connection.
+    """
 
     def __init__(self, connection: Connection, leadership: Leadership) -> None:
         self._shared = connection
@@ -47,7 +50,7 @@ class TermConnection(Connection):
         content_type: str = JSON,
         timeout: float | None = None,
     ) -> bytes:
-        """See `Connection.request`; raises ApiError without sending anything after the term."""
+        """Send a request like `Connection.request`. After the term, a write raises ApiError and is not sent."""
         if method == "GET":
             return await self._shared.request(method, path, params=params, timeout=timeout)
         self._check()

@@ -15,16 +15,20 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
 from aiohttp import web
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.log import logger
+from ovnbridge.pki.openssl import CertificateError as CertificateError
+from ovnbridge.pki.serving import SECRET as SECRET
+from ovnbridge.pki.serving import KeyPair as KeyPair
+from ovnbridge.pki.serving import make_key_pair as make_key_pair
+from ovnbridge.pki.serving import read_key_pair as read_key_pair
+from ovnbridge.pki.serving import shared_key_pair as shared_key_pair
 
 log = logger(__name__)
 
-SECRET: Final = Resource("", "v1", "secrets", "Secret", True)
 CONFIGURATION: Final = Resource(
     "admissionregistration.k8s.io",
     "v1",
@@ -35,77 +39,6 @@ CONFIGURATION: Final = Resource(
 LARGEST_REVIEW: Final = 8 << 20
 """A review holds two versions of an object of at most 1.5 MiB each, as JSON."""
 _RELOAD_SECONDS: Final = 30.0
-_FOREVER_DAYS: Final = "3650"
-
-
-class CertificateError(Exception):
-    """No certificate can be had."""
-
-
-class KeyPair(msgspec.Struct, frozen=True):
-    """A server certificate (with its chain) and its key, as PEM."""
-
-    certificate: bytes
-    key: bytes
-
-
-async def make_key_pair(names: tuple[str, ...]) -> KeyPair:
-    """A self-signed certificate for these DNS names, valid for ten years. Raises CertificateError."""
-    with tempfile.TemporaryDirectory(prefix="ovnbridge-webhook-") as directory:
-        key, certificate = Path(directory, "tls.key"), Path(directory, "tls.crt")
-        configuration = Path(directory, "openssl.cnf")
-        lines = ("[req]", "prompt=no", "distinguished_name=subject", "x509_extensions=extensions", "[subject]")
-        alternatives = ",".join(f"DNS:{name}" for name in names)
-        extensions = ("basicConstraints=critical,CA:TRUE", "extendedKeyUsage=serverAuth")
-        more = ("CN=kube-ovn-webhook", "[extensions]", *extensions, f"subjectAltName={alternatives}", "")
-        configuration.write_text("\n".join((*lines, *more)))
-        arguments = ["req", "-x509", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"]
-        arguments += ["-days", _FOREVER_DAYS, "-config", str(configuration), "-keyout", str(key)]
-        try:
-            process = await asyncio.create_subprocess_exec(
-                "openssl", *arguments, "-out", str(certificate), stderr=asyncio.subprocess.PIPE
-            )
-        except FileNotFoundError:
-            raise CertificateError("the openssl command is not installed; give --cert-dir") from None
-        _, said = await process.communicate()
-        if process.returncode:
-            raise CertificateError(f"openssl: {said.decode(errors='replace').strip()}")
-        return KeyPair(certificate.read_bytes(), key.read_bytes())
-
-
-async def shared_key_pair(connection: Connection, namespace: str, secret: str, names: tuple[str, ...]) -> KeyPair:
-    """The key pair in the Secret; made and stored when there is none. Raises ApiError, CertificateError."""
-    try:
-        return _stored(await connection.get(SECRET, namespace, secret))
-    except ApiError as error:
-        if error.status != 404:
-            raise
-    made = await make_key_pair(names)
-    body = {
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "type": "kubernetes.io/tls",
-        "metadata": {"name": secret, "namespace": namespace},
-        "data": {
-            "tls.crt": base64.b64encode(made.certificate).decode(),
-            "tls.key": base64.b64encode(made.key).decode(),
-        },
-    }
-    try:
-        await connection.create(SECRET, namespace, body)
-    except ApiError as error:
-        if error.status != 409:
-            raise
-        return _stored(await connection.get(SECRET, namespace, secret))  # another replica was faster
-    return made
-
-
-def _stored(secret: dict[str, Any]) -> KeyPair:
-    data = secret.get("data") or {}
-    try:
-        return KeyPair(base64.b64decode(data["tls.crt"]), base64.b64decode(data["tls.key"]))
-    except (KeyError, ValueError) as error:
-        raise CertificateError(f"secret {secret['metadata']['name']}: no usable {error}") from None
 
 
 async def inject(connection: Connection, configuration: str, authority: bytes) -> bool:
@@ -206,11 +139,3 @@ class AdmissionServer:
             return web.Response(status=400, text=f"{error}\n")
         self._observe(asyncio.get_running_loop().time() - began)
         return web.Response(body=reply, content_type="application/json")
-
-
-def read_key_pair(directory: Path) -> KeyPair:
-    """The key pair in a directory as cert-manager's Secret is mounted. Raises CertificateError."""
-    try:
-        return KeyPair((directory / "tls.crt").read_bytes(), (directory / "tls.key").read_bytes())
-    except OSError as error:
-        raise CertificateError(str(error)) from None

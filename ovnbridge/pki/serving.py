@@ -1,0 +1,74 @@
+"""Provides the certificates of HTTPS servers: from a directory, or self-signed and shared through a Secret."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import shutil
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.model.resource import Resource
+from ovnbridge.pki.openssl import CertificateError, make_self_signed
+
+SECRET: Final = Resource("", "v1", "secrets", "Secret", True)
+
+
+class KeyPair(msgspec.Struct, frozen=True):
+    """A server certificate (with its chain) and its key, as PEM."""
+
+    certificate: bytes
+    key: bytes
+
+
+async def make_key_pair(names: tuple[str, ...]) -> KeyPair:
+    """Create a self-signed certificate for these DNS names, valid for ten years. Raises CertificateError."""
+    if shutil.which("openssl") is None:
+        raise CertificateError("the openssl command is not installed; give --cert-dir")
+    return KeyPair(*await asyncio.to_thread(make_self_signed, names))
+
+
+async def shared_key_pair(connection: Connection, namespace: str, secret: str, names: tuple[str, ...]) -> KeyPair:
+    """The key pair in the Secret; made and stored when there is none. Raises ApiError, CertificateError."""
+    try:
+        return _stored(await connection.get(SECRET, namespace, secret))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+    made = await make_key_pair(names)
+    body = {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "type": "kubernetes.io/tls",
+        "metadata": {"name": secret, "namespace": namespace},
+        "data": {
+            "tls.crt": base64.b64encode(made.certificate).decode(),
+            "tls.key": base64.b64encode(made.key).decode(),
+        },
+    }
+    try:
+        await connection.create(SECRET, namespace, body)
+    except ApiError as error:
+        if error.status != 409:
+            raise
+        return _stored(await connection.get(SECRET, namespace, secret))  # another replica was faster
+    return made
+
+
+def _stored(secret: dict[str, Any]) -> KeyPair:
+    data = secret.get("data") or {}
+    try:
+        return KeyPair(base64.b64decode(data["tls.crt"]), base64.b64decode(data["tls.key"]))
+    except (KeyError, ValueError) as error:
+        raise CertificateError(f"secret {secret['metadata']['name']}: no usable {error}") from None
+
+
+def read_key_pair(directory: Path) -> KeyPair:
+    """The key pair in a directory as cert-manager's Secret is mounted. Raises CertificateError."""
+    try:
+        return KeyPair((directory / "tls.crt").read_bytes(), (directory / "tls.key").read_bytes())
+    except OSError as error:
+        raise CertificateError(str(error)) from None

@@ -1,0 +1,1 @@
+"""The HTTPS server of the admission webhook. The validation rules are in `ovnbridge.validation`."""
