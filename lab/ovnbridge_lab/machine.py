@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -154,6 +155,8 @@ async def build_fabric(options: LabOptions) -> None:
     for bridge in ("underlay", "external"):
         wiring += [f"link add {bridge} type bridge mcast_snooping 0", f"link set {bridge} up"]
     wiring.append(f"addr add {options.external_host(1)} dev external")
+    ipv6 = ipaddress.ip_network(options.network.external_ipv6)
+    wiring.append(f"addr add {ipv6[1]}/{ipv6.prefixlen} dev external nodad")
     for name in machines:
         wiring.append(f"link set u-{name} master underlay up")
         if name != CENTRAL:

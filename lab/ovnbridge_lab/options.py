@@ -19,6 +19,7 @@ class Network(msgspec.Struct, frozen=True, kw_only=True):
     underlay: str = "172.30.0.0/24"
     underlay_ipv6: str = "fd00:172:30::/64"
     external: str = "172.31.0.0/24"
+    external_ipv6: str = "fd00:172:31::/64"
     outside: str = "203.0.113.0/24"
     outside_ipv6: str = "2001:db8:113::/64"
     pods: str = "10.16.0.0/16"
@@ -108,7 +109,7 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def known_outside(self) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
         """What the host outside has routes to: nodes and the external network."""
-        return [*self._underlays, ipaddress.ip_network(self.network.external)]
+        return [*self._underlays, *map(ipaddress.ip_network, (self.network.external, self.network.external_ipv6))]
 
     @property
     def _underlays(self) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:

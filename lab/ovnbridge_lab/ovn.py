@@ -202,8 +202,8 @@ class Daemons:
             await daemon("ovn-controller", database).start()
             return
         await daemon("ovs-vswitchd", database, "--disable-system", label="vswitchd").start()
-        await switch_command(*_switches("br-phy", "eth0"), "--", *_switches("br-ex", "eth1"))
-        lines = [f"link set {link} up" for link in ("eth0", "eth1", "br-phy", "br-ex")]
+        await switch_command(*_switches("br-phy", "eth0"))
+        lines = [f"link set {link} up" for link in ("eth0", "eth1", "br-phy")]
         lines += [f"addr add {interface} dev br-phy nodad" for interface in self._options.node_interfaces(number)]
         lines += [f"route add default via {address} dev br-phy" for address in self._options.router_addresses]
         await run("ip", "-netns", name, "-batch", "-", stdin="\n".join(lines) + "\n")

@@ -196,8 +196,6 @@ def u2o(request: pytest.FixtureRequest) -> bool:
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab(u2o: bool) -> AsyncIterator[Lab]:
     async with Lab(nodes=2) as lab:
-        for node in NODES:
-            await lab.vsctl(node, "del-br", "br-ex")
         names = ("inner", "flat", "blue", "green")
         spaces = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in names]
         wire = [made("ProviderNetwork", "net1", {"defaultInterface": "eth1"})]

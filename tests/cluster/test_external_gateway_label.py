@@ -29,8 +29,6 @@ def made(kind: str, name: str, **spec: Any) -> Json:
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
     async with Lab(nodes=3) as lab:
-        for node in lab.node_names:
-            await lab.vsctl(node, "del-br", "br-ex")  # the lab's own, for tests without provider networks
         await lab.node_exec("fabric", "ip", "address", "add", f"{OUTSIDE}/32", "dev", "lo")
         await lab.node_exec("fabric", "ip", "route", "add", INSIDE, "via", PORT)
         yield lab

@@ -16,6 +16,7 @@ import pytest_asyncio
 from address_servers import ASK, pod, server
 from cluster_harness import ROOT, Cluster, tell
 
+from tests.support.bridges import add_external_bridge
 from tests.support.manifests import apply
 from tests.support.waiting import until
 
@@ -40,6 +41,7 @@ async def outside(cluster: Cluster) -> Cluster:
     lab = cluster.lab
     await lab.kubectl("label", "node", "node1", "node2", "ovn.kubernetes.io/external-gw=true")
     for node in lab.node_names:
+        await add_external_bridge(lab, node)
         await lab.vsctl(node, "set", "Open_vSwitch", ".", "external_ids:ovn-bridge-mappings=net1:br-ex")
     for machine, address, link in (("fabric", FABRIC, "external"), ("node3", NODE3, "br-ex")):
         await lab.node_exec(machine, "ip", "address", "add", f"{address}/24", "dev", link)

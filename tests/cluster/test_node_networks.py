@@ -12,6 +12,7 @@ import pytest
 import pytest_asyncio
 from ovnbridge_lab import Lab
 
+from tests.support.bridges import add_external_bridge
 from tests.support.manifests import pod
 from tests.support.waiting import until
 
@@ -31,6 +32,7 @@ async def lab() -> AsyncIterator[Lab]:
 async def lead(lab: Lab, addresses: dict[str, str]) -> None:
     """Give each node an address in the network `storage`, and say so."""
     for node, address in addresses.items():
+        await add_external_bridge(lab, node)
         await lab.node_exec(node, "ip", "address", "flush", "dev", "br-ex", "scope", "global")
         await lab.node_exec(node, "ip", "address", "add", f"{address}/24", "dev", "br-ex")
         note = f"ovn.kubernetes.io/node_networks={json.dumps({'storage': address})}"

@@ -94,8 +94,6 @@ async def test_a_daemon_that_makes_no_progress(lab: Lab, component: str, finding
 
 
 async def test_a_pod_that_cannot_start(lab: Lab) -> None:
-    for node in ("node1", "node2"):
-        await lab.vsctl(node, "del-br", "br-ex")
     await lab.apply(SILENT_GATEWAY)
     await lab.apply(pod("stuck", "node1", annotations={"ovn.kubernetes.io/logical_switch": "unwired"}))
     try:

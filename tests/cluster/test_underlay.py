@@ -51,7 +51,6 @@ NETWORK = made("ProviderNetwork", "net1", defaultInterface="eth1")
 async def lab() -> AsyncIterator[Lab]:
     async with Lab(nodes=2) as lab:
         for node, address in HOSTS.items():
-            await lab.vsctl(node, "del-br", "br-ex")  # the lab's own, for tests without provider networks
             await lab.node_exec(node, "ip", "address", "add", f"{address}/24", "dev", "eth1")
             await lab.node_exec(node, "ip", "route", "add", FAR, "via", WIRE, "dev", "eth1", "metric", "50")
             await lab.node_exec(node, "ip", "route", "replace", "default", "via", WIRE, "dev", "eth1")

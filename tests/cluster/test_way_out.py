@@ -346,7 +346,6 @@ async def busy(out: Cluster) -> AsyncIterator[Cluster]:
     await apply(out.lab, subnet("plain", **kept))
     asked = ("ovn.kubernetes.io/ingress_rate=100", "ovn.kubernetes.io/mirror=true")
     await out.lab.kubectl("annotate", "pod", "spread", *asked)
-    await out.lab.vsctl("node1", "del-br", "br-ex")  # the lab's own, for tests without provider networks
     network = {"defaultInterface": "eth1", "excludeNodes": ["node2", "node3"]}
     meta = {"apiVersion": "kubeovn.io/v1", "kind": "ProviderNetwork", "metadata": {"name": "net1"}}
     await apply(out.lab, {**meta, "spec": network})

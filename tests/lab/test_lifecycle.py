@@ -271,7 +271,7 @@ async def test_a_dual_stack_underlay_and_the_external_network() -> None:
         assert "1 received" in ping.stdout
         addresses = await lab.kubectl("get", "node", "node2", "-o", "jsonpath={.status.addresses[*].address}")
         assert addresses == "172.30.0.102 fd00:172:30::102 node2"
-        await lab.node_exec("node1", "ip", "addr", "add", "172.31.0.101/24", "dev", "br-ex")
+        await lab.node_exec("node1", "ip", "addr", "add", "172.31.0.101/24", "dev", "eth1")
         assert "1 received" in (await lab.node_exec("fabric", "ping", "-c1", "-W2", "172.31.0.101")).stdout
 
 
