@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (e870858bc61f1000) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9958fcaf74c61d5b) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -605,7 +605,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: Port forwarding of a NAT gateway.
+          description: A DNAT rule (port forwarding) on a NAT gateway.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -616,10 +616,10 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which external port leads to which internal address and port.
+              description: The external and internal address and port of a DNAT rule.
               properties:
                 eip:
-                  description: IptablesEIP whose address is the external one.
+                  description: IptablesEIP that provides the external address.
                   type: string
                 externalPort:
                   description: Port on the external address, 1 to 65535.
@@ -635,18 +635,18 @@ spec:
                   type: string
                 type:
                   default: exclusive
-                  description: Whether the external port leads to this address alone (exclusive) or new connections are spread
-                    over all rules with the same port (share).
+                  description: exclusive forwards the external port only to this address. share balances new connections across
+                    all rules with the same port.
                   enum:
                     - exclusive
                     - share
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the DNAT rule.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -762,7 +762,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which external address to reserve, on which gateway.
+              description: The external address to reserve, and its gateway.
               properties:
                 externalSubnet:
                   description: External subnet of the address; ovn-vpc-external-network when empty.
@@ -787,10 +787,10 @@ spec:
                   type: string
               type: object
             status:
-              description: The external address as it is.
+              description: The observed state of the external address.
               properties:
                 conditions:
-                  description: State of the address, one entry for each aspect.
+                  description: Conditions of the address.
                   items:
                     properties:
                       lastTransitionTime:
@@ -826,7 +826,7 @@ spec:
                   description: Kinds of rules that use the address (fip, snat, dnat), separated by commas.
                   type: string
                 qosPolicy:
-                  description: QoSPolicy in force.
+                  description: QoSPolicy in effect.
                   type: string
                 ready:
                   description: Whether the gateway pods have the address.
@@ -880,7 +880,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: 'A floating address of a NAT gateway: one external address stands for one internal address.'
+          description: 'A floating IP on a NAT gateway: one-to-one NAT between an external and an internal address.'
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -891,20 +891,20 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which internal address an external one stands for.
+              description: The external and internal address of a floating IP.
               properties:
                 eip:
-                  description: IptablesEIP whose address is the external one.
+                  description: IptablesEIP that provides the external address.
                   type: string
                 internalIp:
                   description: Internal address.
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the floating IP.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -997,7 +997,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: Source translation of a NAT gateway.
+          description: An SNAT rule on a NAT gateway.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -1008,20 +1008,20 @@ spec:
             metadata:
               type: object
             spec:
-              description: Whose source address is translated, and to which.
+              description: The internal sources and the external address of an SNAT rule.
               properties:
                 eip:
                   description: IptablesEIP whose address replaces the source.
                   type: string
                 internalCIDR:
-                  description: Internal address or CIDR that is translated.
+                  description: Internal address or CIDR to apply SNAT to.
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the SNAT rule.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -1140,7 +1140,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which external port leads to which internal address and port.
+              description: The external and internal address and port of a DNAT rule.
               properties:
                 externalPort:
                   description: Port on the external address, 1 to 65535.
@@ -1149,17 +1149,17 @@ spec:
                   description: Port on the internal address, 1 to 65535.
                   type: string
                 ipName:
-                  description: Vip or IP object whose address is the internal one.
+                  description: Vip or IP object that provides the internal address.
                   type: string
                 ipType:
-                  description: 'Kind of object that ipName means: vip, or ip (when empty).'
+                  description: 'Kind of object that ipName refers to: vip, or ip (when empty).'
                   enum:
                     - ''
                     - ip
                     - vip
                   type: string
                 ovnEip:
-                  description: OvnEip whose address is the external one.
+                  description: OvnEip that provides the external address.
                   type: string
                 protocol:
                   description: tcp or udp.
@@ -1175,10 +1175,10 @@ spec:
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the DNAT rule.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -1214,13 +1214,13 @@ spec:
                   description: Port on the internal address.
                   type: string
                 ipName:
-                  description: Vip or IP object whose address is the internal one.
+                  description: Vip or IP object that provides the internal address.
                   type: string
                 protocol:
                   description: tcp or udp.
                   type: string
                 ready:
-                  description: Whether the translation is in force.
+                  description: Whether the NAT rule is in effect.
                   type: boolean
                 v4Eip:
                   description: External IPv4 address.
@@ -1235,7 +1235,7 @@ spec:
                   description: Internal IPv6 address.
                   type: string
                 vpc:
-                  description: Vpc whose router translates.
+                  description: Vpc whose router performs the NAT.
                   type: string
               type: object
           type: object
@@ -1297,7 +1297,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which external address to reserve, and for what.
+              description: The external address to reserve, and its purpose.
               properties:
                 externalSubnet:
                   description: External (underlay) subnet that the address is taken from; the controller's --external-gateway-switch
@@ -1323,10 +1323,10 @@ spec:
                   type: string
               type: object
             status:
-              description: The external address as it is.
+              description: The observed state of the external address.
               properties:
                 conditions:
-                  description: State of the address, one entry for each aspect.
+                  description: Conditions of the address.
                   items:
                     properties:
                       lastTransitionTime:
@@ -1428,7 +1428,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: 'A floating address: one external address stands for one internal address, in both directions.'
+          description: 'A floating IP: one-to-one NAT between an external and an internal address.'
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -1439,24 +1439,24 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which internal address an external one stands for.
+              description: The external and internal address of a floating IP.
               properties:
                 ipName:
-                  description: Vip or IP object whose address is the internal one.
+                  description: Vip or IP object that provides the internal address.
                   type: string
                 ipType:
-                  description: 'Kind of object that ipName means: vip, or ip (when empty).'
+                  description: 'Kind of object that ipName refers to: vip, or ip (when empty).'
                   enum:
                     - ''
                     - ip
                     - vip
                   type: string
                 ovnEip:
-                  description: OvnEip whose address is the external one.
+                  description: OvnEip that provides the external address.
                   type: string
                 type:
-                  description: 'Where the translation is done: distributed (the pod''s node) or centralized (the gateway node);
-                    as the external gateway when empty.'
+                  description: 'Where NAT is performed: distributed (the pod''s node) or centralized (the gateway node). Defaults
+                    to the type of the external gateway.'
                   enum:
                     - ''
                     - distributed
@@ -1473,10 +1473,10 @@ spec:
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the floating IP.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -1506,10 +1506,10 @@ spec:
                     type: object
                   type: array
                 macAddress:
-                  description: MAC address that answers for the external address.
+                  description: MAC address in ARP replies for the external address.
                   type: string
                 ready:
-                  description: Whether the translation is in force.
+                  description: Whether the NAT rule is in effect.
                   type: boolean
                 v4Eip:
                   description: External IPv4 address.
@@ -1524,7 +1524,7 @@ spec:
                   description: Internal IPv6 address.
                   type: string
                 vpc:
-                  description: Vpc whose router translates.
+                  description: Vpc whose router performs the NAT.
                   type: string
               type: object
           type: object
@@ -1572,7 +1572,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: 'Source translation: internal addresses leave the VPC with one external address.'
+          description: 'An SNAT rule: traffic from internal addresses leaves the VPC with one external source address.'
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -1583,32 +1583,32 @@ spec:
             metadata:
               type: object
             spec:
-              description: Whose source address is translated, and to which.
+              description: The internal sources and the external address of an SNAT rule.
               properties:
                 ipName:
-                  description: IP object whose traffic is translated, instead of vpcSubnet.
+                  description: IP object to apply SNAT to, instead of vpcSubnet.
                   type: string
                 ovnEip:
                   description: OvnEip whose address replaces the source.
                   type: string
                 v4IpCidr:
-                  description: Internal IPv4 address or CIDR that is translated.
+                  description: Internal IPv4 address or CIDR to apply SNAT to.
                   type: string
                 v6IpCidr:
-                  description: Internal IPv6 address or CIDR that is translated.
+                  description: Internal IPv6 address or CIDR to apply SNAT to.
                   type: string
                 vpc:
                   description: Vpc of v4IpCidr and v6IpCidr; needed when neither subnet nor ipName is given.
                   type: string
                 vpcSubnet:
-                  description: Subnet whose traffic is translated.
+                  description: Subnet to apply SNAT to.
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the SNAT rule.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -1638,7 +1638,7 @@ spec:
                     type: object
                   type: array
                 ready:
-                  description: Whether the translation is in force.
+                  description: Whether the NAT rule is in effect.
                   type: boolean
                 v4Eip:
                   description: External IPv4 address.
@@ -1653,7 +1653,7 @@ spec:
                   description: Internal IPv6 address or CIDR.
                   type: string
                 vpc:
-                  description: Vpc whose router translates.
+                  description: Vpc whose router performs the NAT.
                   type: string
               type: object
           type: object
@@ -3584,7 +3584,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: Pods through which chosen traffic of a VPC leaves the cluster.
+          description: Pods that carry selected egress traffic of a VPC.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -3595,7 +3595,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which traffic leaves, from where, and how.
+              description: The traffic, addresses and placement of the gateway.
               properties:
                 bandwidth:
                   description: Bandwidth limits of each gateway pod; none when absent.
@@ -3622,25 +3622,25 @@ spec:
                   properties:
                     enabled:
                       default: false
-                      description: Whether a pod that does not answer is skipped; needs the VPC's bfdPort.
+                      description: Use BFD to bypass failed gateway pods. Requires the VPC's bfdPort.
                       type: boolean
                     minRX:
                       default: 1000
-                      description: Shortest interval between received packets, in ms.
+                      description: Minimum receive interval, in ms.
                       format: int32
                       maximum: 3600000
                       minimum: 1
                       type: integer
                     minTX:
                       default: 1000
-                      description: Shortest interval between sent packets, in ms.
+                      description: Minimum transmit interval, in ms.
                       format: int32
                       maximum: 3600000
                       minimum: 1
                       type: integer
                     multiplier:
                       default: 3
-                      description: Packets missed in a row until the peer counts as down.
+                      description: Consecutive missed packets after which the peer is down.
                       format: int32
                       maximum: 3600000
                       minimum: 1
@@ -3656,7 +3656,7 @@ spec:
                   description: IPPool of the external subnet for the gateway pods' addresses, instead of externalIPs.
                   type: string
                 externalIPs:
-                  description: Addresses of the gateway pods in the external subnet, at least one a replica.
+                  description: Addresses of the gateway pods in the external subnet, at least one per replica.
                   items:
                     type: string
                   type: array
@@ -3671,7 +3671,7 @@ spec:
                   description: IPPool of the internal subnet for the gateway pods' addresses, instead of internalIPs.
                   type: string
                 internalIPs:
-                  description: Addresses of the gateway pods in the internal subnet, at least one a replica.
+                  description: Addresses of the gateway pods in the internal subnet, at least one per replica.
                   items:
                     type: string
                   type: array
@@ -3738,10 +3738,10 @@ spec:
                   description: Metrics and flow log of the gateway pods; none when absent.
                   properties:
                     conntrack:
-                      description: Metrics and log of translated connections.
+                      description: Metrics and log of NAT connections.
                       properties:
                         log:
-                          description: Log of translated connections.
+                          description: Log of NAT connections.
                           properties:
                             enabled:
                               description: Whether flows are logged.
@@ -3760,7 +3760,7 @@ spec:
                               description: Which flows are logged.
                               properties:
                                 exclude:
-                                  description: Flows that are not logged, whatever include says.
+                                  description: Flows that are not logged, even if include matches them.
                                   items:
                                     properties:
                                       addressFamilies:
@@ -3774,7 +3774,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       natTypes:
-                                        description: Kinds of translation that the flow undergoes.
+                                        description: Types of NAT applied to the flow.
                                         items:
                                           enum:
                                             - snat
@@ -3785,7 +3785,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       original:
-                                        description: Addresses and ports before translation.
+                                        description: Addresses and ports before NAT.
                                         properties:
                                           destinationCIDRs:
                                             description: Destination CIDRs.
@@ -3861,7 +3861,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       translated:
-                                        description: Addresses and ports after translation.
+                                        description: Addresses and ports after NAT.
                                         properties:
                                           destinationCIDRs:
                                             description: Destination CIDRs.
@@ -3940,7 +3940,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       natTypes:
-                                        description: Kinds of translation that the flow undergoes.
+                                        description: Types of NAT applied to the flow.
                                         items:
                                           enum:
                                             - snat
@@ -3951,7 +3951,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       original:
-                                        description: Addresses and ports before translation.
+                                        description: Addresses and ports before NAT.
                                         properties:
                                           destinationCIDRs:
                                             description: Destination CIDRs.
@@ -4027,7 +4027,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       translated:
-                                        description: Addresses and ports after translation.
+                                        description: Addresses and ports after NAT.
                                         properties:
                                           destinationCIDRs:
                                             description: Destination CIDRs.
@@ -4102,7 +4102,7 @@ spec:
                                   minimum: 1
                                   type: integer
                                 recordsPerSecond:
-                                  description: Records a second in the long run.
+                                  description: Sustained rate in records per second.
                                   format: int32
                                   maximum: 100000
                                   minimum: 1
@@ -4110,10 +4110,10 @@ spec:
                               type: object
                           type: object
                         metrics:
-                          description: Metrics of translated connections.
+                          description: Metrics of NAT connections.
                           properties:
                             enabled:
-                              description: Whether it is on.
+                              description: Whether the feature is enabled.
                               type: boolean
                           type: object
                       type: object
@@ -4121,7 +4121,7 @@ spec:
                       description: Metrics of the gateway pods' interfaces.
                       properties:
                         enabled:
-                          description: Whether it is on.
+                          description: Whether the feature is enabled.
                           type: boolean
                       type: object
                     resources:
@@ -4164,7 +4164,7 @@ spec:
                           type: object
                       type: object
                     serviceMonitor:
-                      description: Make a ServiceMonitor with these labels and annotations.
+                      description: Create a ServiceMonitor with these labels and annotations.
                       properties:
                         annotations:
                           additionalProperties:
@@ -4197,7 +4197,7 @@ spec:
                         x-kubernetes-list-type: set
                       snat:
                         default: false
-                        description: Translate the source to the gateway pod's external address.
+                        description: Apply SNAT to the gateway pod's external address.
                         type: boolean
                       subnets:
                         description: Source subnets.
@@ -4211,7 +4211,7 @@ spec:
                         rule: has(self.ipBlocks) || has(self.subnets)
                   type: array
                 prefix:
-                  description: Put before the object's name to make the name of the Deployment; must not change.
+                  description: Prefix of the Deployment's name, followed by the object's name. Immutable.
                   pattern: ^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?$
                   type: string
                   x-kubernetes-validations:
@@ -4365,13 +4365,13 @@ spec:
                 trafficPolicy:
                   default: Cluster
                   description: Local prefers the gateway pod on the sender's own node (default VPC only); Cluster uses all
-                    alike.
+                    pods.
                   enum:
                     - Local
                     - Cluster
                   type: string
                 vpc:
-                  description: Vpc whose traffic leaves; the default VPC when empty.
+                  description: Vpc of the gateway; the default VPC when empty.
                   type: string
               required:
                 - externalSubnet
@@ -4395,10 +4395,10 @@ spec:
                   rule: (has(self.policies) && size(self.policies) != 0) || (has(self.selectors) && size(self.selectors) !=
                     0)
             status:
-              description: The gateway as it runs.
+              description: The observed state of the gateway.
               properties:
                 conditions:
-                  description: State of the gateway, one entry for each aspect.
+                  description: Conditions of the gateway.
                   items:
                     properties:
                       lastTransitionTime:
@@ -4442,7 +4442,7 @@ spec:
                   type: string
                 phase:
                   default: Pending
-                  description: Pending (not looked at yet), Processing (being made) or Completed.
+                  description: Pending, Processing or Completed.
                   enum:
                     - Pending
                     - Processing
@@ -4535,7 +4535,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: Pods that translate addresses between a VPC and external networks.
+          description: Pods that perform NAT between a VPC and external networks.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -4546,7 +4546,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Where the gateway runs and what it connects.
+              description: The placement and networks of the gateway.
               properties:
                 affinity:
                   description: Scheduling constraints of the gateway pods.
@@ -5100,25 +5100,25 @@ spec:
                   properties:
                     enabled:
                       default: false
-                      description: Whether a pod that does not answer is skipped; needs the VPC's bfdPort.
+                      description: Use BFD to bypass failed gateway pods. Requires the VPC's bfdPort.
                       type: boolean
                     minRX:
                       default: 1000
-                      description: Shortest interval between received packets, in ms.
+                      description: Minimum receive interval, in ms.
                       format: int32
                       maximum: 3600000
                       minimum: 1
                       type: integer
                     minTX:
                       default: 1000
-                      description: Shortest interval between sent packets, in ms.
+                      description: Minimum transmit interval, in ms.
                       format: int32
                       maximum: 3600000
                       minimum: 1
                       type: integer
                     multiplier:
                       default: 3
-                      description: Packets missed in a row until the peer counts as down.
+                      description: Consecutive missed packets after which the peer is down.
                       format: int32
                       maximum: 255
                       minimum: 1
@@ -5138,12 +5138,12 @@ spec:
                       description: Whether a speaker runs in the gateway pod.
                       type: boolean
                     extraArgs:
-                      description: Further command-line arguments of the speaker.
+                      description: Additional command-line arguments of the speaker.
                       items:
                         type: string
                       type: array
                     holdTime:
-                      description: Silence after which a neighbour counts as down, a duration such as 90s.
+                      description: BGP hold time, as a duration such as 90s.
                       type: string
                     neighbors:
                       description: Addresses of the neighbours.
@@ -5195,7 +5195,7 @@ spec:
                   minimum: 1
                   type: integer
                 routes:
-                  description: Further routes of the gateway pods.
+                  description: Additional routes of the gateway pods.
                   items:
                     properties:
                       cidr:
@@ -5238,11 +5238,11 @@ spec:
                     type: object
                   type: array
                 vpc:
-                  description: Vpc whose traffic the gateway translates.
+                  description: Vpc that the gateway performs NAT for.
                   type: string
               type: object
             status:
-              description: The gateway as it runs.
+              description: The observed state of the gateway.
               properties:
                 affinity:
                   description: Scheduling constraints of the gateway pods.
@@ -5805,7 +5805,7 @@ spec:
                   description: Addresses of the gateway pods in the subnet, separated by commas.
                   type: string
                 qosPolicy:
-                  description: QoSPolicy in force.
+                  description: QoSPolicy in effect.
                   type: string
                 ready:
                   description: Whether all gateway pods work.
@@ -5923,7 +5923,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: What a VPC should be.
+              description: The desired state of a VPC.
               properties:
                 bfdPort:
                   description: Router port for the BFD sessions of egress and NAT gateways.
@@ -5977,12 +5977,11 @@ spec:
                         && (isIP(self.ip.substring(self.ip.indexOf('','') + 1)) || isCIDR(self.ip.substring(self.ip.indexOf('','')
                         + 1))) : (isIP(self.ip) || isCIDR(self.ip))))'
                 defaultSubnet:
-                  description: Subnet for pods of the VPC's namespaces for which nothing more specific is said.
+                  description: Default subnet for pods in the VPC's namespaces.
                   type: string
                 enableBfd:
-                  description: 'BFD with the gateway of the default external subnet: the router''s port there moves to another
-                    node when its node loses the gateway. OVN asks the gateway as long as a static route names the session
-                    (bfdId).'
+                  description: Run BFD with the gateway of the default external subnet, and move the router's port to another
+                    node if the session fails. OVN sends BFD packets only while a static route refers to the session (bfdId).
                   type: boolean
                 enableExternal:
                   description: Attach the router to extraExternalSubnets, or to the default external subnet when there are
@@ -5995,7 +5994,7 @@ spec:
                     type: string
                   type: array
                 namespaces:
-                  description: 'Namespaces bound to the VPC: their pods get addresses of its subnets.'
+                  description: 'Namespaces bound to the VPC: their pods get addresses from its subnets.'
                   items:
                     type: string
                   type: array
@@ -6004,7 +6003,7 @@ spec:
                   items:
                     properties:
                       action:
-                        description: 'What is done with matching traffic: allow, drop or reroute.'
+                        description: 'Action for matching traffic: allow, drop or reroute.'
                         enum:
                           - allow
                           - drop
@@ -6017,8 +6016,8 @@ spec:
                         description: Next hops for reroute, separated by commas; ignored otherwise.
                         type: string
                       priority:
-                        description: Rank among the policies, 0 to 32767; the highest matching one applies. The controller's
-                          own are between 29000 and 31000.
+                        description: Priority from 0 to 32767. The matching policy with the highest priority applies. The
+                          controller uses 28900 to 31000, and 1 for source routes.
                         maximum: 32767
                         minimum: 0
                         type: integer
@@ -6037,25 +6036,25 @@ spec:
                         description: UUID of the OVN BFD session that must be up for the route to be used.
                         type: string
                       cidr:
-                        description: 'Prefix that the route is for: a CIDR or a single address.'
+                        description: 'Prefix to match: a CIDR or a single address.'
                         maxLength: 49
                         type: string
                         x-kubernetes-validations:
                           - message: must be a CIDR or an address
                             rule: (isIP(self) || isCIDR(self))
                       ecmpMode:
-                        description: 'ecmp_symmetric_reply: replies go back over the next hop that the request came from,
-                          as they do with every bfdId; without bfdId it has no effect.'
+                        description: Empty or ecmp_symmetric_reply. A route with bfdId always sends replies through the next
+                          hop that the request came from. Without bfdId, this field has no effect.
                         type: string
                       nextHopIP:
-                        description: Address that matching traffic is sent to; several routes for one prefix share its traffic.
+                        description: Next hop address. Several routes for the same prefix form an ECMP route.
                         maxLength: 49
                         type: string
                         x-kubernetes-validations:
                           - message: must be an address
                             rule: isIP(self)
                       policy:
-                        description: 'What the prefix is matched with: policyDst (destination, when empty) or policySrc (source).'
+                        description: 'Address to match: policyDst (destination, the default) or policySrc (source).'
                         enum:
                           - ''
                           - policyDst
@@ -6071,7 +6070,7 @@ spec:
                   maxItems: 16384
                   type: array
                 vpcPeerings:
-                  description: Links to other VPCs.
+                  description: Peerings with other VPCs.
                   items:
                     properties:
                       localConnectIP:
@@ -6094,7 +6093,7 @@ spec:
                   type: array
               type: object
             status:
-              description: What a VPC is.
+              description: The observed state of a VPC.
               properties:
                 bfdPort:
                   description: The router port for BFD; empty when there is none.
@@ -6112,7 +6111,7 @@ spec:
                       type: array
                   type: object
                 conditions:
-                  description: State of the VPC, one entry for each aspect.
+                  description: Conditions of the VPC.
                   items:
                     properties:
                       lastTransitionTime:
@@ -6148,13 +6147,13 @@ spec:
                   description: Subnet that pods of the VPC get by default.
                   type: string
                 enableBfd:
-                  description: Whether BFD watches the default external next hops.
+                  description: Whether BFD monitors the default external next hops.
                   type: boolean
                 enableExternal:
                   description: Whether the router is attached to an external subnet.
                   type: boolean
                 extraExternalSubnets:
-                  description: Those of the spec's extraExternalSubnets that the router is attached to.
+                  description: Entries of spec.extraExternalSubnets that the router is attached to.
                   items:
                     type: string
                   type: array
@@ -6188,7 +6187,7 @@ spec:
                   description: Load balancer for UDP services with session affinity.
                   type: string
                 vpcPeerings:
-                  description: VPCs that the router is linked to.
+                  description: Peered VPCs.
                   items:
                     type: string
                   type: array

@@ -1,6 +1,6 @@
-"""All features of this process: those of `compile`, and those that other packages bring.
+"""Lists the controller's features: the built-in ones and those of other packages.
 
-A package brings one by an entry point of the group `ovnbridge.features` that names its `Feature`.
+Another package adds a feature with an entry point in the group `ovnbridge.features` that refers to a `Feature`.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: Port forwarding of a NAT gateway.
+          description: A DNAT rule (port forwarding) on a NAT gateway.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -59,10 +59,10 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which external port leads to which internal address and port.
+              description: The external and internal address and port of a DNAT rule.
               properties:
                 eip:
-                  description: IptablesEIP whose address is the external one.
+                  description: IptablesEIP that provides the external address.
                   type: string
                 externalPort:
                   description: Port on the external address, 1 to 65535.
@@ -78,18 +78,18 @@ spec:
                   type: string
                 type:
                   default: exclusive
-                  description: Whether the external port leads to this address alone (exclusive) or new connections are spread
-                    over all rules with the same port (share).
+                  description: exclusive forwards the external port only to this address. share balances new connections across
+                    all rules with the same port.
                   enum:
                     - exclusive
                     - share
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the DNAT rule.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:

@@ -50,7 +50,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which external address to reserve, on which gateway.
+              description: The external address to reserve, and its gateway.
               properties:
                 externalSubnet:
                   description: External subnet of the address; ovn-vpc-external-network when empty.
@@ -75,10 +75,10 @@ spec:
                   type: string
               type: object
             status:
-              description: The external address as it is.
+              description: The observed state of the external address.
               properties:
                 conditions:
-                  description: State of the address, one entry for each aspect.
+                  description: Conditions of the address.
                   items:
                     properties:
                       lastTransitionTime:
@@ -114,7 +114,7 @@ spec:
                   description: Kinds of rules that use the address (fip, snat, dnat), separated by commas.
                   type: string
                 qosPolicy:
-                  description: QoSPolicy in force.
+                  description: QoSPolicy in effect.
                   type: string
                 ready:
                   description: Whether the gateway pods have the address.

@@ -36,7 +36,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: 'A floating address of a NAT gateway: one external address stands for one internal address.'
+          description: 'A floating IP on a NAT gateway: one-to-one NAT between an external and an internal address.'
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -47,20 +47,20 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which internal address an external one stands for.
+              description: The external and internal address of a floating IP.
               properties:
                 eip:
-                  description: IptablesEIP whose address is the external one.
+                  description: IptablesEIP that provides the external address.
                   type: string
                 internalIp:
                   description: Internal address.
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the floating IP.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:

@@ -36,7 +36,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: Source translation of a NAT gateway.
+          description: An SNAT rule on a NAT gateway.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -47,20 +47,20 @@ spec:
             metadata:
               type: object
             spec:
-              description: Whose source address is translated, and to which.
+              description: The internal sources and the external address of an SNAT rule.
               properties:
                 eip:
                   description: IptablesEIP whose address replaces the source.
                   type: string
                 internalCIDR:
-                  description: Internal address or CIDR that is translated.
+                  description: Internal address or CIDR to apply SNAT to.
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the SNAT rule.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:

@@ -62,7 +62,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which external port leads to which internal address and port.
+              description: The external and internal address and port of a DNAT rule.
               properties:
                 externalPort:
                   description: Port on the external address, 1 to 65535.
@@ -71,17 +71,17 @@ spec:
                   description: Port on the internal address, 1 to 65535.
                   type: string
                 ipName:
-                  description: Vip or IP object whose address is the internal one.
+                  description: Vip or IP object that provides the internal address.
                   type: string
                 ipType:
-                  description: 'Kind of object that ipName means: vip, or ip (when empty).'
+                  description: 'Kind of object that ipName refers to: vip, or ip (when empty).'
                   enum:
                     - ''
                     - ip
                     - vip
                   type: string
                 ovnEip:
-                  description: OvnEip whose address is the external one.
+                  description: OvnEip that provides the external address.
                   type: string
                 protocol:
                   description: tcp or udp.
@@ -97,10 +97,10 @@ spec:
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the DNAT rule.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -136,13 +136,13 @@ spec:
                   description: Port on the internal address.
                   type: string
                 ipName:
-                  description: Vip or IP object whose address is the internal one.
+                  description: Vip or IP object that provides the internal address.
                   type: string
                 protocol:
                   description: tcp or udp.
                   type: string
                 ready:
-                  description: Whether the translation is in force.
+                  description: Whether the NAT rule is in effect.
                   type: boolean
                 v4Eip:
                   description: External IPv4 address.
@@ -157,7 +157,7 @@ spec:
                   description: Internal IPv6 address.
                   type: string
                 vpc:
-                  description: Vpc whose router translates.
+                  description: Vpc whose router performs the NAT.
                   type: string
               type: object
           type: object

@@ -50,7 +50,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which external address to reserve, and for what.
+              description: The external address to reserve, and its purpose.
               properties:
                 externalSubnet:
                   description: External (underlay) subnet that the address is taken from; the controller's --external-gateway-switch
@@ -76,10 +76,10 @@ spec:
                   type: string
               type: object
             status:
-              description: The external address as it is.
+              description: The observed state of the external address.
               properties:
                 conditions:
-                  description: State of the address, one entry for each aspect.
+                  description: Conditions of the address.
                   items:
                     properties:
                       lastTransitionTime:

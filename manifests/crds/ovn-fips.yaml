@@ -45,7 +45,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: 'A floating address: one external address stands for one internal address, in both directions.'
+          description: 'A floating IP: one-to-one NAT between an external and an internal address.'
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -56,24 +56,24 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which internal address an external one stands for.
+              description: The external and internal address of a floating IP.
               properties:
                 ipName:
-                  description: Vip or IP object whose address is the internal one.
+                  description: Vip or IP object that provides the internal address.
                   type: string
                 ipType:
-                  description: 'Kind of object that ipName means: vip, or ip (when empty).'
+                  description: 'Kind of object that ipName refers to: vip, or ip (when empty).'
                   enum:
                     - ''
                     - ip
                     - vip
                   type: string
                 ovnEip:
-                  description: OvnEip whose address is the external one.
+                  description: OvnEip that provides the external address.
                   type: string
                 type:
-                  description: 'Where the translation is done: distributed (the pod''s node) or centralized (the gateway node);
-                    as the external gateway when empty.'
+                  description: 'Where NAT is performed: distributed (the pod''s node) or centralized (the gateway node). Defaults
+                    to the type of the external gateway.'
                   enum:
                     - ''
                     - distributed
@@ -90,10 +90,10 @@ spec:
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the floating IP.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -123,10 +123,10 @@ spec:
                     type: object
                   type: array
                 macAddress:
-                  description: MAC address that answers for the external address.
+                  description: MAC address in ARP replies for the external address.
                   type: string
                 ready:
-                  description: Whether the translation is in force.
+                  description: Whether the NAT rule is in effect.
                   type: boolean
                 v4Eip:
                   description: External IPv4 address.
@@ -141,7 +141,7 @@ spec:
                   description: Internal IPv6 address.
                   type: string
                 vpc:
-                  description: Vpc whose router translates.
+                  description: Vpc whose router performs the NAT.
                   type: string
               type: object
           type: object

@@ -36,7 +36,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: 'Source translation: internal addresses leave the VPC with one external address.'
+          description: 'An SNAT rule: traffic from internal addresses leaves the VPC with one external source address.'
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -47,32 +47,32 @@ spec:
             metadata:
               type: object
             spec:
-              description: Whose source address is translated, and to which.
+              description: The internal sources and the external address of an SNAT rule.
               properties:
                 ipName:
-                  description: IP object whose traffic is translated, instead of vpcSubnet.
+                  description: IP object to apply SNAT to, instead of vpcSubnet.
                   type: string
                 ovnEip:
                   description: OvnEip whose address replaces the source.
                   type: string
                 v4IpCidr:
-                  description: Internal IPv4 address or CIDR that is translated.
+                  description: Internal IPv4 address or CIDR to apply SNAT to.
                   type: string
                 v6IpCidr:
-                  description: Internal IPv6 address or CIDR that is translated.
+                  description: Internal IPv6 address or CIDR to apply SNAT to.
                   type: string
                 vpc:
                   description: Vpc of v4IpCidr and v6IpCidr; needed when neither subnet nor ipName is given.
                   type: string
                 vpcSubnet:
-                  description: Subnet whose traffic is translated.
+                  description: Subnet to apply SNAT to.
                   type: string
               type: object
             status:
-              description: The translation in force.
+              description: The observed state of the SNAT rule.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -102,7 +102,7 @@ spec:
                     type: object
                   type: array
                 ready:
-                  description: Whether the translation is in force.
+                  description: Whether the NAT rule is in effect.
                   type: boolean
                 v4Eip:
                   description: External IPv4 address.
@@ -117,7 +117,7 @@ spec:
                   description: Internal IPv6 address or CIDR.
                   type: string
                 vpc:
-                  description: Vpc whose router translates.
+                  description: Vpc whose router performs the NAT.
                   type: string
               type: object
           type: object

@@ -52,7 +52,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: Pods through which chosen traffic of a VPC leaves the cluster.
+          description: Pods that carry selected egress traffic of a VPC.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -63,7 +63,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which traffic leaves, from where, and how.
+              description: The traffic, addresses and placement of the gateway.
               properties:
                 bandwidth:
                   description: Bandwidth limits of each gateway pod; none when absent.
@@ -90,25 +90,25 @@ spec:
                   properties:
                     enabled:
                       default: false
-                      description: Whether a pod that does not answer is skipped; needs the VPC's bfdPort.
+                      description: Use BFD to bypass failed gateway pods. Requires the VPC's bfdPort.
                       type: boolean
                     minRX:
                       default: 1000
-                      description: Shortest interval between received packets, in ms.
+                      description: Minimum receive interval, in ms.
                       format: int32
                       maximum: 3600000
                       minimum: 1
                       type: integer
                     minTX:
                       default: 1000
-                      description: Shortest interval between sent packets, in ms.
+                      description: Minimum transmit interval, in ms.
                       format: int32
                       maximum: 3600000
                       minimum: 1
                       type: integer
                     multiplier:
                       default: 3
-                      description: Packets missed in a row until the peer counts as down.
+                      description: Consecutive missed packets after which the peer is down.
                       format: int32
                       maximum: 3600000
                       minimum: 1
@@ -124,7 +124,7 @@ spec:
                   description: IPPool of the external subnet for the gateway pods' addresses, instead of externalIPs.
                   type: string
                 externalIPs:
-                  description: Addresses of the gateway pods in the external subnet, at least one a replica.
+                  description: Addresses of the gateway pods in the external subnet, at least one per replica.
                   items:
                     type: string
                   type: array
@@ -139,7 +139,7 @@ spec:
                   description: IPPool of the internal subnet for the gateway pods' addresses, instead of internalIPs.
                   type: string
                 internalIPs:
-                  description: Addresses of the gateway pods in the internal subnet, at least one a replica.
+                  description: Addresses of the gateway pods in the internal subnet, at least one per replica.
                   items:
                     type: string
                   type: array
@@ -206,10 +206,10 @@ spec:
                   description: Metrics and flow log of the gateway pods; none when absent.
                   properties:
                     conntrack:
-                      description: Metrics and log of translated connections.
+                      description: Metrics and log of NAT connections.
                       properties:
                         log:
-                          description: Log of translated connections.
+                          description: Log of NAT connections.
                           properties:
                             enabled:
                               description: Whether flows are logged.
@@ -228,7 +228,7 @@ spec:
                               description: Which flows are logged.
                               properties:
                                 exclude:
-                                  description: Flows that are not logged, whatever include says.
+                                  description: Flows that are not logged, even if include matches them.
                                   items:
                                     properties:
                                       addressFamilies:
@@ -242,7 +242,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       natTypes:
-                                        description: Kinds of translation that the flow undergoes.
+                                        description: Types of NAT applied to the flow.
                                         items:
                                           enum:
                                             - snat
@@ -253,7 +253,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       original:
-                                        description: Addresses and ports before translation.
+                                        description: Addresses and ports before NAT.
                                         properties:
                                           destinationCIDRs:
                                             description: Destination CIDRs.
@@ -329,7 +329,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       translated:
-                                        description: Addresses and ports after translation.
+                                        description: Addresses and ports after NAT.
                                         properties:
                                           destinationCIDRs:
                                             description: Destination CIDRs.
@@ -408,7 +408,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       natTypes:
-                                        description: Kinds of translation that the flow undergoes.
+                                        description: Types of NAT applied to the flow.
                                         items:
                                           enum:
                                             - snat
@@ -419,7 +419,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       original:
-                                        description: Addresses and ports before translation.
+                                        description: Addresses and ports before NAT.
                                         properties:
                                           destinationCIDRs:
                                             description: Destination CIDRs.
@@ -495,7 +495,7 @@ spec:
                                         type: array
                                         x-kubernetes-list-type: set
                                       translated:
-                                        description: Addresses and ports after translation.
+                                        description: Addresses and ports after NAT.
                                         properties:
                                           destinationCIDRs:
                                             description: Destination CIDRs.
@@ -570,7 +570,7 @@ spec:
                                   minimum: 1
                                   type: integer
                                 recordsPerSecond:
-                                  description: Records a second in the long run.
+                                  description: Sustained rate in records per second.
                                   format: int32
                                   maximum: 100000
                                   minimum: 1
@@ -578,10 +578,10 @@ spec:
                               type: object
                           type: object
                         metrics:
-                          description: Metrics of translated connections.
+                          description: Metrics of NAT connections.
                           properties:
                             enabled:
-                              description: Whether it is on.
+                              description: Whether the feature is enabled.
                               type: boolean
                           type: object
                       type: object
@@ -589,7 +589,7 @@ spec:
                       description: Metrics of the gateway pods' interfaces.
                       properties:
                         enabled:
-                          description: Whether it is on.
+                          description: Whether the feature is enabled.
                           type: boolean
                       type: object
                     resources:
@@ -632,7 +632,7 @@ spec:
                           type: object
                       type: object
                     serviceMonitor:
-                      description: Make a ServiceMonitor with these labels and annotations.
+                      description: Create a ServiceMonitor with these labels and annotations.
                       properties:
                         annotations:
                           additionalProperties:
@@ -665,7 +665,7 @@ spec:
                         x-kubernetes-list-type: set
                       snat:
                         default: false
-                        description: Translate the source to the gateway pod's external address.
+                        description: Apply SNAT to the gateway pod's external address.
                         type: boolean
                       subnets:
                         description: Source subnets.
@@ -679,7 +679,7 @@ spec:
                         rule: has(self.ipBlocks) || has(self.subnets)
                   type: array
                 prefix:
-                  description: Put before the object's name to make the name of the Deployment; must not change.
+                  description: Prefix of the Deployment's name, followed by the object's name. Immutable.
                   pattern: ^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?$
                   type: string
                   x-kubernetes-validations:
@@ -833,13 +833,13 @@ spec:
                 trafficPolicy:
                   default: Cluster
                   description: Local prefers the gateway pod on the sender's own node (default VPC only); Cluster uses all
-                    alike.
+                    pods.
                   enum:
                     - Local
                     - Cluster
                   type: string
                 vpc:
-                  description: Vpc whose traffic leaves; the default VPC when empty.
+                  description: Vpc of the gateway; the default VPC when empty.
                   type: string
               required:
                 - externalSubnet
@@ -863,10 +863,10 @@ spec:
                   rule: (has(self.policies) && size(self.policies) != 0) || (has(self.selectors) && size(self.selectors) !=
                     0)
             status:
-              description: The gateway as it runs.
+              description: The observed state of the gateway.
               properties:
                 conditions:
-                  description: State of the gateway, one entry for each aspect.
+                  description: Conditions of the gateway.
                   items:
                     properties:
                       lastTransitionTime:
@@ -910,7 +910,7 @@ spec:
                   type: string
                 phase:
                   default: Pending
-                  description: Pending (not looked at yet), Processing (being made) or Completed.
+                  description: Pending, Processing or Completed.
                   enum:
                     - Pending
                     - Processing

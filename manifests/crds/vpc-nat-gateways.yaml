@@ -42,7 +42,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: Pods that translate addresses between a VPC and external networks.
+          description: Pods that perform NAT between a VPC and external networks.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -53,7 +53,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Where the gateway runs and what it connects.
+              description: The placement and networks of the gateway.
               properties:
                 affinity:
                   description: Scheduling constraints of the gateway pods.
@@ -607,25 +607,25 @@ spec:
                   properties:
                     enabled:
                       default: false
-                      description: Whether a pod that does not answer is skipped; needs the VPC's bfdPort.
+                      description: Use BFD to bypass failed gateway pods. Requires the VPC's bfdPort.
                       type: boolean
                     minRX:
                       default: 1000
-                      description: Shortest interval between received packets, in ms.
+                      description: Minimum receive interval, in ms.
                       format: int32
                       maximum: 3600000
                       minimum: 1
                       type: integer
                     minTX:
                       default: 1000
-                      description: Shortest interval between sent packets, in ms.
+                      description: Minimum transmit interval, in ms.
                       format: int32
                       maximum: 3600000
                       minimum: 1
                       type: integer
                     multiplier:
                       default: 3
-                      description: Packets missed in a row until the peer counts as down.
+                      description: Consecutive missed packets after which the peer is down.
                       format: int32
                       maximum: 255
                       minimum: 1
@@ -645,12 +645,12 @@ spec:
                       description: Whether a speaker runs in the gateway pod.
                       type: boolean
                     extraArgs:
-                      description: Further command-line arguments of the speaker.
+                      description: Additional command-line arguments of the speaker.
                       items:
                         type: string
                       type: array
                     holdTime:
-                      description: Silence after which a neighbour counts as down, a duration such as 90s.
+                      description: BGP hold time, as a duration such as 90s.
                       type: string
                     neighbors:
                       description: Addresses of the neighbours.
@@ -702,7 +702,7 @@ spec:
                   minimum: 1
                   type: integer
                 routes:
-                  description: Further routes of the gateway pods.
+                  description: Additional routes of the gateway pods.
                   items:
                     properties:
                       cidr:
@@ -745,11 +745,11 @@ spec:
                     type: object
                   type: array
                 vpc:
-                  description: Vpc whose traffic the gateway translates.
+                  description: Vpc that the gateway performs NAT for.
                   type: string
               type: object
             status:
-              description: The gateway as it runs.
+              description: The observed state of the gateway.
               properties:
                 affinity:
                   description: Scheduling constraints of the gateway pods.
@@ -1312,7 +1312,7 @@ spec:
                   description: Addresses of the gateway pods in the subnet, separated by commas.
                   type: string
                 qosPolicy:
-                  description: QoSPolicy in force.
+                  description: QoSPolicy in effect.
                   type: string
                 ready:
                   description: Whether all gateway pods work.

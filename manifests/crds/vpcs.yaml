@@ -53,7 +53,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: What a VPC should be.
+              description: The desired state of a VPC.
               properties:
                 bfdPort:
                   description: Router port for the BFD sessions of egress and NAT gateways.
@@ -107,12 +107,11 @@ spec:
                         && (isIP(self.ip.substring(self.ip.indexOf('','') + 1)) || isCIDR(self.ip.substring(self.ip.indexOf('','')
                         + 1))) : (isIP(self.ip) || isCIDR(self.ip))))'
                 defaultSubnet:
-                  description: Subnet for pods of the VPC's namespaces for which nothing more specific is said.
+                  description: Default subnet for pods in the VPC's namespaces.
                   type: string
                 enableBfd:
-                  description: 'BFD with the gateway of the default external subnet: the router''s port there moves to another
-                    node when its node loses the gateway. OVN asks the gateway as long as a static route names the session
-                    (bfdId).'
+                  description: Run BFD with the gateway of the default external subnet, and move the router's port to another
+                    node if the session fails. OVN sends BFD packets only while a static route refers to the session (bfdId).
                   type: boolean
                 enableExternal:
                   description: Attach the router to extraExternalSubnets, or to the default external subnet when there are
@@ -125,7 +124,7 @@ spec:
                     type: string
                   type: array
                 namespaces:
-                  description: 'Namespaces bound to the VPC: their pods get addresses of its subnets.'
+                  description: 'Namespaces bound to the VPC: their pods get addresses from its subnets.'
                   items:
                     type: string
                   type: array
@@ -134,7 +133,7 @@ spec:
                   items:
                     properties:
                       action:
-                        description: 'What is done with matching traffic: allow, drop or reroute.'
+                        description: 'Action for matching traffic: allow, drop or reroute.'
                         enum:
                           - allow
                           - drop
@@ -147,8 +146,8 @@ spec:
                         description: Next hops for reroute, separated by commas; ignored otherwise.
                         type: string
                       priority:
-                        description: Rank among the policies, 0 to 32767; the highest matching one applies. The controller's
-                          own are between 29000 and 31000.
+                        description: Priority from 0 to 32767. The matching policy with the highest priority applies. The
+                          controller uses 28900 to 31000, and 1 for source routes.
                         maximum: 32767
                         minimum: 0
                         type: integer
@@ -167,25 +166,25 @@ spec:
                         description: UUID of the OVN BFD session that must be up for the route to be used.
                         type: string
                       cidr:
-                        description: 'Prefix that the route is for: a CIDR or a single address.'
+                        description: 'Prefix to match: a CIDR or a single address.'
                         maxLength: 49
                         type: string
                         x-kubernetes-validations:
                           - message: must be a CIDR or an address
                             rule: (isIP(self) || isCIDR(self))
                       ecmpMode:
-                        description: 'ecmp_symmetric_reply: replies go back over the next hop that the request came from,
-                          as they do with every bfdId; without bfdId it has no effect.'
+                        description: Empty or ecmp_symmetric_reply. A route with bfdId always sends replies through the next
+                          hop that the request came from. Without bfdId, this field has no effect.
                         type: string
                       nextHopIP:
-                        description: Address that matching traffic is sent to; several routes for one prefix share its traffic.
+                        description: Next hop address. Several routes for the same prefix form an ECMP route.
                         maxLength: 49
                         type: string
                         x-kubernetes-validations:
                           - message: must be an address
                             rule: isIP(self)
                       policy:
-                        description: 'What the prefix is matched with: policyDst (destination, when empty) or policySrc (source).'
+                        description: 'Address to match: policyDst (destination, the default) or policySrc (source).'
                         enum:
                           - ''
                           - policyDst
@@ -201,7 +200,7 @@ spec:
                   maxItems: 16384
                   type: array
                 vpcPeerings:
-                  description: Links to other VPCs.
+                  description: Peerings with other VPCs.
                   items:
                     properties:
                       localConnectIP:
@@ -224,7 +223,7 @@ spec:
                   type: array
               type: object
             status:
-              description: What a VPC is.
+              description: The observed state of a VPC.
               properties:
                 bfdPort:
                   description: The router port for BFD; empty when there is none.
@@ -242,7 +241,7 @@ spec:
                       type: array
                   type: object
                 conditions:
-                  description: State of the VPC, one entry for each aspect.
+                  description: Conditions of the VPC.
                   items:
                     properties:
                       lastTransitionTime:
@@ -278,13 +277,13 @@ spec:
                   description: Subnet that pods of the VPC get by default.
                   type: string
                 enableBfd:
-                  description: Whether BFD watches the default external next hops.
+                  description: Whether BFD monitors the default external next hops.
                   type: boolean
                 enableExternal:
                   description: Whether the router is attached to an external subnet.
                   type: boolean
                 extraExternalSubnets:
-                  description: Those of the spec's extraExternalSubnets that the router is attached to.
+                  description: Entries of spec.extraExternalSubnets that the router is attached to.
                   items:
                     type: string
                   type: array
@@ -318,7 +317,7 @@ spec:
                   description: Load balancer for UDP services with session affinity.
                   type: string
                 vpcPeerings:
-                  description: VPCs that the router is linked to.
+                  description: Peered VPCs.
                   items:
                     type: string
                   type: array

@@ -1,6 +1,7 @@
-"""Parses the annotation `ovn.kubernetes.io/bgp`, and warns on objects where it is invalid.
+"""Emits a warning on objects with an invalid `ovn.kubernetes.io/bgp` annotation.
 
-The speakers announce (`ovnbridge/bgp`), one on each of some nodes; the controller tells an object's owner, once.
+The speakers (`ovnbridge/bgp`) act on the annotation. The controller reports errors, so that there is one event instead
+of one per speaker.
 """
 
 from __future__ import annotations
@@ -21,23 +22,23 @@ BGP: Final = annotation("bgp")
 CLUSTER: Final = "cluster"
 LOCAL: Final = "local"
 POLICIES: Final = {"true": CLUSTER, CLUSTER: CLUSTER, LOCAL: LOCAL}
-"""Of subnets and pods: announced by every speaker, or by that of the pod's node. All else can only be "true"."""
+"""Values for subnets and pods: announce from every speaker, or only from the pod's node. Other kinds take "true"."""
 
 
-def misunderstood(kind: str, key: str, text: str) -> list[Event]:
-    """The event about an annotation that nobody can follow; none about any other."""
+def invalid_bgp_events(kind: str, key: str, text: str) -> list[Event]:
+    """Return a warning event if `text` is not a valid `bgp` annotation for this kind."""
     known = POLICIES if kind in ("Subnet", "Pod") else ("true",)
     if not text or text in known:
         return []
-    message = f"annotation {BGP} is {text!r}, not {' or '.join(known)}: nothing of this object is announced"
+    message = f"annotation {BGP} is {text!r}, not {' or '.join(known)}: the object's addresses are not announced"
     return [Event(kind, key, "Warning", "BgpPolicyInvalid", message)]
 
 
-def _told(kind: type[Any]) -> Callable[[Reader, str], Iterator[Item]]:
+def _unit_for(kind: type[Any]) -> Callable[[Reader, str], Iterator[Item]]:
     def unit(reader: Reader, key: str) -> Iterator[Item]:
         found = reader.get(kind, key)
         if found is not None:
-            yield from misunderstood(kind.__name__, key, found.metadata.annotation(BGP))
+            yield from invalid_bgp_events(kind.__name__, key, found.metadata.annotation(BGP))
 
     return unit
 
@@ -46,6 +47,10 @@ FEATURE: Final = Feature(
     name="announcement",
     kinds=(Kind(SUBNET, Subnet), Kind(SERVICE, Service), Kind(IPTABLES_EIP, IptablesEIP, optional=True)),
     units=tuple(
-        Unit(f"bgp-{kind.__name__.lower()}", kind.__name__, _told(kind)) for kind in (Subnet, Service, IptablesEIP)
+        Unit(f"bgp-{kind.__name__.lower()}", kind.__name__, _unit_for(kind)) for kind in (Subnet, Service, IptablesEIP)
     ),
 )
+
+
+# Former names, kept for other packages.
+misunderstood = invalid_bgp_events

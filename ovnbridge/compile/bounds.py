@@ -1,7 +1,7 @@
-"""Bounds on what a tenant may write into a pod's annotations: they become rows that every node holds.
+"""Limits the size of a pod's annotations, because they become OVN rows that every node stores.
 
-Asked by `request` (what is wrong is said on the pod, which does not start) and by those who use the lists: a pod that
-runs keeps what of them can be used.
+A new pod that exceeds a limit gets an event and does not start. A running pod keeps the entries that are within the
+limits.
 """
 
 from __future__ import annotations
@@ -14,42 +14,42 @@ from ovnbridge.model.crd.codec import UNREPRESENTABLE
 from ovnbridge.model.names import LONGEST_NAME, annotation
 
 MOST_NETWORKS: Final = 32
-"""Networks of a pod, besides its primary one."""
+"""Maximum number of secondary networks of a pod."""
 MOST_NAMES: Final = 32
-"""Security groups, Vips and further addresses of a port."""
+"""Maximum number of security groups, of Vips and of additional addresses per port."""
 LONGEST_OPTIONS: Final = 2048
-"""Characters of the DHCP options of a port."""
+"""Maximum length of a port's DHCP options, in characters."""
 _LISTS: Final = ("security_groups", "aaps", "port_vips")
 
 
 def listed(text: str) -> tuple[str, ...]:
-    """The entries of a comma-separated list that can be used."""
+    """Return the distinct valid entries among the first `MOST_NAMES` of a comma-separated list."""
     if not text:
         return ()
-    # Splitting stops where nobody reads on: the text may be a quarter of a megabyte.
+    # Limit the split, because an annotation can be 256 KiB long.
     found = (part.strip() for part in text.split(",", MOST_NAMES)[:MOST_NAMES])
     return tuple(dict.fromkeys(part for part in found if part and not _problem(part)))
 
 
 def list_faults(wishes: Mapping[str, str], provider: str) -> Iterator[Fault]:
-    """What is wrong with the texts that a pod gives for one of its networks (`nets.wishes`)."""
+    """Yield an error for each of the user's annotations for one network that exceeds a limit or is malformed."""
     for suffix, text in wishes.items():
-        wrong = ""
+        error = ""
         if UNREPRESENTABLE in text:
-            wrong = " holds a character that cannot be represented"
+            error = " contains a character that cannot be represented"
         elif suffix not in _LISTS:
             if suffix.startswith("dhcp") and len(text) > LONGEST_OPTIONS:
-                wrong = f" is longer than {LONGEST_OPTIONS} characters"
+                error = f" is longer than {LONGEST_OPTIONS} characters"
         elif text.count(",") >= MOST_NAMES:
-            wrong = f" has {text.count(',') + 1} entries, and at most {MOST_NAMES} are possible"
+            error = f" has {text.count(',') + 1} entries, and at most {MOST_NAMES} are allowed"
         elif problem := next(filter(None, map(_problem, map(str.strip, text.split(",")))), ""):
-            wrong = f": {problem}"
-        if wrong:
+            error = f": {problem}"
+        if error:
             name = annotation(suffix, provider)
-            yield annotation_fault(name, f"annotation {name}{wrong}")
+            yield annotation_fault(name, f"annotation {name}{error}")
 
 
 def _problem(name: str) -> str:
     if len(name) > LONGEST_NAME:
         return f"{name[:40]}… is too long for a name"
-    return "" if name.isprintable() and UNREPRESENTABLE not in name else f"{name!r} is no name"
+    return "" if name.isprintable() and UNREPRESENTABLE not in name else f"{name!r} is not a valid name"

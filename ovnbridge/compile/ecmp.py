@@ -1,11 +1,11 @@
-"""ECMP that keeps a connection on one next hop.
+"""Builds ECMP policies and routes that keep each connection on one next hop.
 
-Unpatched OVN selects among several next hops with `dp_hash`. On the kernel datapath that is the hash of the sending
-socket, which Linux changes at every TCP retransmission timeout. A gateway that does NAT cannot continue a connection
-that another gateway began.
+Unpatched OVN selects a next hop with `dp_hash`. On the kernel datapath that is the hash of the sending socket, which
+Linux changes at every TCP retransmission timeout. A NAT gateway cannot continue a connection that started on another
+gateway.
 
-A policy cannot name the fields to hash, so it becomes one policy for each next hop. The last byte of the source address
-selects the policy. A static route can name the fields where the schema has `selection_fields`.
+A policy cannot specify hash fields, so it is split into one policy per next hop, selected by the last byte of the
+source address. A static route can specify them if the schema has `selection_fields`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Namespaces → the summary of their grants on the join Subnet, which node agents and speakers enforce.
+"""Publishes the grants of all namespaces in an annotation of the join Subnet, for node agents and speakers to enforce.
 
-Also reports a grant that cannot be read, and a NetworkPolicy that asks for more log lines than its namespace may.
+Also reports malformed grants, and NetworkPolicies whose log rate exceeds their namespace's limit.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from ovnbridge.model.resource import NAMESPACE, SUBNET
 _GRANTED: Final = "granted-namespaces"
 _LOG_RATE: Final = annotation("acl_log_meter_rate")
 _LONGEST: Final = 192 * 1024
-"""Bytes of the summary. The API server accepts 256 KiB for all annotations of an object."""
+"""Maximum size of the annotation in bytes. The API server accepts 256 KiB for all annotations of an object."""
 
 
 def _publish(reader: Reader, _: str) -> Iterator[Item]:
@@ -60,7 +60,7 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
 
 def _namespace(reader: Reader, name: str) -> Iterator[Item]:
     namespace = reader.get(Namespace, name)
-    if namespace is not None and (faults := [annotation_fault(*wrong) for wrong in unreadable(namespace)]):
+    if namespace is not None and (faults := [annotation_fault(*error) for error in unreadable(namespace)]):
         yield warning("Namespace", name, "InvalidGrant", *faults)
 
 

@@ -1,4 +1,7 @@
-"""Leases as compile units see them: the IP objects of the ledger, and the objects that are written for new ones."""
+"""Reads IP leases from the objects that record them, and builds the IP objects for new leases.
+
+A lease's owner is the name of its IP object, or `kind/name` for an object that records its own address.
+"""
 
 from __future__ import annotations
 
@@ -26,42 +29,42 @@ from ovnbridge.model.names import (
 )
 
 GRANT: Final = "Grant"
-"""World table: the answer to a claim whose object is there already, until the object says it. Key: owner."""
+"""World table: an allocation that is not yet written to its existing object. Key: owner."""
 STICKY: Final = "Sticky"
-"""World table: `podType` of the leases that may outlive their pod. Key: owner."""
+"""World table: the `podType` of each lease that can outlive its pod. Key: owner."""
 RESERVATION: Final = "Reservation"
-"""World table: IP objects that were made by hand and are still to be answered. Key: owner."""
+"""World table: user-created IP objects that are not allocated yet. Key: owner."""
 EDITED: Final = "Edited"
-"""World table: the `IPSpec` of a lease that somebody has edited, as it was and is going to be. Key: owner."""
+"""World table: the original `IPSpec` of an edited IP object, which the controller restores. Key: owner."""
 POOL_USAGE: Final = "PoolUsage"
 """World table: `ipam.PoolUsage` of IPPools. Key: name."""
 COUNTED: Final = "CountedRange"
 """World table: the `ipam.SubnetFacts` for which a subnet's `SubnetUsage` was computed. Key: name."""
 _EXTERNAL_NETWORK: Final = "ovn-vpc-external-network"
-"""Where the addresses of NAT gateways come from when nothing is said."""
+"""The default external subnet of NAT gateways."""
 OWNER_NAMESPACE: Final = "default"
-"""Namespace that the IP objects of a subnet's own addresses name."""
+"""The `spec.namespace` of the IP objects for a subnet's own addresses."""
 POOL_SCOPE: Final = "ippool/"
-"""Prefix of the names of IPPools among the address ranges (`engine.items.Pool`), where subnets have none."""
+"""Prefix that distinguishes IPPools from subnets in the names of `engine.items.Pool`."""
 
 
 def vip_owner(name: str) -> str:
-    """A Vip among the owners of leases; the slash keeps it apart from the names of IP objects."""
+    """Return the lease owner for a Vip. The slash prevents collisions with the names of IP objects."""
     return f"vip/{name}"
 
 
 def eip_owner(name: str) -> str:
-    """An OvnEip among the owners of leases."""
+    """Return the lease owner for an OvnEip."""
     return f"eip/{name}"
 
 
 def iptables_eip_owner(name: str) -> str:
-    """An IptablesEIP among the owners of leases."""
+    """Return the lease owner for an IptablesEIP."""
     return f"iptables-eip/{name}"
 
 
 def iptables_eip_lease(eip: IptablesEIP) -> Lease | None:
-    """The lease that an IptablesEIP records: Kube-OVN fills its spec in, then labels it."""
+    """Return the lease that an IptablesEIP records. Kube-OVN fills in the spec first and then sets the subnet label."""
     spec, label = eip.spec, eip.metadata.label(LABEL_SUBNET)
     v4 = eip.status.ip or (spec.v4_ip if label else "")
     if not v4:
@@ -70,7 +73,7 @@ def iptables_eip_lease(eip: IptablesEIP) -> Lease | None:
 
 
 def eip_lease(eip: OvnEip) -> Lease | None:
-    """The lease that an OvnEip's status records; that its user gives it as long as the status says none."""
+    """Return the lease in an OvnEip's status, or in its spec if the status has no address."""
     status, spec = eip.status, eip.spec
     v4, v6 = status.v4_ip, status.v6_ip
     if not (v4 or v6):
@@ -82,13 +85,13 @@ def eip_lease(eip: OvnEip) -> Lease | None:
 
 
 def vip_subnet(vip: Vip) -> str:
-    """The subnet of a Vip's addresses: the one that its label names, once it has any (it does not move)."""
+    """Return a Vip's subnet. Once the Vip is allocated, its subnet label takes precedence over an edited spec."""
     label = vip.metadata.label(LABEL_SUBNET)
     return vip.spec.subnet if label in ("", label_value(vip.spec.subnet)) else label
 
 
 def vip_lease(vip: Vip) -> Lease | None:
-    """The lease that a Vip's status records; None also for what nobody can read, which is written anew."""
+    """Return the lease in a Vip's status. Return None if it is missing or malformed, so that it is allocated again."""
     status = vip.status
     texts = [text for text in (status.v4_ip, status.v6_ip) if text]
     if not texts or not all(map(host_family, texts)):
@@ -97,13 +100,13 @@ def vip_lease(vip: Vip) -> Lease | None:
 
 
 def ip_object(reader: Reader, name: str) -> IP | None:
-    """The IP object with this name; None also once the allocator is deleting it (the table then holds `Ended`)."""
+    """Return the IP object with this name, or None if it is missing or the allocator is deleting it (`Ended`)."""
     found = reader.get("IP", name)
     return found if isinstance(found, IP) else None
 
 
 def lease_of(reader: Reader, owner: str) -> IP | None:
-    """The IP object with this name, None while there is none that says an address."""
+    """Return the allocated IP object with this name, or None. Edits of immutable fields are ignored."""
     found = ip_object(reader, owner)
     if found is None or not addressed(found):
         return None
@@ -111,45 +114,45 @@ def lease_of(reader: Reader, owner: str) -> IP | None:
 
 
 def own_lease(reader: Reader, owner: str, namespace: str, name: str) -> IP | None:
-    """The IP object with this name, when it is the lease of this pod (or, without a namespace, this node)."""
+    """Return the allocated IP object with this name if it belongs to this pod, or with no namespace, to this node."""
     found = lease_of(reader, owner)
     return found if found is not None and (found.spec.namespace, found.spec.pod_name) == (namespace, name) else None
 
 
 def others_lease(reader: Reader, owner: str, namespace: str, name: str) -> str:
-    """Why an IP object of this name is not this pod's (or, without a namespace, node's), "" when it may be.
+    """Return an error if the IP object with this name belongs to another pod or node, otherwise "".
 
-    A lease belongs to an object, not to a name: names may have dots, so pod `node-db1` of namespace `prod` and node
-    `db1.prod` would share one, as would a pod's further interface and another pod.
+    Names can contain dots and so can collide. Pod `node-db1` in namespace `prod` and node `db1.prod` map to the same
+    name. So can a pod's secondary interface and another pod.
     """
-    ip = reader.get("IP", owner)  # an `Ended` lease still takes the name
+    ip = reader.get("IP", owner)  # An `Ended` lease still occupies the name.
     if ip is None or (ip.spec.namespace, ip.spec.pod_name) == (namespace, name):
         return ""
     other = f"pod {ip.spec.namespace}/{ip.spec.pod_name}" if ip.spec.namespace else f"node {ip.spec.pod_name}"
-    return f"its port would be {owner}, which is the port of {other}: one of the two needs another name"
+    return f"the port name {owner} is already used by {other}: rename one of them"
 
 
 def unedited(ip: IP, before: object) -> IP:
-    """The lease without what somebody has edited: its addresses do not change; `before` is from EDITED."""
+    """Return the IP object with its original spec, if `before` (from the table `EDITED`) has one."""
     return msgspec.structs.replace(ip, spec=before) if isinstance(before, IPSpec) else ip
 
 
 def identity(ip: IP) -> tuple[str, ...]:
-    """What must not change in an IP object."""
+    """Return the immutable fields of an IP object."""
     spec = ip.spec
     return (spec.subnet, spec.pod_name, spec.pod_type, spec.mac_address, spec.v4_ip_address, spec.v6_ip_address)
 
 
 def addressed(ip: IP) -> bool:
-    """Whether an IP object is a lease: it says an address, and is not a wish that is still to be answered."""
+    """Return whether an IP object is a complete lease, rather than a pending reservation or a malformed object."""
     return readable(ip) and not by_hand(ip)
 
 
 def occupies(ip: IP) -> bool:
-    """Whether the addresses that an IP object says are nobody else's.
+    """Return whether an IP object's addresses are unavailable to other owners.
 
-    Besides leases these are the objects for something outside the cluster, with a MAC or not: of no namespace, or with
-    a `podType`, by which Kube-OVN's start takes them for leases.
+    This covers leases, and objects that represent hosts outside the cluster, with or without a MAC address. The latter
+    have no namespace, or have a `podType`, which makes Kube-OVN load them as leases at startup.
     """
     if addressed(ip):
         return True
@@ -158,8 +161,7 @@ def occupies(ip: IP) -> bool:
 
 
 def claimable(ip: IP) -> bool:
-    """Whether the object's name is one by which addresses are claimed: that of a pod's interface or a node's, or that
-    which the object says itself, as for the addresses that a subnet or Service has."""
+    """Return whether a unit could claim this IP object's name: for a pod's interface, a node, a subnet or a Service."""
     name, spec = ip.metadata.name, ip.spec
     if name.startswith((U2O_PREFIX, MCAST_PREFIX)) or (spec.namespace and name == spec.pod_name):
         return True
@@ -167,7 +169,7 @@ def claimable(ip: IP) -> bool:
 
 
 def readable(ip: IP) -> bool:
-    """Whether an IP object says all that a lease says: a MAC, an address or both, and nothing that is none."""
+    """Return whether an IP object's addresses are well formed and include a MAC, which only IPAM-only networks omit."""
     v4, v6, mac = ip.spec.v4_ip_address, ip.spec.v6_ip_address, ip.spec.mac_address
     if (v4 and host_family(v4) != 4) or (v6 and host_family(v6) != 6) or (mac and not valid_mac(mac)):
         return False
@@ -175,21 +177,22 @@ def readable(ip: IP) -> bool:
 
 
 def _of_other_cni(ip: IP) -> bool:
-    """Whether the object is of a network that only has its addresses managed here, and no MAC."""
+    """Return whether an IP object belongs to an IPAM-only network, and so has no MAC address."""
     provider = ip.metadata.name.removeprefix(port_name(ip.spec.pod_name, ip.spec.namespace))
     return of_pod(ip) and bool(provider) and f".{OVN_PROVIDER}" not in provider
 
 
 def of_pod(ip: IP) -> bool:
-    """Whether the object's name is that of a port of the pod that it names."""
+    """Return whether an IP object's name is a port name of the pod in its spec."""
     owner, primary = ip.metadata.name, port_name(ip.spec.pod_name, ip.spec.namespace)
     return bool(ip.spec.namespace and ip.spec.pod_name) and (owner == primary or owner.startswith(f"{primary}."))
 
 
 def by_hand(ip: IP) -> bool:
-    """Whether somebody made this object for a pod, and neither we nor Kube-OVN have answered it.
+    """Return whether a user created this IP object for a pod, and no controller has allocated it yet.
 
-    An answered one has the finalizer, or one of the labels that the answer sets, and says its addresses twice.
+    An allocated object has a finalizer, or has the controller's labels and `ipAddress` in addition to the per-family
+    fields.
     """
     meta, spec = ip.metadata, ip.spec
     label = meta.label(LABEL_IP_RESERVED)
@@ -201,17 +204,17 @@ def by_hand(ip: IP) -> bool:
 
 
 def reserved(ip: IP) -> bool:
-    """Whether an IP object stays when its pod goes."""
+    """Return whether an IP object is a reservation, which is kept when its pod is deleted."""
     return ip.metadata.label(LABEL_IP_RESERVED) == "true" or by_hand(ip)
 
 
 def lease_value(ip: IP) -> Lease:
-    """The lease that an IP object records."""
+    """Return the lease that an IP object records."""
     return Lease(ip.spec.subnet, *_addresses(ip), ip.spec.mac_address)
 
 
 def _addresses(ip: IP) -> tuple[str, str]:
-    """(v4, v6) of an IP object; those that people make may say them in one field only."""
+    """Return an IP object's IPv4 and IPv6 address. A user-created object may set only `ipAddress`."""
     spec = ip.spec
     if spec.v4_ip_address or spec.v6_ip_address:
         return spec.v4_ip_address, spec.v6_ip_address
@@ -219,14 +222,14 @@ def _addresses(ip: IP) -> tuple[str, str]:
 
 
 def address_columns(lease: Lease) -> frozenset[str]:
-    """`addresses` of the lease's switch port: one element `MAC v4 v6`."""
+    """Return the `addresses` column of a lease's switch port: the single element `MAC v4 v6`."""
     return frozenset((" ".join(filter(None, (lease.mac, lease.v4, lease.v6))),))
 
 
 def ip_body(
     owner: str, request: AddressRequest, lease: Lease, owner_reference: dict[str, Any] | None
 ) -> dict[str, Any]:
-    """The IP object that records a new lease."""
+    """Return the IP object that records a new lease."""
     labels = {
         LABEL_SUBNET: label_value(lease.subnet),
         LABEL_NODE_NAME: label_value(request.node),

@@ -1,7 +1,7 @@
-"""Settings that decide what is compiled, and the facts about the server's schema; both are World values.
+"""Gives units access to the controller's flags and to the database schema. Both are stored in the World.
 
-`roles/controller.py` puts `Options` into the World once, under table `Options`, key "". The OVSDB edge puts one boolean
-per `TABLE.column` into table `Schema` (feature gating on the schema).
+The table `Options` has one value, under the key "". The table `Schema` has a boolean per `TABLE.column`, so that
+features can depend on the server's schema.
 """
 
 from __future__ import annotations
@@ -161,43 +161,46 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     """The values of the structs that features declare as `Feature.options`. Read them with `options_of`."""
 
     def __post_init__(self) -> None:
-        """Bring addresses into the form in which they are compared."""
+        """Normalise IPv6 addresses, so that they can be compared as text."""
         shorten(self, "default_gateway", "default_exclude_ips", "node_switch_gateway", "service_cidrs")
         shorten(self, "skip_conntrack_dst_cidrs", "node_local_dns_ip")
 
     def load_balancer(self, vpc: str, protocol: str, session: bool) -> str:
-        """Name of a VPC's load balancer."""
+        """Return the name of a VPC's load balancer."""
         if vpc == self.cluster_router:
             kind = f"{protocol}-session" if session else protocol
             return self.load_balancers.get(kind, f"cluster-{kind}-loadbalancer")
         return f"vpc-{vpc}-{protocol}-{'sess-load' if session else 'load'}"
 
     def gateway_group(self, subnet: str, node: str) -> str:
-        """Port group of the pods of a distributed subnet that leave through a node."""
+        """Return the port group of a distributed subnet's pods on one node."""
         return distributed_group(node) if self.gateway_groups == PER_NODE else subnet_node_group(subnet, node)
 
     def load_balancer_names(self, vpc: str) -> list[str]:
-        """All six load balancers of a VPC."""
+        """Return the names of a VPC's six standard load balancers."""
         return [self.load_balancer(vpc, p, session) for p in PROTOCOLS for session in (False, True)]
 
 
 ROUTER_MAC: Final = "RouterMac"
-"""World table: MAC addresses of the router ports that exist in the database. Key: port's name."""
+"""World table: the MAC address of each existing router port. Key: port name."""
 
 
 def router_mac(reader: Reader, port: str, wished: str = "") -> str:
-    """The MAC address of a router port. The one that it has stands, since its neighbours remember it; a new port gets
-    the wished one, or one made of its name."""
+    """Return the MAC address for a router port.
+
+    An existing port keeps its address, because neighbours have cached it. A new port gets `wished`, or an address
+    derived from its name.
+    """
     known: str | None = reader.get(ROUTER_MAC, port)
     return known or wished or address.derived_mac("router-port", port)
 
 
 UNKNOWN_KINDS: Final = "UnknownKind"
-"""World table: kinds of which it is not known which objects there are (a dump has none, or they are not served)."""
+"""World table: the kinds whose objects cannot be listed, because a dump omits them or the API does not serve them."""
 
 
 def unknown(reader: Reader, kind: str) -> bool:
-    """Whether an object's absence says nothing: what depends on an object of this kind stays as it is."""
+    """Return whether a kind could not be listed. Units must then keep whatever depends on its objects."""
     return reader.get(UNKNOWN_KINDS, kind) is not None
 
 
@@ -207,7 +210,7 @@ class _Row(Protocol):
 
 
 def options(reader: Reader) -> Options:
-    """The controller's options."""
+    """Return the controller's options."""
     return reader.get(Options, "") or Options()
 
 
@@ -217,7 +220,7 @@ def options_of(reader: Reader, struct: type[_Own]) -> _Own:
 
 
 def service_cidrs(reader: Reader) -> tuple[str, ...]:
-    """CIDRs of Services: the flag's, and those of ServiceCIDR objects, without repetition (memoised)."""
+    """Return the distinct Service CIDRs from the flag and from ServiceCIDR objects. Memoised query."""
     given = [*options(reader).service_cidrs]
     for found in reader.all(ServiceCIDR):
         given += found.spec.cidrs
@@ -225,16 +228,16 @@ def service_cidrs(reader: Reader) -> tuple[str, ...]:
 
 
 def has_column(reader: Reader, table: str, column: str) -> bool:
-    """Whether the NB server's schema has a column."""
+    """Return whether the server's schema has a column."""
     return bool(reader.get("Schema", f"{table}.{column}"))
 
 
 def external_id(row: _Row, name: str) -> str:
-    """One external id of an actual row, "" when absent."""
+    """Return one value of an existing row's external_ids, or ""."""
     ids = row.columns.get("external_ids")
     return str(ids.get(name, "")) if isinstance(ids, Mapping) else ""
 
 
 def ours(row: _Row) -> bool:
-    """Whether a row carries the vendor mark."""
+    """Return whether a row has the vendor mark, `external_ids:vendor=kube-ovn`."""
     return external_id(row, "vendor") == VENDOR

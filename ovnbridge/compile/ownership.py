@@ -1,7 +1,7 @@
-"""Words that features share when they say which rows are theirs (`Feature.owns`) and which are held (`Feature.scopes`).
+"""Helpers for declaring which rows a feature owns (`Feature.owns`) and which it can hold (`Feature.scopes`).
 
-A row that no feature owns is foreign: nobody touches it, and `plan` reports it. This covers all rows without the vendor
-mark, and those of features that are not built yet (tests/unit/operations/plans/test_takeover.py has one case for each).
+A row that no feature owns is foreign: the controller leaves it unchanged, and `plan` reports it. This applies to rows
+without the vendor mark and to rows of unimplemented features.
 """
 
 from __future__ import annotations
@@ -14,43 +14,43 @@ from ovnbridge.engine.feature import RowTest
 
 
 def marked_with(*names: str) -> RowTest:
-    """A test for rows that have the vendor mark and at least one of these external ids."""
+    """Return a test for rows that have the vendor mark and at least one of these external_ids."""
     return lambda row: ours(row) and any(external_id(row, name) for name in names)
 
 
 def only_marked(row: ActualRow, ignored: Set[str] = frozenset()) -> bool:
-    """Whether the vendor mark is the row's only external id, apart from `ignored`."""
+    """Return whether the vendor mark is the row's only external_ids key, apart from `ignored`."""
     ids = row.columns.get("external_ids")
     return ours(row) and isinstance(ids, Mapping) and ids.keys() - ignored == {"vendor"}
 
 
 def name_of(row: ActualRow) -> str:
-    """The row's column `name`, "" when it has none."""
+    """Return the row's `name` column, or ""."""
     return str(row.columns.get("name", ""))
 
 
 def subnet_of(row: ActualRow) -> str:
-    """The subnet that the row's external ids name, or ""."""
+    """Return the subnet named in the row's external_ids, or ""."""
     return external_id(row, "subnet") or external_id(row, "ls")
 
 
 def router_port_of(row: ActualRow) -> str:
-    """The router port that a switch port leads to, or ""."""
+    """Return the router port that a switch port connects to, or ""."""
     options = row.columns.get("options")
     leads = row.columns.get("type") == "router" and isinstance(options, Mapping)
     return str(row.columns["options"].get("router-port", "")) if leads else ""
 
 
 def vpc_scope(vpc: str) -> str:
-    """Scope of a VPC's router, its routes and its own policies. `vpc` says which rows are in it."""
+    """Return the hold scope of a VPC's router, routes and policies. `vpcs/router.py` assigns rows to it."""
     return f"vpc:{vpc}"
 
 
 def acl_scope(parent: str) -> str:
-    """Scope of the ACLs of a switch or port group. `switch` says which rows are in it."""
+    """Return the hold scope of the ACLs of a switch or port group. `switches/switch.py` assigns rows to it."""
     return f"acl:{parent}"
 
 
 def port_scope(port: str) -> str:
-    """Scope of a port, its counterpart and its BFD sessions. `vpc_external` says which rows are in it."""
+    """Return the hold scope of a port, its peer and its BFD sessions. `vpcs/external.py` assigns rows to it."""
     return f"port:{port}"

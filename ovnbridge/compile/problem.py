@@ -1,7 +1,7 @@
-"""Rows that the database refuses → a warning event on the object whose unit wants them.
+"""Emits a warning event on an object when the database rejects one of its rows.
 
-The committer isolates a bad row and lands the rest; `roles/controller.py` puts its error into the World, so that the
-person who made the object is told on it (and told again only when the error changes).
+The committer isolates the rejected row and commits the others. `roles/controller.py` stores the error in the World. The
+event is repeated only if the error changes.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Item
 
 TABLE: Final = "RowProblem"
-"""World table: what the database refuses. Key: `problem_key`."""
+"""World table: the database's error for an object's row. Key: `problem_key`."""
 REFUSED: Final = "OVNTransactionFailed"
-"""Reason of the event, and of the condition."""
+"""Reason of the event and of the condition."""
 
 
 def problem_key(kind: str, key: str) -> str:
-    """World key of the problem of one object."""
+    """Return an object's key in `TABLE`."""
     return f"{kind} {key}"
 
 

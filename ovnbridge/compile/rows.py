@@ -1,6 +1,6 @@
 """Constructors of NB rows. Each sets the row's key, its parent and the vendor mark.
 
-Units yield what these functions make. `ids` are further external_ids; the vendor mark is always there.
+The argument `ids` holds additional external_ids.
 """
 
 from __future__ import annotations
@@ -12,21 +12,21 @@ from ovnbridge.model.ovn import VENDOR, Columns, Ref, Value
 
 
 def marked(ids: Mapping[str, str] | None = None) -> dict[str, str]:
-    """external_ids of a row of ours."""
+    """Return `ids` with the vendor mark added."""
     return {"vendor": VENDOR, **(ids or {})}
 
 
 def port_group(name: str, ids: Mapping[str, str]) -> Row:
-    """A port group; `Member` items on its column `ports` fill it."""
+    """Return a Port_Group. `Member` items fill its `ports` column."""
     return Row("Port_Group", name, {"name": name, "external_ids": marked(ids)}, members=("ports",))
 
 
 def address_set(
     name: str, ids: Mapping[str, str], addresses: Iterable[str] | None = None, *, complete: bool = True
 ) -> Row:
-    """An address set with these addresses; without them, `Member` items on its column `addresses` fill it.
+    """Return an Address_Set with these addresses. If `addresses` is None, `Member` items fill the column.
 
-    `complete`: all members are known, so that everything else may go.
+    `complete` means that all members are known, so any other address is removed.
     """
     columns: dict[str, Value] = {"name": name, "external_ids": marked(ids)}
     if addresses is None:
@@ -45,7 +45,7 @@ def acl(
     ids: Mapping[str, str] | None = None,
     **columns: Value,
 ) -> Row:
-    """An ACL of a port group or switch. `columns`: name, log, severity, meter, options."""
+    """Return an ACL of a port group or switch. `columns` can set name, log, severity, meter and options."""
     return Row(
         "ACL",
         (str(parent.key), direction, priority, match, tier),
@@ -63,7 +63,7 @@ def acl(
 
 
 def meter(name: str, rate: int) -> Iterator[Row]:
-    """A limit of log lines: `rate` a second for each ACL that names the meter, and as many at once."""
+    """Yield a Meter and its band, which limit each ACL that uses them to `rate` log lines per second and per burst."""
     band = Ref("Meter_Band", name)
     yield Row("Meter_Band", name, {"action": "drop", "rate": rate, "burst_size": rate, "external_ids": {"meter": name}})
     columns: dict[str, Value] = {"name": name, "unit": "pktps", "fair": True, "bands": frozenset({band})}
@@ -71,7 +71,7 @@ def meter(name: str, rate: int) -> Iterator[Row]:
 
 
 def logical_router(name: str, options: Mapping[str, str]) -> Row:
-    """A VPC's router."""
+    """Return the Logical_Router of a VPC."""
     return Row("Logical_Router", name, {"name": name, "options": options, "external_ids": marked()})
 
 
@@ -83,7 +83,7 @@ def router_policy(
     nexthops: Iterable[str] = (),
     ids: Mapping[str, str] | None = None,
 ) -> Row:
-    """A routing policy; `nexthops` are addresses, for `reroute`."""
+    """Return a Logical_Router_Policy. `nexthops` applies to the action `reroute`."""
     columns: dict[str, Value] = {
         "priority": priority,
         "match": match,
@@ -104,7 +104,7 @@ def static_route(
     ids: Mapping[str, str] | None = None,
     **columns: Value,
 ) -> Row:
-    """A static route. `policy` is `dst-ip` or `src-ip`; `table` the route table, "" for the main one."""
+    """Return a static route. `policy` is `dst-ip` or `src-ip`. `table` is the route table, "" for the main one."""
     return Row(
         "Logical_Router_Static_Route",
         (router, table, policy, prefix, nexthop),
@@ -128,13 +128,13 @@ def switch_port(
     *,
     initial: tuple[str, ...] = (),
 ) -> Row:
-    """A port of a subnet's switch. `columns`: type, addresses, port_security, options, tag, …"""
+    """Return a Logical_Switch_Port. `columns` can set type, addresses, port_security, options, tag and so on."""
     given = {"name": name, **columns, "external_ids": marked({"ls": switch, **(ids or {})})}
     return Row("Logical_Switch_Port", name, given, parent=Ref("Logical_Switch", switch), initial=initial)
 
 
 def uplink_port(name: str, switch: str, towards: str, answers_for: tuple[str, ...] = ()) -> Row:
-    """The port of a subnet's switch towards a router's port. `answers_for`: further addresses with the router's MAC."""
+    """Return the switch port that connects to the router port `towards`. It proxies ARP for `answers_for`."""
     columns: dict[str, Value] = {
         "type": "router",
         "addresses": frozenset({"router"}),
@@ -152,13 +152,13 @@ def router_port(
     *,
     members: tuple[str, ...] = (),
 ) -> Row:
-    """A port of a VPC's router. `mac`: see `options.router_mac`. `columns`: networks, options, …"""
+    """Return a Logical_Router_Port. Get `mac` from `options.router_mac`. `columns` can set networks and options."""
     given = {"name": name, "mac": mac, **columns, "external_ids": marked({"lr": router, **(ids or {})})}
     return Row("Logical_Router_Port", name, given, parent=Ref("Logical_Router", router), members=members)
 
 
 def gateway_chassis(port: str, chassis: Iterable[str]) -> Iterator[Row | Member]:
-    """The chassis that may host a router port, the preferred one first. These rows have no vendor mark."""
+    """Yield a router port's Gateway_Chassis rows, highest priority first. These rows have no vendor mark."""
     for place, name in enumerate(chassis):
         key = f"{port}-{name}"
         columns: Columns = {"name": key, "chassis_name": name, "priority": 100 - place, "external_ids": {"lrp": port}}
@@ -175,9 +175,9 @@ def load_balancer(
     complete: bool = True,
     **columns: Value,
 ) -> Row:
-    """A load balancer; `Member` items with entries on its column `vips` (and `ip_port_mappings`) fill it.
+    """Return a Load_Balancer. `Member` items fill its `vips` and `ip_port_mappings` columns.
 
-    `complete`: all that should be in it is known, so that everything else may go.
+    `complete` means that all entries are known, so any other entry is removed.
     """
     given: dict[str, Value] = {"name": name, "protocol": protocol, "options": options, "external_ids": marked(ids)}
     members = ("vips", "ip_port_mappings") if complete else ()
@@ -187,7 +187,7 @@ def load_balancer(
 def nat(
     router: str, kind: str, external: str, logical: str, ids: Mapping[str, str] | None = None, **columns: Value
 ) -> Row:
-    """A translation of a VPC's router. `kind` is `snat`, `dnat` or `dnat_and_snat`; `logical` an address or CIDR."""
+    """Return a NAT row. `kind` is `snat`, `dnat` or `dnat_and_snat`. `logical` is an address or a CIDR."""
     return Row(
         "NAT",
         (router, kind, external, logical),

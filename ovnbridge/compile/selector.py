@@ -1,10 +1,11 @@
-"""Label selectors (metav1.LabelSelector): canonical terms, whether they match labels, and which ones match an object.
+"""Finds the label selectors that match an object.
 
-The last question is answered the other way round from what policies say. A policy names what it selects; here a pod
-asks in which selected sets it is (`memberships`) and adds itself to those (`engine.items.Member`). What all policies
-name is a catalogue (`catalogues`, `engine.world.Catalogue`) of distinct selections under a label that whatever they
-match must carry. So a pod looks only at the selections that its own labels lead to, a hundred policies that select the
-same are one selection, and a changed label or selection reruns only what it can concern.
+The lookup is inverted: instead of each policy listing its pods, each pod finds the selections that match it
+(`memberships`) and adds itself to their sets (`engine.items.Member`). `catalogues` indexes the distinct selections of
+all policies under a label that every match must have.
+
+A pod therefore tests only the selections indexed under its own labels. Policies with equal selectors share one
+selection. A changed label or selector recompiles only the objects that it can affect.
 """
 
 from __future__ import annotations
@@ -21,23 +22,20 @@ from ovnbridge.model.kube import Namespace
 __all__ = ["NOTHING", "Selector", "Term", "Terms", "matches", "satisfied", "terms"]
 
 Labels: TypeAlias = tuple[tuple[str, str], ...]
-"""Labels as an argument of queries: sorted pairs."""
+"""Labels as sorted pairs, which are hashable and so can be arguments of a query."""
 
 
 def text(wanted: Terms) -> str:
-    """The terms as `kubectl --selector` takes them."""
+    """Return the terms in the syntax of `kubectl --selector`."""
     words = {"In": "{0} in ({1})", "NotIn": "{0} notin ({1})", "Exists": "{0}", "DoesNotExist": "!{0}"}
     return ",".join(words[operator].format(key, ",".join(values)) for key, operator, values in wanted)
 
 
-# -- selections: objects in namespaces
-
-
 class Selection(NamedTuple):
-    """Objects by their labels: of one namespace, or of the namespaces with the labels that `namespaces` asks for.
+    """Selects objects by label, in one `namespace` or in the namespaces that match `namespaces`.
 
-    For cluster-scoped objects (nodes, namespaces) both are left empty, and so it is for objects of all namespaces.
-    `narrowed` is what else decides who is in the set, for whoever fills it.
+    Both are empty for cluster-scoped objects and for all namespaces. `narrowed` holds additional criteria, which the
+    unit that fills the set interprets.
     """
 
     objects: Terms
@@ -47,23 +45,23 @@ class Selection(NamedTuple):
 
     @property
     def name(self) -> str:
-        """A name for the set of what is selected, in letters that OVN accepts in names of groups and sets."""
+        """A stable name for the selected set that is valid for OVN port groups and address sets."""
         return f"sel{hashlib.blake2s(self.said.encode(), digest_size=12).hexdigest()}"
 
     @property
     def said(self) -> str:
-        """All of it as text."""
+        """The whole selection as text."""
         narrowed = "".join(f";{part}" for part in self.narrowed)
         return f"{self.scope};{text(self.objects)}{narrowed}"
 
     @property
     def scope(self) -> str:
-        """Where it selects, as text."""
+        """The namespace or namespace selector as text."""
         return f"namespace {self.namespace}" if self.namespace else f"namespaces {text(self.namespaces)}"
 
 
 def catalogues(name: str, table: str, selections: Callable[[Any], Iterable[Selection]]) -> tuple[Catalogue, ...]:
-    """Declares what the values of a table select, for `memberships(…, name, …)`; several tables may share a name."""
+    """Return the indexes of a table's selections, for `memberships` to read as `name`. Tables may share a name."""
 
     def mentions(value: Any) -> Iterator[tuple[str, Selection]]:
         for selection in selections(value):
@@ -80,9 +78,9 @@ def catalogues(name: str, table: str, selections: Callable[[Any], Iterable[Selec
 
 
 def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) -> tuple[Selection, ...]:
-    """The selections that match an object with these labels (memoised question: objects of equal labels share it).
+    """Return the selections that match an object with these labels. `namespace` is "" if it is cluster-scoped.
 
-    `namespace` is "" for cluster-scoped objects.
+    As a memoised query, the result is shared by all objects with equal labels.
     """
     scopes = [f"namespaces {text(where)}" for where in reader.query(_namespaces_terms, catalogue, namespace)]
     if namespace:
@@ -98,7 +96,7 @@ def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) 
 
 
 def _namespaces_terms(reader: Reader, catalogue: str, namespace: str) -> tuple[Terms, ...]:
-    """The namespace selectors of a catalogue that match a namespace (memoised question); "" matches () alone."""
+    """Return the indexed namespace selectors that match a namespace. "" matches only the empty one. Memoised query."""
     value = reader.get(Namespace, namespace) if namespace else None
     known = value.metadata.all_labels() if value is not None else {}
     return tuple(
@@ -110,7 +108,7 @@ def _namespaces_terms(reader: Reader, catalogue: str, namespace: str) -> tuple[T
 
 
 def _anchors(wanted: Terms) -> tuple[str, ...]:
-    """Where a selector is to be found: under one label that it requires, by value or else by key, or under ""."""
+    """Return a selector's index keys: `key=value` or `key` for one label that it requires, or "" if there is none."""
     required = [term for term in wanted if term.operator == "In"] or [t for t in wanted if t.operator == "Exists"]
     if not required:
         return ("",)
@@ -119,7 +117,7 @@ def _anchors(wanted: Terms) -> tuple[str, ...]:
 
 
 def _places(labels: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """Where selectors that match these labels may be found."""
+    """Yield the index keys under which selectors that match these labels can be found."""
     yield ""
     for key, value in labels:
         yield key

@@ -1,8 +1,8 @@
-"""Static routes with `policySrc` that would hide a route by destination.
+"""Replaces `policySrc` static routes that would hide a destination route with router policies.
 
-Kube-OVN's patched OVN prefers routes by destination. Unpatched OVN takes the longest prefix of either sort, so a route
-for the sources 10.50.1.0/24 also takes their packets to a subnet 10.60.0.0/16 of the same VPC. Such a route becomes a
-policy of the lowest priority that leaves those destinations out.
+Kube-OVN's patched OVN prefers destination routes. Unpatched OVN uses the longest prefix of either type, so a source
+route for 10.50.1.0/24 also captures traffic to a subnet 10.60.0.0/16 of the same VPC. Such a route becomes a
+lowest-priority policy that excludes those destinations.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class _Routes(NamedTuple):
     sources: dict[_Network, set[str]]
     """Next hops by source prefix."""
     destinations: list[_Network]
-    """The subnets and the routes by destination, without default routes."""
+    """The subnets and destination routes, without default routes."""
 
     def hiding(self) -> list[_Network]:
         return [
@@ -60,7 +60,11 @@ def _routes(reader: Reader, vpc: Vpc) -> _Routes:
 
 
 def _convertible(vpc: Vpc) -> bool:
-    """Return whether a policy can replace a route: it has no route table or BFD session, and `allow` would skip it."""
+    """Return whether policies can replace the VPC's source routes.
+
+    They cannot if the VPC uses an external subnet, a route table, BFD on a source route, or a policy that would
+    conflict with them.
+    """
     routes, given = vpc.spec.static_routes, vpc.spec.policy_routes
     return (
         not vpc.spec.enable_external
@@ -70,7 +74,7 @@ def _convertible(vpc: Vpc) -> bool:
 
 
 def hides_destinations(reader: Reader, vpc: Vpc) -> bool:
-    """Return whether a route by source hides a destination and no policy can replace it."""
+    """Return whether a source route hides a destination and no policy can replace it."""
     return not _convertible(vpc) and bool(_routes(reader, vpc).hiding())
 
 

@@ -86,7 +86,7 @@ def _report(kind: str, reader: Reader, key: str) -> Iterator[Item]:
         yield Event(kind, key, "Warning", REASON, message)
     before = getattr(getattr(value, "status", None), "conditions", None)
     if kind in _WITHOUT_STATUS_UNIT and before is not None and (before or _messages(reader, kind, value)):
-        # All other fields stay as Kube-OVN wrote them.
+        # Keep all other status fields as Kube-OVN wrote them.
         status = replace(value.status, conditions=with_condition(reader, value, before))
         yield Status(kind, key, status, after_commit=False)
 

@@ -1,7 +1,7 @@
-"""The controller's state: World, engine, reactor and replicas put together, for the live role and for dry runs.
+"""Combines the World, engine, reactor and database replicas into the controller's state.
 
-`state` is shared by `roles/controller.py`, which feeds it from watches and lets it write, and by `operations/`, which
-feeds it once and prints what it would write.
+`roles/controller.py` feeds the state from watches and lets it write. `operations/` feeds it once and prints what it
+would write.
 """
 
 from ovnbridge.controller.southbound import SB_COLUMNS, Sinks

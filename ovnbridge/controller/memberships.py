@@ -1,7 +1,7 @@
-"""A new port comes into its port groups and address sets by the transaction that makes it.
+"""Adds a new port to its port groups and address sets in the transaction that creates the port.
 
-Used by `state.py` for what the committer writes. If ports and their memberships were written one after the other, a pod
-of a burst could talk for a moment before its policies hold, or be cut off from its peers.
+With separate transactions, a new pod could briefly send traffic before its policies apply, or be blocked by its peers'
+policies. `state.py` applies this to the changes that it gives the committer.
 """
 
 from __future__ import annotations
@@ -23,58 +23,60 @@ _ADDRESSES: Final = "Address_Set"
 
 
 class Memberships:
-    """What rows of an engine belong to."""
+    """Looks up the port groups and address sets that a desired row should be a member of."""
 
     def __init__(self, engine: Engine, replica: Replica) -> None:
         self._engine = engine
         self._replica = replica
         self._last: tuple[list[tuple[Item, ...]], dict[Atom, list[Member]]] = ([], {})
-        """The items of the units that were asked about last, and their members by their values; addresses under ""."""
+        """Cache of the last lookup: the units' items, and their members by value. Address set members are under ""."""
 
     def lacking(self, table: str, key: Key) -> Iterator[Member]:
-        """The sets that should refer to an existing row and do not: while it was not there, they could not."""
+        """Yield the memberships that an existing row lacks. They could not be written before the row existed."""
         for member in self._of(table, key):
             found = self._replica.find(member.table, member.key)
             if found is not None and self._atom(member) not in (found.columns.get(member.column) or ()):
                 yield member
 
     def with_port(self, changes: list[Change]) -> list[Change]:
-        """The changes of a port; if it is made, with its memberships."""
+        """Return a port's changes, with its memberships added if the port is being inserted."""
         made = [change for change in changes if isinstance(change, Insert)]
         return [*changes, *(addition for port in made for addition in self._additions(port.table, port.key))]
 
     def companions(self, table: str, key: Key, most: int) -> Iterable[RowKey]:
-        """The rows that go into the first set that a port goes into: written together, they change it once. None when
-        the set has more than `most` rows, since nearly all of them may be as they should."""
+        """Return the other rows in a port's first set, so that one transaction can update the set for all of them.
+
+        Return nothing if the set has more than `most` rows, because most of those are probably up to date.
+        """
         if table != "Logical_Switch_Port" or (first := next(iter(self._of(table, key)), None)) is None:
             return ()
         values = self._engine.desired.members(first.table, first.key)[first.column]
         return ((v.table, v.key) for v in list(values) if isinstance(v, Ref)) if len(values) <= most else ()
 
     def there(self, members: set[tuple[str, Atom]]) -> set[tuple[str, Atom]]:
-        """Those members (column, value) of a port group that are not still to be made."""
-        return {member for member in members if not self._comes(member[1])}
+        """Return a port group's members, as (column, value), without the ports that are not inserted yet."""
+        return {member for member in members if not self._is_pending(member[1])}
 
     def without_coming(self, changes: Iterable[Change]) -> Iterator[Change]:
-        """The changes of a port group, without the ports that are still to be made."""
+        """Yield a port group's changes without the ports that are not inserted yet."""
         for change in changes:
             if isinstance(change, Mutate):
-                add = frozenset(value for value in change.add if not self._comes(value))
+                add = frozenset(value for value in change.add if not self._is_pending(value))
                 if add or change.remove:
                     yield msgspec.structs.replace(change, add=add)
             elif isinstance(change, Insert) and isinstance(ports := change.columns.get("ports"), frozenset):
-                there = frozenset(port for port in ports if not self._comes(port))
+                there = frozenset(port for port in ports if not self._is_pending(port))
                 yield msgspec.structs.replace(change, columns={**change.columns, "ports": there})
             else:
                 yield change
 
     def _of(self, table: str, key: Key, *, addresses: bool = False) -> Iterator[Member]:
-        """What all units of a row's World value want it to be in; with `addresses`, also those sets that have its."""
+        """Yield a row's memberships from all units of its source object. With `addresses`, include the address sets."""
         owner = self._engine.desired.row_owner(table, key)
         if owner is None:
             return
         items = [self._engine.desired.snapshot_of(unit) for unit in self._engine.beside(owner)]
-        if self._last[0] != items:  # the rows of one unit come one after the other
+        if self._last[0] != items:  # The rows of one unit are looked up consecutively.
             found: dict[Atom, list[Member]] = {}
             for item in itertools.chain.from_iterable(items):
                 if isinstance(item, Member) and item.entry is None:
@@ -85,19 +87,19 @@ class Memberships:
             yield from self._last[1].get("", ())
 
     def _additions(self, table: str, key: Key) -> Iterator[Mutate]:
-        """What a port that is made adds to the sets that are there, or are on their way."""
+        """Yield the mutations that add a new port to the sets that exist or are desired."""
         for member in self._of(table, key, addresses=True):
             uuid = self._replica.existing(Ref(member.table, member.key))
             if uuid is None and self._engine.desired.row(member.table, member.key) is None:
-                continue  # nobody makes it at present
+                continue  # The set neither exists nor is desired.
             uuid = uuid or self._replica.derived(member.table, member.key)
             yield Mutate(member.table, member.key, uuid, member.column, frozenset((member.value,)), frozenset())
 
     def _atom(self, member: Member) -> Any:
         return self._replica.uuid_of(member.value) if isinstance(member.value, Ref) else member.value
 
-    def _comes(self, value: Any) -> bool:
-        """Whether a port does not exist, and will be made here."""
+    def _is_pending(self, value: Any) -> bool:
+        """Return whether a value refers to a desired row that does not exist yet."""
         if not isinstance(value, Ref) or self._replica.existing(value) is not None:
             return False
         return self._engine.desired.row(value.table, value.key) is not None

@@ -20,20 +20,22 @@ _Sample: TypeAlias = tuple[tuple[str, ...], float]
 
 
 async def publish(metrics: Metrics, state: ControllerState) -> None:
-    """Put all of them on the page, in place of those of the last time."""
+    """Replace the samples of all subnet metrics."""
     subnets = [subnet for name in sorted(state.world.keys("Subnet")) if (subnet := _validated(state, name)) is not None]
     counts = ("subnet_name", "protocol", "subnet_cidr")
-    await metrics.family("subnet_available_ip_count", "Addresses not yet given", counts, map(_available, subnets))
+    await metrics.family(
+        "subnet_available_ip_count", "Available addresses in a subnet", counts, map(_available, subnets)
+    )
     await metrics.family("subnet_used_ip_count", "Addresses in use", counts, map(_used, subnets))
     await metrics.family(
         "centralized_subnet_info",
-        "Where traffic of a centralized subnet leaves",
+        "Egress gateways of a centralized subnet",
         ("subnet_name", "enable_ecmp", "gateway_node", "active_gateway", "match", "nexthops"),
         (sample for subnet in subnets for sample in _gateways(state, subnet)),
     )
     await metrics.family(
         "subnet_ipam_info",
-        "Ranges of a subnet's addresses",
+        "Address ranges of a subnet",
         ("subnet_name", "cidr", "free", "reserved", "available", "using"),
         (sample for subnet in subnets for sample in _ranges(state, subnet)),
     )
@@ -101,7 +103,7 @@ def _assigned(state: ControllerState, name: str) -> Iterator[_Sample]:
 
 
 def _holder(state: ControllerState, owner: str) -> str:
-    """Holder of an address, as Kube-OVN calls it: a pod with its namespace, everything else by its name."""
+    """Return Kube-OVN's `pod_name` label for a lease: `namespace/name` for a pod, otherwise the holder's name."""
     for kind in (vip_owner(""), eip_owner("")):
         if owner.startswith(kind):
             return owner.removeprefix(kind)

@@ -1,7 +1,7 @@
-"""The controller's part of OVN SB: the nodes' chassis (`compile/nodes/chassis.py`).
+"""Reconciles the Chassis rows of OVN SB (`compile/nodes/chassis.py`).
 
-The other side of the same engine: rows of SB's tables are desired beside NB's, and compared with SB's here. Everything
-else works without it; what is wanted of SB waits until it is there.
+The same engine produces the desired rows of NB and SB. The controller works without SB; changes to SB wait until it is
+connected.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _PRIVATE: Final = "Chassis_Private"
 
 
 class Southbound:
-    """Replica and differ of SB. `changed` is told of the rows of each batch of changes."""
+    """The replica and differ of SB. `changed` is called with the rows of each update."""
 
     def __init__(
         self, database: Replicated, world: World, desired: DesiredStore, changed: Callable[[set[RowKey], bool], None]
@@ -41,10 +41,10 @@ class Southbound:
         self._facts = RowFacts(world, FEATURES.facts, self.replica.key_of)
         self._differ = Differ(desired=desired, actual=self.replica, facts=SOUTHBOUND, owns=self.owns)
         self.replica.subscribe(self._touched.update)
-        database.subscribe(self._database_changed)  # after the replica, which knows the keys by then
+        database.subscribe(self._database_changed)  # Subscribe after the replica, which computes the row keys.
 
     def schema(self) -> dict[str, bool]:
-        """What the server can hold, `TABLE.column`; nothing while there is no server."""
+        """Return whether the server has each `TABLE.column`. The result is empty until SB is connected."""
         known = self.database.schema
         if known is None:
             return {}
@@ -60,7 +60,7 @@ class Southbound:
         self._changed(touched, fresh)
 
     def diff(self, table: str, key: Key) -> list[Change]:
-        """What must be written for one row. What a chassis tells in private goes with it."""
+        """Return the changes for one row. Deleting a Chassis also deletes its Chassis_Private row."""
         changes = self._differ.diff(table, key)
         private = self.replica.find(_PRIVATE, key)
         if table == CHASSIS and private is not None and any(isinstance(change, Delete) for change in changes):
@@ -68,23 +68,23 @@ class Southbound:
         return changes
 
     def owned_rows(self) -> Iterable[RowKey]:
-        """Keys of all rows that may be left over."""
+        """Return the keys of all rows that could be stale."""
         return [(CHASSIS, key) for key in self.replica.keys(CHASSIS)]
 
     def owns(self, table: str, row: ActualRow) -> bool:
-        """Whether a row that nobody desires is ours to delete."""
+        """Return whether the controller may delete this row when no unit desires it."""
         return table == CHASSIS and left_over(self._world.get, str(row.columns["name"]), registered(row.columns))
 
 
 class Sinks:
-    """The committers of both databases as one sink (`reactor.RowSink`): each is told of its own tables' rows."""
+    """A `reactor.RowSink` that passes each row to the committer of its database."""
 
     def __init__(self, north: RowSink, south: RowSink | None) -> None:
         self._north = north
         self._south = south
 
     def touch(self, keys: Iterable[RowKey], *, urgent: bool = False, together: bool = False) -> None:
-        """These rows may differ from what is desired."""
+        """Queue rows that may differ from their desired state."""
         mine: list[RowKey] = []
         theirs: list[RowKey] = []
         for key in keys:
@@ -95,11 +95,11 @@ class Sinks:
             self._south.touch(theirs, urgent=urgent, together=together)
 
     def busy(self, table: str, key: Key) -> bool:
-        """Whether a row is being written or waits for it."""
+        """Return whether a row is queued or being written."""
         if table not in SOUTHBOUND:
             return self._north.busy(table, key)
         return self._south is not None and self._south.busy(table, key)
 
     def idle(self) -> bool:
-        """Whether nothing is left to be written to NB: SB may be away."""
+        """Return whether all NB writes are done. SB is ignored, because it may be disconnected."""
         return self._north.idle()

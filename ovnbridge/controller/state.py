@@ -36,9 +36,9 @@ NB_COLUMNS: Final = monitored_columns(NORTHBOUND)
 
 
 class ControllerState:
-    """Everything between the sources and the sinks.
+    """Computes the desired state from Kubernetes objects and compares it with the OVN databases.
 
-    `now`: seconds since the epoch; what is read from a dump is looked at as of no particular time.
+    `now` returns seconds since the epoch. The default, for dumps, never lets a deadline expire.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class ControllerState:
         self._database = database
         self._facts = RowFacts(self.world, FEATURES.facts, self.replica.key_of)
         self.replica.subscribe(self._touched.update)
-        database.subscribe(self._database_changed)  # after the replica, which knows the keys by then
+        database.subscribe(self._database_changed)  # Subscribe after the replica, which computes the row keys.
         self.source = KubeSource(
             self.world,
             self.reactor.wake,
@@ -79,26 +79,26 @@ class ControllerState:
         self.reactor.checks.compare = self.compare
 
     async def start(self, options: Options) -> None:
-        """All sources are complete: compile everything."""
+        """Compile everything. Call this once all sources have synced."""
         self.describe_schema()
         self.world.put("Options", "", options)
         await self.reactor.settled()
         log.info("state complete", evaluations=self.engine.evaluations)
 
     def unread_table(self, name: str) -> str | None:
-        """The table of this name, in any case, that the server has and nothing here looks at; None for all others."""
+        """Return the server's table with this name, ignoring case, if it is not replicated. Otherwise return None."""
         tables = self._database.schema.tables if self._database.schema is not None else ()
         return next((t for t in tables if t.lower() == name.lower() and t not in NORTHBOUND), None)
 
     def replica_of(self, table: str) -> Replica:
-        """The replica that has the table, which is SB's only when that is followed."""
+        """Return the replica that has a table. An SB table requires that SB is configured."""
         if table not in SOUTHBOUND:
             return self.replica
         assert self.southbound is not None
         return self.southbound.replica
 
     def describe_schema(self) -> None:
-        """Put what the server's schema can hold into the World (feature gating)."""
+        """Store the server's supported columns in the World table `Schema`."""
         schema = self._schema = self._database.schema
         assert schema is not None
         columns = {
@@ -119,7 +119,7 @@ class ControllerState:
         self.reactor.wake()
 
     def _database_changed(self, changes: Changes) -> None:
-        """Tell the reactor what to compare; of sets that members fill, only what came or went."""
+        """Notify the reactor of the rows to compare. For member columns, pass only the added and removed values."""
         whole = self._touched.copy()
         self._touched.clear()
         if self._facts.follow(changes):
@@ -129,7 +129,7 @@ class ControllerState:
             self.describe_schema()
             whole.update(self.engine.desired.row_keys())
             self.reactor.wake()
-        if not self.reactor.writing:  # everything is compared when that begins
+        if not self.reactor.writing:  # All rows are compared when this controller starts writing.
             return
         for table, rows in changes.items():
             for uuid, change in rows.items():
@@ -137,7 +137,7 @@ class ControllerState:
                 if key is None:
                     continue
                 if change.old is None:
-                    if self._own(table, key, uuid):  # it is as it was wanted; a change of that is told by the engine
+                    if self._own(table, key, uuid):  # This is our insert. The engine reports any later change.
                         whole.discard((table, key))
                         continue
                     for member in self.memberships.lacking(table, key):
@@ -149,11 +149,11 @@ class ControllerState:
         self.reactor.rows_changed(whole)
 
     def _own(self, table: str, key: Key, uuid: str) -> bool:
-        """Whether a row that has come is one that is being inserted here: databases tell of it before they reply."""
+        """Return whether a new row is this controller's pending insert. OVSDB sends the update before the reply."""
         return self.replica.pending.get((table, key)) == uuid
 
     def _members(self, table: str, key: Key, old: Mapping[str, Any]) -> set[tuple[str, Atom]] | None:
-        """The members of a row that a change is about, None when it is about more."""
+        """Return the members that an update added or removed, or None if it changed anything else."""
         row = self.engine.desired.row(table, key)
         if row is None or not all(c in row.members and isinstance(d, SetDelta) for c, d in old.items()):
             return None
@@ -165,29 +165,31 @@ class ControllerState:
                     found.add((column, value))
                 elif (named := self.replica.key_of(target, value)) is not None and not self._own(target, named, value):
                     found.add((column, Ref(target, named)))
-                # A row that is gone took its references with it; when it appears again, its members are compared.
+                # A deleted row's references are already gone. Its memberships are compared if it is inserted again.
         return found
 
     def diff(self, table: str, key: Key) -> list[Change]:
-        """What must be written for one row; the next comparison is about what differs by that."""
+        """Return the changes for one row, and record what differs to narrow the next comparison."""
         members = self.reactor.members_to_compare((table, key))
-        return self._noted(table, key, members, self.compare(table, key, members))
+        return self._record_comparison(table, key, members, self.compare(table, key, members))
 
-    def _noted(
+    def _record_comparison(
         self, table: str, key: Key, members: set[tuple[str, Atom]] | None, changes: list[Change]
     ) -> list[Change]:
         self.reactor.compared((table, key), self._different(members, changes) if changes else set())
         return changes
 
     def to_write(self, table: str, key: Key) -> list[Change]:
-        """`diff` for the committer: new ports have their memberships with them (`memberships.py`), and wait for their
-        policies' rules however long it takes: without them they would be open."""
+        """Return `diff` for the committer, with each new port's memberships in the same transaction (`memberships.py`).
+
+        A new port is not inserted until the ACLs of its policies are compiled, because it would be unprotected.
+        """
         if table == "Port_Group":
             members = self.reactor.members_to_compare((table, key))
             if members is not None:
                 members = self.memberships.there(members)
             changes = self.compare(table, key, members)
-            return self._noted(table, key, members, list(self.memberships.without_coming(changes)))
+            return self._record_comparison(table, key, members, list(self.memberships.without_coming(changes)))
         changes = self.diff(table, key)
         if table != "Logical_Switch_Port" or not changes:
             return changes
@@ -196,22 +198,22 @@ class ControllerState:
         return self.memberships.with_port(changes)
 
     def compare(self, table: str, key: Key, members: Set[tuple[str, Atom]] | None = None) -> list[Change]:
-        """`diff` of all of a row, or of some members (see `Differ.diff`); notes nothing."""
+        """Return the changes for a row, or only for some of its members (`Differ.diff`), without recording anything."""
         if table in SOUTHBOUND:
             return self.southbound.diff(table, key) if self.southbound else []
         changes = self._differ.diff(table, key, members)
         if table == "Port_Group" and any(isinstance(change, Mutate) and change.remove for change in changes):
-            changes = [change for change in map(self._spare, changes) if change is not None]
+            changes = [change for change in map(self._keep_foreign_ports, changes) if change is not None]
         return changes
 
-    def _spare(self, change: Change) -> Change | None:
-        """Leave ports in a group that are not compiled here."""
+    def _keep_foreign_ports(self, change: Change) -> Change | None:
+        """Return the change without removals of ports that the controller does not own."""
         if not isinstance(change, Mutate) or change.column != "ports":
             return change
-        gone = frozenset(uuid for uuid in change.remove if not self._others_port(uuid))
+        gone = frozenset(uuid for uuid in change.remove if not self._is_foreign_port(uuid))
         return msgspec.structs.replace(change, remove=gone) if change.add or gone else None
 
-    def _others_port(self, uuid: str) -> bool:
+    def _is_foreign_port(self, uuid: str) -> bool:
         key = self.replica.key_of("Logical_Switch_Port", uuid)
         row = self.replica.find("Logical_Switch_Port", key) if key is not None else None
         return row is not None and not compiled_port(row)
@@ -219,7 +221,7 @@ class ControllerState:
     def _different(
         self, members: set[tuple[str, Atom]] | None, changes: Iterable[Change]
     ) -> set[tuple[str, Atom]] | None:
-        """The members that changes are about, None when they are about more."""
+        """Return the members that the changes affect, or None if they affect anything else."""
         found: set[tuple[str, Atom]] = set()
         for change in changes:
             if members is None or not isinstance(change, Mutate) or isinstance(change.add, Mapping):
@@ -231,13 +233,13 @@ class ControllerState:
         return found
 
     def owns(self, table: str, row: ActualRow) -> bool:
-        """Whether a row that nobody desires is ours to delete."""
+        """Return whether the controller may delete this row when no unit desires it."""
         if table in SOUTHBOUND:
             return self.southbound is not None and self.southbound.owns(table, row)
         return self._owns(table, row, self.engine.desired.held)
 
     def holds(self, table: str, row: ActualRow) -> bool:
-        """Whether a row would be deleted, were it not kept for an object that cannot be compiled (`Hold`)."""
+        """Return whether only a `Hold` prevents the deletion of this row."""
         return table not in SOUTHBOUND and not self.owns(table, row) and self._owns(table, row, lambda scope: False)
 
     def _owns(self, table: str, row: ActualRow, held: Callable[[str | Ref], bool]) -> bool:
@@ -250,7 +252,7 @@ class ControllerState:
         return not (table == "Logical_Router_Static_Route" and parent is not None and self._of_nat(parent, row))
 
     def _of_nat(self, router: Key, route: ActualRow) -> bool:
-        """Whether a route belongs to a NAT row: Kube-OVN adds one by source for a translated address."""
+        """Return whether a route is the source route that Kube-OVN adds for a NAT row's logical address."""
         if route.columns.get("policy") != "src-ip":
             return False
         found = self.replica.find("Logical_Router", router)
@@ -258,6 +260,6 @@ class ControllerState:
         return any(isinstance(key, tuple) and key[-1] == route.columns.get("ip_prefix") for key in keys)
 
     def owned_rows(self) -> Iterable[tuple[str, Key]]:
-        """Keys of all existing rows of tables in which rows may be ours."""
+        """Return the keys of all existing rows in the tables where features own rows."""
         rows = [(table, key) for table in FEATURES.owned_tables for key in self.replica.keys(table)]
         return [*rows, *(self.southbound.owned_rows() if self.southbound else ())]

@@ -1,7 +1,7 @@
 """The table of every annotation and label that ovnbridge reads or writes, and of every field of a namespaced object.
 
-`docs/annotations.md` is generated from it. `test_input_table.py` fails when code uses a key or a field that
-is not here, and when a value marked `OUTPUT` changes what the controller does.
+`docs/annotations.md` is generated from it. `test_input_table.py` fails if code uses a key or field that is not listed,
+or if a value marked `OUTPUT` affects the controller.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 
 class Use(Enum):
-    """Who writes a value, and who reads it. The values are the descriptions in the reference."""
+    """Which component writes a value and which reads it. The enum values appear in the reference."""
 
     INPUT = "A user or another program writes it."
     OUTPUT = "ovnbridge writes it, restores it after an edit, and never acts on it."
@@ -20,9 +20,10 @@ class Use(Enum):
 
 
 class Entry(NamedTuple):
-    """One annotation, label or field. `strict` says who may set it under `--tenancy=strict`.
+    """One annotation, label or field. `strict` describes who may set it under `--tenancy=strict`.
 
-    `PROVIDER` in a key stands for a network of the pod, `NETWORK` for a ProviderNetwork, `NIC` for an interface.
+    Keys can contain placeholders: `PROVIDER` for a pod's network, `NETWORK` for a ProviderNetwork, and `NIC` for an
+    interface.
     """
 
     kind: str
@@ -62,10 +63,10 @@ def _of(kind: str, *rows: tuple[str, Use, str] | tuple[str, Use, str, str]) -> t
 ANNOTATIONS: Final = (
     *_of(
         "Pod",
-        (f"{_EACH}logical_switch", _RECORD, "Requests a subnet. Then it names the pod's subnet", _SUBNET),
-        (f"{_EACH}ip_address", _RECORD, "Requests addresses. Then it has the pod's, which restore a lost IP object",
+        (f"{_EACH}logical_switch", _RECORD, "Requests a subnet, and records the allocated one", _SUBNET),
+        (f"{_EACH}ip_address", _RECORD, "Requests and records the pod's addresses. Restores a lost IP object",
          _STATIC),
-        (f"{_EACH}mac_address", _RECORD, "Requests a MAC address. Then it has the pod's", "anyone, for a free one"),
+        (f"{_EACH}mac_address", _RECORD, "Requests and records the MAC address", "anyone, for a free one"),
         (f"{_EACH}ip_address.NIC", _IN, "Requests addresses for one interface of an attachment", _STATIC),
         (f"{_EACH}mac_address.NIC", _IN, "Requests a MAC address for one interface", "anyone, for a free one"),
         (f"{_EACH}ip_pool", _IN, "An IPPool, or a list of addresses", f"{_POOL}. A list follows `ip_address`"),
@@ -113,12 +114,12 @@ ANNOTATIONS: Final = (
         (f"{_OVN}name_server", _MESSAGE, "On the pods of a VpcDns: the address that the node agent probes",
          "anyone: the agent sends the query from inside this pod"),
         (f"{_UPLINK}err_mesg", _IN, "On the pod of Kube-OVN's node agent: its error", _OURS),
-        ("k8s.v1.cni.cncf.io/networks", _IN, "Further networks, with their `ips` and `mac`",
+        ("k8s.v1.cni.cncf.io/networks", _IN, "Secondary networks, with their `ips` and `mac`",
          "anyone, for an attachment of the namespace or a subnet that it is entitled to. `ips` follows `ip_address`"),
         ("v1.multus-cni.io/default-network", _IN, "The attachment of the default interface", "the same as `networks`"),
         ("kubevirt.io/domain", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
         ("kubevirt.io/migrationJobName", _IN, "The pod is the target of a migration, and may share an address",
-         "anyone: the ledger still refuses an address of another holder"),
+         "anyone: the ledger still rejects an address of another holder"),
         ("kubevirt.io/migrationJobUID", _IN, "The same as `migrationJobName`", "the same as `migrationJobName`"),
         ("kubernetes.io/config.hash", _IN, "UID under which the kubelet runs a static pod", _ANYONE),
         ("kubernetes.io/config.mirror", _IN, "The pod mirrors a static pod", _ANYONE),
@@ -149,33 +150,33 @@ ANNOTATIONS: Final = (
         "NetworkPolicy",
         (f"{_OVN}enable_log", _IN, "`true`: log the packets that the policy drops", _ANYONE),
         (f"{_OVN}log_acl_actions", _IN, "`allow,drop`: also log allowed packets", _ANYONE),
-        (f"{_OVN}acl_log_meter_rate", _IN, "Log lines a second", f"anyone, up to 1000. More is for {_ADMIN[5:]}"),
+        (f"{_OVN}acl_log_meter_rate", _IN, "Log lines per second", f"anyone, up to 1000. More is for {_ADMIN[5:]}"),
         (f"{_OVN}network_policy_enforcement", _IN, "`lax`: deny only TCP, UDP and SCTP", _ANYONE),
         (f"{_OVN}network_policy_for", _IN, "The networks of the selected pods that the policy applies to", _ANYONE),
         (f"{_OVN}dry_run", _IN, "`true`: log, and drop nothing", _ANYONE),
     ),
     *_of(
         "StatefulSet",
-        (f"{_EACH}logical_switch", _IN, "In the pod template: a kept address ends when the subnet changes", _ANYONE),
+        (f"{_EACH}logical_switch", _IN, "In the pod template: a new subnet releases the kept address", _ANYONE),
         (f"{_OVN}ip_pool", _IN, "In the pod template: the same, for an IPPool's subnet", _ANYONE),
     ),
     *_of(
         "Deployment",
-        (f"{_OVN}generate-hash", _RECORD, "Hash of a Deployment or Endpoints object that the controller made",
+        (f"{_OVN}generate-hash", _RECORD, "Hash of the pod template that the controller wrote",
          "anyone: the controller replaces that Deployment"),
     ),
     *_of(
         "Endpoints",
-        (f"{_OVN}generate-hash", _RECORD, "Hash of an Endpoints object that the controller made for a rule",
+        (f"{_OVN}generate-hash", _RECORD, "Hash of an Endpoints object that the controller created for a rule",
          "anyone: the controller replaces that object"),
     ),
     *_of(
         "Secret",
-        ("ovnbridge.io/made", _RECORD, "When the controller made the certificate", _OURS),
+        ("ovnbridge.io/made", _RECORD, "When the controller issued the certificate", _OURS),
     ),
     *_of(
         "ConfigMap",
-        ("ovnbridge.io/changed", _RECORD, "When the IPsec authority changed", _OURS),
+        ("ovnbridge.io/changed", _RECORD, "When the IPsec CA changed", _OURS),
     ),
     *_of(
         "Pod",
@@ -183,7 +184,7 @@ ANNOTATIONS: Final = (
     ),
     *_of(
         "Namespace",
-        ("ovnbridge.io/subnets", _IN, "Further subnets that the namespace is entitled to, or `*`"),
+        ("ovnbridge.io/subnets", _IN, "Additional subnets that the namespace is entitled to, or `*`"),
         ("ovnbridge.io/external-ips", _IN, "Addresses and CIDRs for `externalIPs` and for reserved static addresses"),
         ("ovnbridge.io/mirror-targets", _IN, "Addresses and CIDRs to which pods may mirror packets"),
         ("ovnbridge.io/allow-bgp", _IN, "`true`: pods and Services may use the annotation `bgp`"),
@@ -196,7 +197,7 @@ ANNOTATIONS: Final = (
     ),
     *_of(
         "Node",
-        (f"{_OVN}tunnel_interface", _IN, "The interface at which tunnels end"),
+        (f"{_OVN}tunnel_interface", _IN, "The tunnel endpoint interface"),
         (f"{_OVN}node_networks", _IN, "Tunnel addresses by node network, as JSON"),
         (f"{_UPLINK}interface", _IN, "Moves into `customInterfaces` of the ProviderNetwork"),
         (f"{_UPLINK}exclude", _IN, "`true` moves the node into `excludeNodes` of the ProviderNetwork"),
@@ -209,16 +210,16 @@ ANNOTATIONS: Final = (
         (f"{_OVN}port_name", _MESSAGE, "Switch port of `ovn0`"),
         (f"{_OVN}chassis", _MESSAGE, "The node's chassis"),
         (f"{_OVN}encrypts_tunnels", _MESSAGE, "The node is ready for IPsec"),
-        (f"{_OVN}resolving", _MESSAGE, "Pods of a VpcDns on the node that answer"),
+        (f"{_OVN}resolving", _MESSAGE, "The node's VpcDns pods that answer queries"),
         (f"{_UPLINK}err_mesg", _MESSAGE, "Why the provider bridge is not ready"),
         ("ovnbridge.io/ovn-version-mismatch", _MESSAGE, "ovn-controller and ovn-northd differ in version"),
-        ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "The node's addresses at which no tunnel ends"),
-        ("ovnbridge.io/rate-demands", _MESSAGE, "What the node's pods need of the total rates"),
+        ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "The node's addresses that are not tunnel endpoints"),
+        ("ovnbridge.io/rate-demands", _MESSAGE, "The demand of the node's pods for each total rate"),
         ("ovnbridge.io/rate-shares", _RECORD, "The node's shares. They stay while a total rate is invalid"),
     ),
     *_of(
         "Subnet",
-        ("ovnbridge.io/namespaces", _IN, "Further namespaces that may use the subnet, or `*`"),
+        ("ovnbridge.io/namespaces", _IN, "Additional namespaces that may use the subnet, or `*`"),
         ("ovnbridge.io/router-nodes", _IN, "Nodes that may host the router port of an underlay subnet"),
         ("ovnbridge.io/total-ingress-rate", _IN, "Limit in Mbit/s for all pods together"),
         ("ovnbridge.io/total-egress-rate", _IN, "Limit in Mbit/s for all pods together"),
@@ -226,7 +227,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "On the join subnet: those addresses of all nodes"),
         ("ovnbridge.io/tenant-grants", _MESSAGE, "On the join subnet: the grants of all namespaces"),
     ),
-    *_of("Vip", ("ovnbridge.io/namespaces", _IN, "Further namespaces that may use the Vip, or `*`")),
+    *_of("Vip", ("ovnbridge.io/namespaces", _IN, "Additional namespaces that may use the Vip, or `*`")),
     *_of("SecurityGroup", ("ovnbridge.io/namespaces", _IN, "Namespaces whose pods may join the group, or `*`")),
     *_of(
         "Vpc",
@@ -264,12 +265,12 @@ LABELS: Final = (
     ),
     *_of(
         "Deployment",
-        (f"{_OVN}vpc-dns", _RECORD, "The controller made the Deployment",
+        (f"{_OVN}vpc-dns", _RECORD, "The controller created the Deployment",
          "anyone: the controller can delete that Deployment"),
     ),
     *_of(
         "Endpoints",
-        ("endpointslice.kubernetes.io/skip-mirror", _MESSAGE, "Tells Kubernetes that the rule has slices already",
+        ("endpointslice.kubernetes.io/skip-mirror", _MESSAGE, "Disables mirroring: the rule has its own slices",
          "anyone: the rules for EndpointSlices apply to a mirrored slice"),
     ),
     *_of(
@@ -291,15 +292,15 @@ LABELS: Final = (
     ),
     *_of(
         "IP",
-        (f"{_OVN}subnet", _RECORD, "The subnet. It also marks a reservation as answered"),
-        (f"{_OVN}ip_reserved", _RECORD, "`true`: the address stays when its pod goes"),
+        (f"{_OVN}subnet", _RECORD, "The subnet. It also marks a reservation as allocated"),
+        (f"{_OVN}ip_reserved", _RECORD, "`true`: the address is kept when its pod is deleted"),
         (f"{_OVN}node-name", _OUT, "The pod's node"),
     ),
     *_of(
         "Vip",
         (f"{_OVN}subnet", _RECORD, "The subnet of the allocated address"),
         (f"{_OVN}ip_reserved", _RECORD, "The pod that took the address"),
-        (f"{_OVN}switch_lb_health_check", _RECORD, "The controller made the Vip for health checks"),
+        (f"{_OVN}switch_lb_health_check", _RECORD, "The controller created the Vip for health checks"),
     ),
     *_of("Vpc", (f"{_OVN}vpc_external", _IN, "`true`: another program owns the router")),
     *_of("OvnEip", (f"{_OVN}subnet", _IN, "The subnet, as Kube-OVN wrote it")),
@@ -314,19 +315,19 @@ FIELDS: Final = (
     *_of(
         "Pod",
         ("spec.nodeName spec.restartPolicy", _IN, "Where and for how long the pod has its port", _ANYONE),
-        ("spec.hostNetwork", _IN, "The pod gets no port", "whomever Pod Security Admission allows"),
+        ("spec.hostNetwork", _IN, "The pod gets no port", "users whom Pod Security Admission allows"),
         ("spec.containers spec.initContainers", _IN, "Named ports and probes", _ANYONE),
         ("status.phase status.reason status.podIP status.podIPs", _IN, "Whether the pod runs", _RBAC),
     ),
     *_of(
         "Service",
-        ("spec.type spec.ports spec.selector spec.loadBalancerClass", _IN, "What is served", _ANYONE),
+        ("spec.type spec.ports spec.selector spec.loadBalancerClass", _IN, "Type, ports and backends", _ANYONE),
         ("spec.clusterIP spec.clusterIPs spec.healthCheckNodePort", _IN, "Addresses and ports",
          "anyone: the API server allocates them"),
         ("spec.sessionAffinity spec.sessionAffinityConfig spec.trafficDistribution spec.externalTrafficPolicy"
          " spec.internalTrafficPolicy spec.loadBalancerSourceRanges", _IN, "Which client reaches which endpoint",
          _ANYONE),
-        ("spec.externalIPs", _IN, "Further addresses", "a namespace whose `ovnbridge.io/external-ips` covers them"),
+        ("spec.externalIPs", _IN, "Additional addresses", "a namespace whose `ovnbridge.io/external-ips` covers them"),
         ("spec.loadBalancerIP", _IN, "Requests the LoadBalancer address",
          "anyone, for a free address. One in `excludeIps` or in another namespace's IPPool needs"
          " `ovnbridge.io/external-ips`"),
@@ -353,7 +354,7 @@ FIELDS: Final = (
         "StatefulSet",
         ("spec.replicas spec.ordinals spec.template", _IN, "Which pods keep their addresses", _ANYONE),
     ),
-    *_of("Deployment", ("spec.replicas", _RECORD, "Of a Deployment that the controller made", _RESTORED)),
+    *_of("Deployment", ("spec.replicas", _RECORD, "Of a Deployment that the controller created", _RESTORED)),
     *_of("ConfigMap", ("data", _IN, "Settings of VpcDns and of OVN-IC", _OURS)),
     *_of(
         "VpcEgressGateway",
@@ -379,5 +380,5 @@ STATUS_RECORDS: Final = (
     *_of("SwitchLBRule", ("service ports", _RECORD, "They describe what still runs while the rule is invalid")),
     *_of("RouterLBRule", ("service ports", _RECORD, "They describe what still runs while the rule is invalid")),
 )
-"""The status fields that the controller writes and reads back. It never acts on another one that it writes."""
+"""The status fields that the controller writes and reads back. It ignores all other status fields that it writes."""
 # fmt: on

@@ -1,11 +1,11 @@
-"""The OVSDB tables that we write, as data: columns, natural keys, parents, order.
+"""Describes the OVSDB tables that ovnbridge writes: columns, natural keys, parents and write order.
 
-One declared natural key per table is the identity of a row for the whole program: `engine/` matches desired with
-actual rows by it, `ovsdb/` indexes the replica by it, `explain` names rows with it. There are no private ids, which is
-what makes taking over a database that Kube-OVN wrote possible.
+A table's natural key identifies its rows throughout the program. `engine/` uses it to match desired and actual rows,
+`ovsdb/` to index the replica, and `explain` to name rows. Rows carry no private IDs, so ovnbridge can take over a
+database that Kube-OVN wrote.
 
-Column values everywhere above `ovsdb/` are plain Python: str, int, float, bool; None for an empty optional column;
-frozenset for sets; dict for maps; `Ref` where the database holds a UUID.
+Outside `ovsdb/`, column values are plain Python: str, int, float, bool, None for an empty optional column, frozenset
+for a set, dict for a map, and `Ref` for a UUID.
 """
 
 from __future__ import annotations
@@ -32,19 +32,20 @@ Columns: TypeAlias = Mapping[str, Value]
 
 
 class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """What the engine and the committer must know about one table.
+    """The description of one table for the engine and the committer.
 
-    `key`: how the natural key is made. Each entry is a column name, `"@parent"` (the natural key of the parent row) or
-    `"map:subkey"` (one entry of a map column). One entry gives a str key, several a tuple; none: the table has one row.
-    `parents`: (parent table, column that holds the references to this table's rows). Rows of such tables live only
-    while a parent refers to them; those of root tables only cannot go before.
-    `columns`: all columns that we read or write.
-    `own_entries`: by map column, the only keys in it that are ours; the others stand.
-    `parent_hint`: `"map:subkey"` that names the parent when following the parent's set would be too dear.
-    `write_only`: set columns whose content is not replicated (their changes are implied by other rows).
-    `inserted`: whether its rows are ours to insert; otherwise what is wanted of a row waits until somebody makes it.
-    `replaced`: whether a row that differs is replaced by a new one instead of being edited.
-    `rank`: order in which rows are inserted (low first); deletes go the other way round.
+    - `key`: the parts of the natural key. Each is a column name, `"@parent"` (the parent's natural key) or
+      `"map:subkey"` (one entry of a map column). One part gives a str and several give a tuple. A single-row table has
+      none.
+    - `columns`: all columns that are read or written.
+    - `parents`: (parent table, column that refers to this table's rows). OVSDB deletes a non-root row when no parent
+      refers to it. A root row cannot be deleted while a parent does.
+    - `parent_hint`: a `"map:subkey"` that names the parent, where replicating the parent's set would cost too much.
+    - `own_entries`: by map column, the only keys that ovnbridge manages. Other keys are preserved.
+    - `write_only`: set columns that are not replicated, because other rows imply their content.
+    - `inserted`: whether ovnbridge inserts the rows. If not, changes wait until another process creates the row.
+    - `replaced`: whether a row that differs is deleted and inserted again instead of updated.
+    - `rank`: the order of inserts, lowest first. Deletes use the reverse order.
     """
 
     name: str
@@ -60,7 +61,7 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 VENDOR: Final = "kube-ovn"
-"""`external_ids:vendor` of every row of ours."""
+"""The vendor mark: the value of `external_ids:vendor` in the rows that ovnbridge owns."""
 
 _NB: Final = (
     TableFacts(
@@ -105,7 +106,7 @@ _NB: Final = (
         columns=("cidr", "options", "external_ids"),
         rank=10,
     ),
-    # A meter cannot be without its band: they are beside each other in the queue, and the band goes with the meter.
+    # A Meter requires its band. With equal ranks they are adjacent in the queue and are written together.
     TableFacts(
         name="Meter_Band",
         key=("external_ids:meter",),
@@ -201,7 +202,7 @@ _NB: Final = (
         parent_hint="external_ids:ls",
         rank=40,
     ),
-    # Rules of traffic are there before the ports that they are about.
+    # Port groups and ACLs are inserted before the ports that they apply to.
     TableFacts(
         name="Port_Group",
         key=("name",),
@@ -244,7 +245,7 @@ _NB: Final = (
         parents=(("Logical_Router", "static_routes"),),
         rank=50,
     ),
-    TableFacts(  # only read: EIPs have routes that are not ours while it is there
+    TableFacts(  # Read only. A NAT row protects its source route from deletion.
         name="NAT",
         key=("@parent", "type", "external_ip", "logical_ip"),
         columns=("type", "external_ip", "logical_ip"),
@@ -300,7 +301,7 @@ _OVS: Final = (
         },
         rank=10,
     ),
-    # A port cannot be without its interface, nor an interface without a port: they are always written together.
+    # A Port and its Interface require each other, so they are always written together.
     TableFacts(
         name="Interface",
         key=("name",),
@@ -340,7 +341,7 @@ _OVS: Final = (
         own_entries={"external_ids": ("vendor",)},
         rank=30,
     ),
-    # Kube-OVN makes these two for the limits of a pod, and names the pod.
+    # Kube-OVN creates QoS and Queue rows for a pod's rate limits, with the pod's name in external_ids.
     TableFacts(
         name="QoS",
         key=("external_ids:pod", "type"),
@@ -349,7 +350,7 @@ _OVS: Final = (
         rank=25,
     ),
     TableFacts(name="Queue", key=("external_ids:pod", "external_ids:iface-id"), columns=("external_ids",), rank=24),
-    # Open vSwitch 3.1 leaves the flows of running connections as they are when a mirror is edited.
+    # Open vSwitch 3.1 does not update the flows of existing connections when a Mirror is modified.
     TableFacts(
         name="Mirror",
         key=("name",),
@@ -364,16 +365,16 @@ NORTHBOUND: Final[Mapping[str, TableFacts]] = {t.name: t for t in _NB}
 """OVN_Northbound tables."""
 
 TRAFFIC_RULES: Final = frozenset({"Address_Set", "Port_Group", "ACL"})
-"""Tables whose rows decide together who may talk to whom: a change of them is in force at one moment or not at all."""
+"""The tables that together define the ACL rules. Related changes to them are committed atomically."""
 
 REFERENCES: Final[Mapping[tuple[str, str], str]] = {
     ("Port_Group", "ports"): "Logical_Switch_Port",
     ("Logical_Router_Port", "gateway_chassis"): "Gateway_Chassis",
 }
-"""(table, column) → table that its references point to, for columns that members fill."""
+"""The table that each member column refers to, by (table, column)."""
 
 SOUTHBOUND: Final[Mapping[str, TableFacts]] = {t.name: t for t in _SB}
-"""OVN_Southbound tables: nodes' chassis. None has the name of a table of OVN_Northbound."""
+"""OVN_Southbound tables. None has the same name as an OVN_Northbound table."""
 
 OPEN_VSWITCH: Final[Mapping[str, TableFacts]] = {t.name: t for t in _OVS}
 """Open_vSwitch tables of one node."""

@@ -19,7 +19,7 @@ CONDITION: Final = "Supported"
 
 
 class Context(Protocol):
-    """What an entry can ask about the rest of the cluster."""
+    """The cluster state that an entry's `applies` function can query."""
 
     def is_default_vpc(self, name: str) -> bool:
         """Return whether this is the name of the default VPC."""
@@ -34,7 +34,7 @@ class Context(Protocol):
         """Return whether the Vpc has ECMP static routes and OVN cannot hash them by source address."""
 
     def hides_destinations(self, vpc: Any) -> bool:
-        """Return whether a static route by source takes packets that another route of the Vpc should take."""
+        """Return whether a source route of the Vpc captures packets that a destination route should get."""
 
     def ignores_local_policy(self) -> bool:
         """Return whether the controller runs with `--service-topology=off`."""

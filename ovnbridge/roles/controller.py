@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 
 from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import tunnel_keys
-from ovnbridge.compile.workloads.networks import pod_note
+from ovnbridge.compile.workloads.networks import pod_annotation
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, config_maps
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.metrics import publish
@@ -222,7 +222,7 @@ class Controller:
         """Whether it is a pod that waits for its network. It may have come while no controller was there, so that its
         events are told anew; those of all other objects have been."""
         pod = self.state.world.get(kind, key) if kind == "Pod" else None
-        return isinstance(pod, Pod) and pod_note(pod, "allocated") != "true"
+        return isinstance(pod, Pod) and pod_annotation(pod, "allocated") != "true"
 
     async def _self_check(self) -> Checked:
         """Compare everything; ends when what differed is written, or cannot be within some seconds."""

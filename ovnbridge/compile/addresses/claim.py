@@ -1,23 +1,23 @@
-"""An object that holds an address: its claim, its lease, and the event that says why it has none.
+"""Claims addresses of a subnet for an object, and emits an event if the allocation fails.
 
-Whatever needs an address of a subnet asks here: pods, Vips, nodes, routers and queriers of subnets. For another kind,
-such as a Service of type LoadBalancer, a unit does this:
+Pods, Vips, nodes, and the routers and multicast queriers of subnets all use `claimed`. A unit for another kind, such as
+a LoadBalancer Service, calls it like this:
 
-    owner = f"lb.{name}.{namespace}"  # the IP object's name; also what `kubectl get ip` shows
-    wish = AddressRequest(subnets=("public",), pool=pool, addresses=(wanted,) if wanted else (), pod=owner,
-                          namespace=namespace)
-    held = claimed(reader, ("Service", key), owner, wish)
+    owner = f"lb.{name}.{namespace}"  # the name of the IP object
+    request = AddressRequest(subnets=("public",), pool=pool, addresses=(static,) if static else (), pod=owner,
+                             namespace=namespace)
+    held = claimed(reader, ("Service", key), owner, request)
     yield from held.items
     if held.lease is not None:
         yield …  # held.lease.v4, held.lease.v6
 
-The address is the object's for as long as its unit yields the claim. `pod=owner` says that the address is no pod's.
-With `pool` it comes from that IPPool, and with `addresses` it is one of these (`v4`, `v6` or `v4,v6`). When `wish`
-changes, the lease is exchanged, and is None meanwhile; with `mode=Mode.AMEND` what still fits of it stays.
+The object keeps the address for as long as its unit yields the claim. `pod=owner` marks the address as not a pod's.
+`pool` selects an IPPool, and `addresses` lists static candidates (`v4`, `v6` or `v4,v6`). If the request changes, the
+lease is replaced and is None in the meantime. `mode=Mode.AMEND` keeps the addresses that still fit.
 
-An object that says its address itself, as a Vip does in its status, has no IP object: its owner has a slash
-(`lease.vip_owner`), the mode is GRANT until its status says the address and KEEP from then on, and `recorded` is what
-it says. Its feature lists the kind in `leases`, from which the allocator learns of such addresses.
+An object that records its own address, as a Vip does in its status, has no IP object. Its owner name contains a slash
+(`lease.vip_owner`). It uses mode GRANT until its status has the address, and then KEEP with that address as `recorded`.
+Its feature lists the kind in `Feature.leases`, so that the allocator knows these addresses.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ from ovnbridge.ipam.values import NO_SUBNET
 from ovnbridge.model.crd.subnet import Subnet
 
 REFUSED = "AcquireAddressFailed"
-"""Reason of the event on an object that gets no address."""
+"""Reason of the event for a failed allocation."""
 
 
 class Claimed(msgspec.Struct, frozen=True):
-    """What a unit gets: its addresses, None while there are none, and the items that it yields for them.
+    """The result of `claimed`: the allocated addresses or None, and the items that the unit must yield.
 
-    `refusal`: why there are none, as the event in `items` says it; "" while the answer is on its way.
+    `refusal` is the reason why the allocation failed. It is "" while the allocation is pending.
     """
 
     lease: Lease | None
@@ -58,52 +58,52 @@ def claimed(
     recorded: Lease | None = None,
     part: str = "",
 ) -> Claimed:
-    """Claim addresses for the object `about` (kind, key), which is told when it gets none.
+    """Claim addresses for the object `about` (kind, key). A failed allocation causes an event on that object.
 
-    `recorded` is the lease that its owner is known to have. `part` says which of the object's addresses this is, where
-    it may have several.
+    `recorded` is the lease that the owner already has. `part` prefixes error messages, for objects with several
+    addresses.
     """
     claim = Claim(owner, wish)
     if wish.mode is Mode.KEEP and recorded is not None:
         return Claimed(recorded, (claim,))
-    refusal = others_lease(reader, owner, wish.namespace, wish.pod) if is_ip_object(owner) else ""
-    if refusal:  # without a claim: it would be answered for the other one
-        return Claimed(None, (_event(about, refusal),), refusal)
+    error = others_lease(reader, owner, wish.namespace, wish.pod) if is_ip_object(owner) else ""
+    if error:  # Yield no claim: it would apply to the other object's lease.
+        return Claimed(None, (_event(about, error),), error)
     if wish.mode is Mode.GRANT or not is_ip_object(owner):
         lease = recorded or reader.get(GRANT, owner)
     else:
-        lease = _answering(reader, owner, wish)
+        lease = _matching_lease(reader, owner, wish)
     if lease is not None:
         return Claimed(lease, (claim,))
     if wish.pool and reader.query(closing_pool, wish.pool):
-        refusal = f"ippool {wish.pool} is being deleted: name another pool"
-        return Claimed(None, (_event(about, refusal),), refusal)
+        error = f"ippool {wish.pool} is being deleted: use another pool"
+        return Claimed(None, (_event(about, error),), error)
     answer = reader.get(Refusal, owner)
     if answer is None:
         return Claimed(None, (claim,))
-    refusal = ": ".join(filter(None, (part, answer.reason, answer.message)))
-    if answer.reason == NO_SUBNET and wish.subnets and all(_to_be_made(reader, name) for name in wish.subnets):
-        return Claimed(None, (claim,), refusal)
-    return Claimed(None, (claim, _event(about, refusal)), refusal)
+    error = ": ".join(filter(None, (part, answer.reason, answer.message)))
+    if answer.reason == NO_SUBNET and wish.subnets and all(_not_created_yet(reader, name) for name in wish.subnets):
+        return Claimed(None, (claim,), error)
+    return Claimed(None, (claim, _event(about, error)), error)
 
 
-def _to_be_made(reader: Reader, subnet: str) -> bool:
-    """Whether a subnet is not there yet that the controller makes by itself: at the first start nobody is warned."""
+def _not_created_yet(reader: Reader, subnet: str) -> bool:
+    """Return whether the controller has yet to create this default subnet. This is expected at the first start."""
     return subnet in (options(reader).default_ls, options(reader).node_switch) and reader.get(Subnet, subnet) is None
 
 
-def _event(about: tuple[str, str], refusal: str) -> Event:
-    return Event(*about, "Warning", REFUSED, refusal)
+def _event(about: tuple[str, str], error: str) -> Event:
+    return Event(*about, "Warning", REFUSED, error)
 
 
-def _answering(reader: Reader, owner: str, wish: AddressRequest) -> Lease | None:
-    """The lease of an IP object, None while there is none that is what is wished for now."""
+def _matching_lease(reader: Reader, owner: str, request: AddressRequest) -> Lease | None:
+    """Return the lease in the owner's IP object, or None if there is none or it does not satisfy the request."""
     ip = lease_of(reader, owner)
     if ip is None:
         return None
     lease = lease_value(ip)
-    if wish.mode is Mode.KEEP:
+    if request.mode is Mode.KEEP:
         return lease
     view = reader.query(subnet_view, lease.subnet)
-    pool = reader.query(pool_facts, wish.pool) if wish.pool else None
-    return lease if answers(lease, wish, view.cidr_block if view is not None else None, pool) else None
+    pool = reader.query(pool_facts, request.pool) if request.pool else None
+    return lease if answers(lease, request, view.cidr_block if view is not None else None, pool) else None

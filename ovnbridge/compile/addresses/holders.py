@@ -1,4 +1,4 @@
-"""Finds the object that holds an address, for every check that an address is taken."""
+"""Finds the object that holds an address, for the webhook's conflict checks."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ INDEXES = (Index("admission-lease", "IP", _by_lease), Index("admission-vip", "Vi
 
 
 def holder(reader: Reader, subnet: str, text: str, *, own: Iterable[str] = ()) -> str:
-    """`ip NAME` or `vip NAME` that holds an address of a subnet, "" when nobody but `own` (the same form) does."""
+    """Return `ip NAME` or `vip NAME` for the holder of an address, or "". Holders listed in `own` are ignored."""
     entry = f"{subnet} {address.canonical(text)}"
     for kind, index in (("ip", "admission-lease"), ("vip", "admission-vip")):
         for name in reader.by(index, entry):
@@ -45,7 +45,7 @@ def holder(reader: Reader, subnet: str, text: str, *, own: Iterable[str] = ()) -
 
 
 def place_problem(cidr_block: str, gateway: str, text: str) -> str:
-    """Why an address cannot be one of this subnet, or "" (out of range, the gateway)."""
+    """Return an error if an address is outside the subnet, or is its gateway, network or broadcast address, else ""."""
     if not address.contains(cidr_block, text):
         return f"{text} is not in cidrBlock {cidr_block}"
     if address.canonical(text) in map(address.canonical, filter(None, address.split(gateway))):
@@ -61,7 +61,7 @@ def place_problem(cidr_block: str, gateway: str, text: str) -> str:
 def check_address(
     reader: Reader, subnet: str, view: SubnetView | None, field: str, text: str, own: set[str]
 ) -> Iterator[Denial]:
-    """What is wrong with one wished address."""
+    """Yield the reasons to reject a requested static address."""
     if not text:
         return
     if address.host_family(text) is None:

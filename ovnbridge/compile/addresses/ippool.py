@@ -1,4 +1,4 @@
-"""IPPool → a named part of a subnet's addresses, its address set and its status."""
+"""Compiles an IPPool into a named address range of a subnet, an optional address set, and a status."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ _SET_NAME: Final = re.compile(r"[a-zA-Z_.][a-zA-Z_.0-9]*")
 
 
 _Span = tuple[int, int, int]
-"""Version, first, last."""
+"""IP version, first address and last address."""
 
 
 def _own_ranges(entries: Iterable[tuple[str, _Span]], cidr_block: str) -> tuple[_Span, ...]:
-    """The pool's entries, merged and ascending. Raises ValueError."""
+    """Return the pool's ranges, merged and sorted. Raise ValueError if one is outside the subnet."""
     sets: dict[int, RangeSet] = {4: RangeSet(), 6: RangeSet()}
     spans: dict[int, tuple[int, int]] = {
         net.version: (int(net.network_address), int(net.broadcast_address)) for net in address.networks(cidr_block)
@@ -65,12 +65,12 @@ def _entry(item: str) -> _Span:
 
 
 def _parsed(reader: Reader, name: str) -> PoolFacts | Fault | None:
-    """The pool by itself, or what is wrong with it (memoised question)."""
+    """Return the parsed pool or its validation error, without regard to other pools. Memoised query."""
     pool = reader.get(IPPool, name)
     if pool is None:
         return None
     view = reader.query(subnet_view, pool.spec.subnet)
-    try:  # what is wrong whatever the subnet is comes first
+    try:  # Report syntax errors before errors that depend on the subnet.
         entries = [(item, _entry(item.strip())) for item in pool.spec.ips]
         if view is None:
             named = pool.spec.subnet
@@ -84,12 +84,11 @@ def _parsed(reader: Reader, name: str) -> PoolFacts | Fault | None:
 
 
 def _checked(reader: Reader, name: str) -> PoolFacts | Fault | None:
-    """The pool as it takes effect, or what is wrong with it: of pools that intersect, the oldest is right (memoised
-    question)."""
+    """Return the effective pool or its validation error. If pools overlap, the oldest one wins. Memoised query."""
     mine = reader.query(_parsed, name)
     if not isinstance(mine, PoolFacts):
         return mine
-    for other in reader.query(_elder_pools, mine.subnet):
+    for other in reader.query(_pools_by_age, mine.subnet):
         if other == name:
             return mine
         theirs = reader.query(_checked, other)
@@ -98,8 +97,8 @@ def _checked(reader: Reader, name: str) -> PoolFacts | Fault | None:
     return mine
 
 
-def _elder_pools(reader: Reader, subnet: str) -> tuple[str, ...]:
-    """A subnet's pools, the oldest first (memoised question)."""
+def _pools_by_age(reader: Reader, subnet: str) -> tuple[str, ...]:
+    """Return the names of a subnet's pools, oldest first. Memoised query."""
     pools = ((name, reader.get(IPPool, name)) for name in reader.by(IPPOOLS_BY_SUBNET, subnet))
     found = [(pool.metadata.creation_timestamp, name) for name, pool in pools if pool is not None]
     return tuple(name for _, name in sorted(found))
@@ -111,37 +110,37 @@ def _intersect(one: PoolFacts, other: PoolFacts) -> bool:
 
 
 def pool_facts(reader: Reader, name: str) -> PoolFacts | None:
-    """A valid pool, None when absent or invalid (memoised question)."""
+    """Return a pool's ranges, or None if it is missing or invalid. Memoised query."""
     checked = reader.query(_checked, name)
     return checked if isinstance(checked, PoolFacts) else None
 
 
 def namespace_pools(reader: Reader, namespace: str) -> tuple[str, ...]:
-    """Names of the pools that a namespace is bound to (memoised question)."""
+    """Return the names of the pools that list a namespace. Memoised query."""
     pools = ((name, reader.get(IPPool, name)) for name in reader.by("ippool-namespaces", namespace))
     return tuple(sorted(name for name, pool in pools if pool is not None and not pool.metadata.deleting))
 
 
 def pool_scope(name: str) -> str:
-    """Scope of an IPPool's address set."""
+    """Return the hold scope of an IPPool's address set."""
     return f"ippool/{name}"
 
 
 def closing_pool(reader: Reader, name: str) -> bool:
-    """Whether a pool is being deleted, and gives no new address (memoised question)."""
+    """Return whether a pool is being deleted, and so allocates no new address. Memoised query."""
     pool = reader.get(IPPool, name)
     return pool is not None and pool.metadata.deleting
 
 
 def _leaving(reader: Reader, name: str) -> bool:
-    """Whether a pool is being deleted and none of its addresses is in use (memoised question)."""
+    """Return whether a pool is being deleted and none of its addresses is in use. Memoised query."""
     return reader.query(closing_pool, name) and not reader.query(_users, name)
 
 
 def _users(reader: Reader, name: str) -> tuple[str, ...]:
-    """The IP objects and Vips with an address of a valid pool (memoised question)."""
-    facts = reader.query(pool_facts, name)
-    return tuple(_holders(reader, facts.subnet, facts.ranges)) if facts is not None else ()
+    """Return the IP objects and Vips that have an address in a valid pool. Memoised query."""
+    config = reader.query(pool_facts, name)
+    return tuple(_holders(reader, config.subnet, config.ranges)) if config is not None else ()
 
 
 def _holders(reader: Reader, subnet: str, spans: Sequence[_Span]) -> Iterator[str]:
@@ -179,9 +178,9 @@ def _ippool(reader: Reader, name: str) -> Iterator[Item]:
     yield address_set(set_name(name), {"ippool": name}, _cidrs(checked))
 
 
-def _cidrs(facts: PoolFacts) -> Iterator[str]:
-    """The fewest CIDRs that make up the pool; single addresses without a mask."""
-    for version, low, high in facts.ranges:
+def _cidrs(config: PoolFacts) -> Iterator[str]:
+    """Yield the fewest CIDRs that cover the pool. A single address has no prefix length."""
+    for version, low, high in config.ranges:
         make = ipaddress.IPv4Address if version == 4 else ipaddress.IPv6Address
         for net in ipaddress.summarize_address_range(make(low), make(high)):
             yield str(net.network_address) if net.num_addresses == 1 else str(net)
@@ -222,7 +221,7 @@ def _status(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """The deletion of a pool waits for its addresses. A pool does not change its subnet."""
+    """Warn that a pool's deletion waits for its addresses, and reject a change of its subnet."""
     subject = request.old if request.operation == DELETE else request.value
     if not isinstance(subject, IPPool):
         return
@@ -231,12 +230,12 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         try:
             spans = [_entry(text.strip()) for text in subject.spec.ips]
         except ValueError:
-            return  # an invalid pool is deleted at once
+            return  # An invalid pool is deleted immediately.
         if used := list(_holders(reader, subnet, spans)):
             yield Caution("", deletion.in_use(f"ippool {request.key}", "ip", used))
         return
     if isinstance(request.old, IPPool) and request.old.spec.subnet != subnet:
-        yield Denial("spec.subnet", f"cannot change: it is {request.old.spec.subnet}")
+        yield Denial("spec.subnet", f"cannot be changed from {request.old.spec.subnet}")
 
 
 def _by_subnet(pool: IPPool) -> tuple[str, ...]:

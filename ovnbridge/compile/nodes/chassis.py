@@ -1,7 +1,7 @@
-"""Maps nodes to OVN chassis by the agent's annotation. Marks these chassis in SB and deletes stale ones.
+"""Maps nodes to OVN chassis by the agent's annotation, marks these chassis in SB, and deletes stale ones.
 
-A chassis row is made by the ovn-controller that it stands for. One that is left over must go: its tunnel address is
-taken as long as it is there, so that a machine that was installed anew could not register.
+Each ovn-controller creates its own Chassis row. A stale row keeps its tunnel address, which would prevent a reinstalled
+host from registering.
 """
 
 from __future__ import annotations
@@ -24,56 +24,57 @@ from ovnbridge.model.ovn import VENDOR
 from ovnbridge.model.resource import NODE
 
 CHASSIS: Final = "Chassis"
-"""World table: `Registered` chassis, by name. Also the SB table."""
+"""The SB table, and the World table of `Registered` values by chassis name."""
 
 EXTERNAL_GATEWAY: Final = "ovn.kubernetes.io/external-gw"
-"""Label of nodes that routers may leave the cluster through."""
+"""Label of the nodes that can be gateway chassis for external subnets."""
 
 
 def chassis_of(reader: Reader, node: str) -> str:
-    """Name of a node's chassis, "" while it is not known (memoised question)."""
+    """Return the name of a node's chassis, or "" if its agent has not reported one. Memoised query."""
     found = reader.get(Node, node)
     return found.metadata.annotation(annotation("chassis")) if found is not None else ""
 
 
 def external_chassis(reader: Reader) -> tuple[str, ...]:
-    """Chassis of the nodes labelled as external gateways, by node name (memoised question)."""
+    """Return the chassis of the external gateway nodes, sorted by node name. Memoised query."""
     names = (name for name in reader.query(node_names) if reader.query(_external, name))
     return tuple(dict.fromkeys(chassis for name in names if (chassis := reader.query(chassis_of, name))))
 
 
 def _external(reader: Reader, name: str) -> bool:
-    """Whether a node is an external gateway (memoised question)."""
+    """Return whether a node has the external gateway label. Memoised query."""
     node = reader.get(Node, name)
     return node is not None and node.metadata.label(EXTERNAL_GATEWAY) == "true"
 
 
 def spread(vpc: str, chassis: tuple[str, ...]) -> list[str]:
-    """Chassis in the order of a VPC, so that VPCs' active gateways are on different nodes."""
+    """Return the chassis in a stable order that differs per VPC, to spread the active gateways over the nodes."""
     return sorted(chassis, key=lambda one: hashlib.sha256(f"{vpc}{one}".encode()).hexdigest())
 
 
 class Registered(msgspec.Struct, frozen=True):
-    """A row of SB's Chassis: the node that it says it is, and whether it carries our mark."""
+    """A Chassis row of SB: the node that it belongs to, and whether it has the vendor mark."""
 
     node: str
     ours: bool
     remote: bool
-    """Of another cluster, by interconnection."""
+    """Whether the chassis belongs to another cluster (OVN-IC)."""
 
 
 def registered(row: Mapping[str, Any]) -> Registered:
-    """What a row's columns say."""
+    """Return the `Registered` value of a Chassis row."""
     ids = row.get("external_ids") or {}
     remote = "true" in ((row.get("other_config") or {}).get("is-remote"), ids.get("is-remote"))
     return Registered(ids.get("node") or row.get("hostname") or "", ids.get("vendor") == VENDOR, remote)
 
 
 def left_over(get: Callable[[str, str], Any], name: str, found: Registered) -> bool:
-    """Whether a chassis is left over. `get` gives values of the World.
+    """Return whether a chassis is stale. `get` reads World values.
 
-    One with our mark is when its node is gone or has named another one; one without is when it has the name of a node
-    whose chassis cannot register. Others without it may be nodes' whose agents have not said so yet, or none of ours.
+    A chassis with the vendor mark is stale if its node is gone or reports another chassis. An unmarked one is stale
+    only if its node reports another chassis that has not been able to register. Other unmarked chassis may belong to
+    hosts outside the cluster, or to nodes whose agents have not reported yet.
     """
     if found.remote:
         return False
@@ -92,7 +93,7 @@ def _chassis(reader: Reader, name: str) -> Iterator[Item]:
         yield Row(CHASSIS, named, {})
         for key, value in (("vendor", VENDOR), ("node", name)):
             yield Member(CHASSIS, named, "external_ids", key, entry=value)
-    # Those that are not left over are wanted as they are: when that ends, they are looked at.
+    # Yield the chassis that are not stale. When one becomes stale, its row is no longer desired and is compared again.
     for other in reader.by("chassis-node", name):
         found: Registered | None = reader.get(CHASSIS, other)
         if other != named and found is not None and not left_over(reader.get, other, found):
@@ -111,6 +112,6 @@ FEATURE = Feature(
     kinds=(Kind(NODE, Node),),
     units=(Unit("chassis", "Node", _chassis),),
     indexes=INDEXES,
-    # What is left over of nodes depends on what else has registered.
+    # Whether a chassis is stale depends on which others have registered.
     facts=(Fact(CHASSIS, CHASSIS, lambda uuid, key, row: (str(key), registered(row))),),
 )

@@ -1,4 +1,4 @@
-"""Node → join port, join address claim and annotations, node port group, routing policies."""
+"""Compiles a Node into its join address, join port, annotations, port group and router policies."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _INTERNAL_IPS: Final = "node-internal-ips"
 
 
 class NodeView(msgspec.Struct, frozen=True):
-    """A node as other units see it; `internal` and `join` are `v4,v6`."""
+    """The properties of a node that other units read. `internal` and `join` have the form `v4,v6`."""
 
     name: str
     internal: str
@@ -40,12 +40,12 @@ class NodeView(msgspec.Struct, frozen=True):
 
 
 def node_names(reader: Reader) -> tuple[str, ...]:
-    """All node names, sorted (memoised question)."""
+    """Return all node names, sorted. Memoised query."""
     return tuple(reader.keys("Node"))
 
 
 def node_view(reader: Reader, name: str) -> NodeView | None:
-    """A node, None when absent (memoised question)."""
+    """Return a node's view, or None if the node does not exist. Memoised query."""
     node = reader.get(Node, name)
     if node is None:
         return None
@@ -60,13 +60,13 @@ def _addresses(node: Node, *types: str) -> tuple[str, ...]:
 
 
 def _secondary(node: Node) -> list[str]:
-    """The InternalIPs that are not the first of their family."""
+    """Return the InternalIPs that are not the first of their family."""
     first = [address.shortest(one) for one in _internal(node).split(",")]
     return [one for one in _addresses(node, "InternalIP") if one not in first]
 
 
 def _routed(reader: Reader, node: Node) -> list[str]:
-    """The secondary InternalIPs that identify this node. Some, such as that of docker0, are the same on many nodes."""
+    """Return the secondary InternalIPs that are unique to this node. Some, such as docker0's, are on many nodes."""
     return [one for one in _secondary(node) if len(reader.by(_INTERNAL_IPS, one)) == 1]
 
 
@@ -80,7 +80,7 @@ def _internal(node: Node) -> str:
 
 
 def node_addresses(reader: Reader) -> frozenset[str]:
-    """All nodes' addresses: never given to pods of the default VPC by chance (memoised question)."""
+    """Return the addresses of all nodes. Dynamic allocation in the default VPC skips them. Memoised query."""
     found: set[str] = set()
     for name in reader.query(node_names):
         view = reader.query(node_view, name)
@@ -101,8 +101,8 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
     given = address.split(node.metadata.annotation(annotation("ip_address"))) if allocated else ()
     held = [text for text in given if text and join is not None and address.contains(join.cidr_block, text)]
     mac = node.metadata.annotation(annotation("mac_address")) if allocated else ""
-    # The annotations follow the IP object. It must not follow them as well, or each is written as the other was, for
-    # ever: what they say is a preference, for when the object is lost or names an address that is somebody else's.
+    # The IP object is authoritative. The annotations are only a preference, used if the IP object is lost or its
+    # address belongs to another owner. If each were copied from the other, the two could swap values forever.
     request = AddressRequest(
         subnets=(opts.node_switch,),
         addresses=(",".join(held), "") if held else (),
@@ -112,13 +112,13 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
         node=name,
     )
     joined = claimed(reader, ("Node", name), port, request)
-    # While a cluster starts there is no subnet yet, which is nothing to act on.
+    # Emit no warning while the join subnet does not exist, which is normal when a cluster starts.
     yield from (item for item in joined.items if join is not None or not isinstance(item, Event))
     if joined.lease is None:
         return
     join_ip = address.join(joined.lease.v4, joined.lease.v6)
     yield switch_port(port, opts.node_switch, {"addresses": address_columns(joined.lease)})
-    if join is not None and reader.get(GRANT, port) is None:  # with one, the IP object is about to say another address
+    if join is not None and reader.get(GRANT, port) is None:  # A grant is about to change the IP object's address.
         yield Annotations(
             "Node",
             name,
@@ -136,8 +136,10 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> Iterator[Item]:
-    """Traffic to a node's own address, and its pods' to a DNS server that runs on every node, leaves through that node.
-    As in Kube-OVN there is neither for a family of which the node has no address."""
+    """Yield policies that reroute to the node: traffic to its addresses, and its pods' traffic to node-local DNS.
+
+    As in Kube-OVN, a family gets no policy if the node has no address of that family.
+    """
     hops: dict[int, str] = dict(zip((4, 6), address.split(join)))
     group = node_group(name)
     wanted: dict[str, tuple[int, dict[str, str]]] = {}
@@ -157,13 +159,13 @@ def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> I
 
 
 def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:
-    told = node.metadata.annotation(NON_TUNNEL_IPS).split(",")
-    first = [("", own) for own in _internal(node).split(",") if own and own in told]
+    current = node.metadata.annotation(NON_TUNNEL_IPS).split(",")
+    first = [("", own) for own in _internal(node).split(",") if own and own in current]
     return [*first, *(("secondary", own) for own in _secondary(node))]
 
 
 def _published(reader: Reader, _: str) -> Iterator[Item]:
-    """Agents do not watch other Nodes. What their tunnels do not tell of them, they read on the join Subnet."""
+    """Publish on the join Subnet the node addresses that are not tunnel endpoints. Agents do not watch other Nodes."""
     name = options(reader).node_switch
     secondary = (one for one in reader.by(NON_TUNNEL_IPS, "secondary") if len(reader.by(_INTERNAL_IPS, one)) == 1)
     join, text = reader.get(Subnet, name), ",".join((*reader.by(NON_TUNNEL_IPS, ""), *secondary))

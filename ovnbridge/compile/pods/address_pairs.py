@@ -1,7 +1,7 @@
-"""Allowed address pairs of a port (annotations `port_vips` and `aaps`), and their egress policies.
+"""Compiles a port's allowed address pairs (annotations `port_vips` and `aaps`) and their egress policies.
 
-OVN derives the address sets of port groups from the ports' own addresses. The policies of distributed gateways match on
-these sets (`gateway`), so answers from a further address would not leave the cluster: each has a policy by itself here.
+The policies of distributed gateways match the address sets of port groups, which contain only the ports' own addresses.
+Each additional address therefore needs its own policy for egress.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, has_gateways, subnet_view
-from ovnbridge.compile.workloads.networks import wishes
+from ovnbridge.compile.workloads.networks import requested_annotations
 from ovnbridge.compile.workloads.sticky import alive, holder
-from ovnbridge.compile.workloads.tenancy import further_problem, restricted
+from ovnbridge.compile.workloads.tenancy import extra_address_problem, restricted
 from ovnbridge.compile.workloads.vip import allowed_pairs
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature
@@ -33,17 +33,17 @@ from ovnbridge.model.names import OVN_PROVIDER, annotated_providers, annotation,
 _PAIRS: Final = annotation("aaps")
 
 
-def further_addresses(
+def extra_addresses(
     reader: Reader, pod: Pod, wished: Mapping[str, str], view: SubnetView
 ) -> tuple[tuple[str, ...], str]:
-    """What a port may use besides its own, and what is wrong with its wish. `wished` are its annotations' wishes."""
+    """Return a port's additional addresses, and an error message or "". `wished` is from `requested_annotations`."""
     pairs, given = pod.metadata.annotation(_PAIRS), listed(wished.get("port_vips", ""))
     if not (pairs or given):
         return (), ""
     namespace = pod.metadata.namespace
     found = dict.fromkeys(allowed_pairs(reader, pairs, namespace, view.name) if pairs else ())
     texts = tuple(dict.fromkeys(address.canonical(text) for text in given if address.host_family(text)))
-    problem = further_problem(reader, namespace, view, texts) if texts else ""
+    problem = extra_address_problem(reader, namespace, view, texts) if texts else ""
     return (*found, *(text for text in texts if text not in found and not problem)), problem
 
 
@@ -73,25 +73,29 @@ def _policies(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _used(reader: Reader, pod: Pod, view: SubnetView) -> Iterator[str]:
-    """Further addresses of a pod's ports in a subnet."""
+    """Yield the additional addresses of a pod's ports in a subnet."""
     own, _ = holder(reader, pod)
     for provider in _providers(pod):
         lease = lease_of(reader, port_name(own, pod.metadata.namespace, provider))
         if lease is not None and lease.spec.subnet == view.name:
-            yield from further_addresses(reader, pod, wishes(pod.metadata.all_annotations(), provider), view)[0]
+            yield from extra_addresses(
+                reader, pod, requested_annotations(pod.metadata.all_annotations(), provider), view
+            )[0]
 
 
 def _providers(pod: Pod) -> tuple[str, ...]:
-    """Providers of the networks with further addresses, as far as annotations tell; Vips are for each."""
-    notes = pod.metadata.all_annotations()
-    return annotated_providers("logical_switch" if notes.get(_PAIRS) else "port_vips", notes) or (OVN_PROVIDER,)
+    """Return the providers whose ports may have additional addresses. `aaps` applies to all of a pod's networks."""
+    annotations = pod.metadata.all_annotations()
+    return annotated_providers("logical_switch" if annotations.get(_PAIRS) else "port_vips", annotations) or (
+        OVN_PROVIDER,
+    )
 
 
 def _by_subnet(pod: Pod) -> tuple[str, ...]:
-    notes = pod.metadata.all_annotations()
-    if _PAIRS not in notes and not annotated_providers("port_vips", notes):
+    annotations = pod.metadata.all_annotations()
+    if _PAIRS not in annotations and not annotated_providers("port_vips", annotations):
         return ()
-    names = (notes.get(annotation("logical_switch", provider), "") for provider in _providers(pod))
+    names = (annotations.get(annotation("logical_switch", provider), "") for provider in _providers(pod))
     return tuple(dict.fromkeys(filter(None, names)))
 
 
@@ -101,3 +105,7 @@ FEATURE = Feature(
     indexes=(Index("pod-further", "Pod", _by_subnet),),
     owns={"Logical_Router_Policy": marked_with("subnet")},
 )
+
+
+# Former names, kept for other packages.
+further_addresses = extra_addresses

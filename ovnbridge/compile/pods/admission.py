@@ -1,4 +1,4 @@
-"""The webhook's check of a pod: annotations that ask for addresses."""
+"""The webhook's check of the pod annotations that request addresses."""
 
 from __future__ import annotations
 
@@ -21,52 +21,54 @@ _LIVE_MIGRATION: Final = ("kubevirt.io/migrationJobName", "kubevirt.io/migration
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Addresses that are asked for must be in the pod's subnets, and free."""
+    """Reject a new pod whose requested addresses are outside its subnets or in use."""
     new = request.value
     if request.operation != CREATE or not isinstance(new, Pod) or new.spec.host_network:
         return
-    notes = new.metadata.all_annotations()
-    if any(name in notes for name in _LIVE_MIGRATION):
+    annotations = new.metadata.all_annotations()
+    if any(name in annotations for name in _LIVE_MIGRATION):
         return
-    if reader.get(Vip, notes.get(annotation("vip"), "")) is not None:
-        return  # the pod takes over its address, and no other
+    if reader.get(Vip, annotations.get(annotation("vip"), "")) is not None:
+        return  # The pod takes the Vip's address instead.
     views = _candidates(reader, new)
     yield from _family(
-        views, f"{request.annotations}[{annotation('ip_family')}]", notes.get(annotation("ip_family"), "")
+        views, f"{request.annotations}[{annotation('ip_family')}]", annotations.get(annotation("ip_family"), "")
     )
-    wanted = notes.get(annotation("ip_address"), "")
+    wanted = annotations.get(annotation("ip_address"), "")
     if wanted:
         field = f"{request.annotations}[{annotation('ip_address')}]"
         yield from _group(reader, new, views, field, wanted)
-    pool = notes.get(annotation("ip_pool"), "").strip()
+    pool = annotations.get(annotation("ip_pool"), "").strip()
     if pool:
         field = f"{request.annotations}[{annotation('ip_pool')}]"
         yield from _pool(reader, new, views, field, pool, template=request.template)
 
 
 def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial]:
-    """Warn when no subnet has the family that is asked for. A subnet can become dual-stack later."""
+    """Warn if no subnet has the requested address family. A subnet can become dual-stack later."""
     if (
         views
         and family
         and not any(f"ipv{net.version}" == family for v in views for net in address.networks(v.cidr_block))
     ):
         names = ", ".join(view.name for view in views)
-        yield Caution(field, f"no {family} addresses in subnet {names}: the pod waits until there are some")
+        yield Caution(
+            field, f"no {family} addresses in subnet {names}: the pod stays pending until the subnet has some"
+        )
 
 
 def _candidates(reader: Reader, new: Pod) -> list[SubnetView]:
-    """Subnets that the pod may be in, as far as they exist."""
+    """Return the valid subnets that the pod can get an address from."""
     given = new.metadata.annotation(annotation("logical_switch"))
     names = (given,) if given else reader.query(namespace_subnets, new.metadata.namespace)
     return [view for name in names if (view := reader.query(subnet_view, name)) is not None and view.cidr_block]
 
 
 def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: str) -> Iterator[Denial]:
-    """One address, or one of each family: all must be free in one of the subnets."""
+    """Check one address, or one per family. All of them must be available in the same subnet."""
     parts = [part.strip().partition("/")[0] for part in text.split(",")]
     if None in map(address.host_family, parts):
-        return  # told by the pod's unit
+        return  # The pod's unit reports this.
     if text != text.lower():
         yield Denial(field, f"{text} must be in lower case")
     found: list[Denial] = []
@@ -75,7 +77,7 @@ def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: 
         if not here:
             return
         found += here
-    # That a taken address is not in another subnet either helps nobody.
+    # If the address is in use in one subnet, omit that it is outside the others.
     yield from [problem for problem in found if problem.code == CONFLICT] or found
 
 
@@ -91,7 +93,7 @@ def _places(reader: Reader, new: Pod, view: SubnetView, field: str, parts: list[
 
 
 def _own(reader: Reader, new: Pod, subnet: str, part: str) -> set[str]:
-    """Leases of the pod itself, and of pods of the same workload (their names begin with its name)."""
+    """Return the holders that do not conflict: the pod, its Vip, and pods named after the same workload."""
     name, namespace = new.metadata.name, new.metadata.namespace
     own = {f"ip {port_name(name, namespace)}"}
     for lease in reader.by("admission-lease", f"{subnet} {address.canonical(part)}"):
@@ -105,7 +107,7 @@ def _own(reader: Reader, new: Pod, subnet: str, part: str) -> set[str]:
 def _pool(
     reader: Reader, new: Pod, views: list[SubnetView], field: str, text: str, *, template: bool
 ) -> Iterator[Denial]:
-    """A pool's name must exist; of a list, a pod needs one free entry and a workload all of them."""
+    """Check `ip_pool`. A named IPPool must exist. In a list, a pod needs one free entry and a workload needs all."""
     if not is_list(text):
         if reader.get(IPPool, text) is None:
             yield Denial(field, f"ippool {text} does not exist")

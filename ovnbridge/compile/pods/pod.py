@@ -1,7 +1,7 @@
-"""Pod → address claims, switch ports, port group memberships, annotations, events.
+"""Compiles a Pod into address claims, switch ports, port group memberships, annotations and events.
 
-Every network of a pod (`compile/workloads/networks.py`) is served alike; the pod's annotations are written in one
-patch.
+All networks of a pod (`workloads/networks.py`) are handled the same way. The annotations of all networks are written in
+one patch.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import msgspec
 
 from ovnbridge.compile import priorities
 from ovnbridge.compile.addresses.claim import claimed
-from ovnbridge.compile.announcement import BGP, misunderstood
+from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nodes.chassis import chassis_of
@@ -20,8 +20,8 @@ from ovnbridge.compile.options import Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of
 from ovnbridge.compile.pods import admission as pod_check
 from ovnbridge.compile.pods import previous_cidr
-from ovnbridge.compile.pods.address_pairs import further_addresses
-from ovnbridge.compile.pods.request import Asked, annotation_faults, asked, foreign_mac
+from ovnbridge.compile.pods.address_pairs import extra_addresses
+from ovnbridge.compile.pods.request import Asked, address_request, annotation_faults, foreign_mac
 from ovnbridge.compile.pods.reservation import reservation_fault
 from ovnbridge.compile.policies import security_group
 from ovnbridge.compile.rows import router_policy, switch_port
@@ -29,13 +29,13 @@ from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, subnet_view
 from ovnbridge.compile.switches import dhcp, localnet
 from ovnbridge.compile.switches.u2o import ungrouped
 from ovnbridge.compile.workloads import networks as nets
-from ovnbridge.compile.workloads.networks import Net, detached, pod_nets, wishes
+from ovnbridge.compile.workloads.networks import Net, detached, pod_nets, requested_annotations
 from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, holder, serving_pod
 from ovnbridge.compile.workloads.tenancy import (
     choice_faults,
+    denied_annotations,
+    denied_groups,
     node_faults,
-    refused_groups,
-    refused_wishes,
     restricted,
     static_problem,
 )
@@ -68,16 +68,19 @@ from ovnbridge.model.resource import NAMESPACE, NETWORK_ATTACHMENT_DEFINITION, P
 
 _DEFAULT_GROUP = "default-securitygroup"
 _NEW = ("options:requested-chassis",)
-"""Not added to the existing port of a running pod: a takeover would rewrite every pod's port."""
+"""Not added to the existing port of a running pod, so that a takeover from Kube-OVN does not rewrite every port."""
 _FORWARDING = ("addresses", "port_security")
 """The columns that annotation layer2_forward changes."""
 _OF_SUBNET = ("logical_router", "vlan_id", "provider_network")
-"""Annotations that pods of some subnets have."""
+"""Annotations that a pod has only in some subnets."""
 
 
 class _Pod(msgspec.Struct, frozen=True):
-    """A pod with what its networks have in common. `own` is the name that it holds its addresses by; `wishes` are its
-    annotations about its primary network."""
+    """The values that all networks of a pod share.
+
+    `own` is the name under which the pod holds its addresses. `wishes` are the user's annotations for the primary
+    network.
+    """
 
     key: str
     pod: Pod
@@ -88,52 +91,53 @@ class _Pod(msgspec.Struct, frozen=True):
     wishes: Mapping[str, str]
 
     def warning(self, reason: str, message: str) -> Event:
-        """A warning on the pod."""
+        """Return a Warning event for the pod."""
         return Event("Pod", self.key, "Warning", reason, message)
 
     def wrong(self, *faults: Fault) -> Event:
-        """What is wrong with the pod itself."""
+        """Return the Warning event for validation errors of the pod."""
         return warning("Pod", self.key, "ValidatePodNetworkFailed", *faults)
 
 
 class _Place(msgspec.Struct, frozen=True):
-    """A subnet, and what the annotations of all its pods in one network say alike."""
+    """A subnet, and the annotations that all its pods have in common for one provider."""
 
     view: SubnetView
     annotations: Mapping[str, str | None]
 
 
-# Of 50,000 pods each runs once at a start: their items go into one list instead of through generators.
+# This runs for every pod at startup, so it appends to one list instead of chaining generators.
 def _pod(reader: Reader, key: str) -> list[Item]:
     pod = reader.get(Pod, key)
     if pod is None or pod.spec.host_network or not alive(pod):
         return []
     own, pod_type = holder(reader, pod)
-    machine = f"{pod.metadata.namespace}/{own}"
-    serves = pod_type != VIRTUAL_MACHINE or reader.query(serving_pod, machine) == key
-    told = pod.metadata.all_annotations()
-    me = _Pod(key, pod, own, pod_type, options(reader), serves, wishes(told, OVN_PROVIDER))
+    vm = f"{pod.metadata.namespace}/{own}"
+    serves = pod_type != VIRTUAL_MACHINE or reader.query(serving_pod, vm) == key
+    current = pod.metadata.all_annotations()
+    me = _Pod(key, pod, own, pod_type, options(reader), serves, requested_annotations(current, OVN_PROVIDER))
     nets, faults = pod_nets(reader, pod)
     items: list[Item] = [me.wrong(*faults)] if faults else []
-    items += misunderstood("Pod", key, told.get(BGP, ""))
-    notes: dict[str, str | None] = {**detached(told, nets)}
+    items += invalid_bgp_events("Pod", key, current.get(BGP, ""))
+    annotations: dict[str, str | None] = {**detached(current, nets)}
     for net in nets:
-        _net(reader, me, net, items, notes)
-    if notes:
-        items.append(Annotations("Pod", key, told if told == notes else notes))  # one dict where it has no others
+        _net(reader, me, net, items, annotations)
+    if annotations:
+        # Share the dict if equal, to save memory.
+        items.append(Annotations("Pod", key, current if current == annotations else annotations))
     return items
 
 
-def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], notes: dict[str, str | None]) -> None:
-    """Add one network's items to `items`, and what the pod's annotations are to say of it to `notes`."""
-    pod, told = me.pod, me.pod.metadata.all_annotations()
-    wished = me.wishes if net.primary else wishes(told, net.provider)
+def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dict[str, str | None]) -> None:
+    """Add one network's items to `items` and its annotations to `annotations`."""
+    pod, current = me.pod, me.pod.metadata.all_annotations()
+    requested = me.wishes if net.primary else requested_annotations(current, net.provider)
     owner = port_name(me.own, pod.metadata.namespace, net.provider)
     lease = own_lease(reader, owner, pod.metadata.namespace, me.own)
-    runs = told.get(annotation("allocated", net.provider)) == "true"
+    runs = current.get(annotation("allocated", net.provider)) == "true"
     if lease is not None and lease.metadata.deleting and not runs:
-        lease = None  # a predecessor's, on its way out; the next one may say another address
-    what = Asked(pod, net, wished, me.own, me.pod_type, owner, lease, runs)
+        lease = None  # A previous pod's IP object is being deleted. The new one may have another address.
+    what = Asked(pod, net, requested, me.own, me.pod_type, owner, lease, runs)
     faults = annotation_faults(what)
     if len(owner) > LONGEST_NAME:
         faults = [Fault("metadata.name", f"{owner} is too long for the name of an IP object")]
@@ -142,15 +146,15 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], notes: dict[str,
         if lease is None:
             return
     if not (runs and lease is not None) and (
-        faults := choice_faults(reader, pod.metadata.namespace, net, told, wished)
+        faults := choice_faults(reader, pod.metadata.namespace, net, current, requested)
     ):
         items.append(me.wrong(*faults))
         return
-    if wished and (faults := list(node_faults(reader, pod.metadata.namespace, net, wished))):
+    if requested and (faults := list(node_faults(reader, pod.metadata.namespace, net, requested))):
         items.append(me.wrong(*faults))
-    request = asked(reader, what)
+    request = address_request(reader, what)
     if lease is None and (vip := vip_with_port(reader, owner, me.own)):
-        request = f"its port would be {owner}, which is the port of vip {vip}: one of the two needs another name"
+        request = f"the port name {owner} is already used by vip {vip}: rename one of them"
     if isinstance(request, str):
         items.append(me.warning("AcquireAddressFailed", request))
         return
@@ -164,11 +168,11 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], notes: dict[str,
     if lease is None or (held is not None and held.lease is None):
         if problem := _reservation(reader, owner, lease):
             items.append(me.warning("AcquireAddressFailed", problem))
-        return  # to be answered; a predecessor's lease is exchanged
+        return  # Wait for the allocation, or for a previous pod's IP object to be replaced.
     place = reader.query(_place, lease.spec.subnet, net.provider, net.is_ovn)
     if isinstance(place, str):
         items.append(Hold(lease.spec.subnet))
-        if net.is_ovn and pod.spec.node_name:  # what it is a member of, it stays
+        if net.is_ovn and pod.spec.node_name:  # Keep the port's existing group memberships.
             port = Ref("Logical_Switch_Port", owner)
             groups = (node_group(pod.spec.node_name), me.opts.gateway_group(lease.spec.subnet, pod.spec.node_name))
             items += [Member("Port_Group", group, "ports", port, STANDS) for group in groups]
@@ -177,7 +181,7 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], notes: dict[str,
         return
     if place.view.is_ovn and net.is_ovn and me.serves:
         items += _port(reader, me, what, lease, place.view)
-    notes.update(_annotations(me, what, lease, place))
+    annotations.update(_annotations(me, what, lease, place))
 
 
 def _static_fault(reader: Reader, what: Asked, request: AddressRequest) -> Fault | None:
@@ -193,24 +197,24 @@ def _static_fault(reader: Reader, what: Asked, request: AddressRequest) -> Fault
 
 
 def _reservation(reader: Reader, owner: str, lease: IP | None) -> str:
-    """What is wrong with the reservation that a pod waits for, "" when nothing is or there is none."""
+    """Return the error of the address reservation that a pod waits for, or ""."""
     if lease is not None:
-        wrong = reserved(lease)
-        return f"the reservation {owner} of {lease.spec.ip_address} is not what is asked for" if wrong else ""
+        error = reserved(lease)
+        return f"the reservation {owner} of {lease.spec.ip_address} does not match the pod's request" if error else ""
     fault = reservation_fault(reader, owner)
     return f"cannot allocate the address that IP object {owner} reserves: {fault.message}" if fault else ""
 
 
 def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) -> list[Item]:
-    pod, net, wished, owner = what.pod, what.net, what.wishes, what.owner
+    pod, net, requested, owner = what.pod, what.net, what.wishes, what.owner
     addresses = address_columns(lease_value(lease))
-    vips, problem = further_addresses(reader, pod, wished, view)
-    own = dhcp.own_options(wished) if wished else {}
+    vips, problem = extra_addresses(reader, pod, requested, view)
+    own = dhcp.own_options(requested) if requested else {}
     security = frozenset[str]()
-    # Only a running pod gets here with refused annotations. Its rows keep what they have and gain nothing.
-    refused = refused_wishes(reader, pod.metadata.namespace, net, wished)
-    forwards = wished.get("layer2_forward") == "true" and "layer2_forward" not in refused
-    if wished.get("port_security") == "true" or (me.opts.port_security and not forwards):
+    # Only a running pod gets here with denied annotations. Its rows keep their values, and nothing is added.
+    denied = denied_annotations(reader, pod.metadata.namespace, net, requested)
+    forwards = requested.get("layer2_forward") == "true" and "layer2_forward" not in denied
+    if requested.get("port_security") == "true" or (me.opts.port_security and not forwards):
         security = frozenset(" ".join((element, *vips)) for element in addresses)
     row = switch_port(
         owner,
@@ -221,36 +225,36 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
             **_chassis(reader, me),
             **dhcp.port_columns(view, owner, own, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
         },
-        _external_ids(me, wished, view, vips),
-        initial=(*_NEW, *_FORWARDING) if "layer2_forward" in refused else _NEW if what.runs else (),
+        _external_ids(me, requested, view, vips),
+        initial=(*_NEW, *_FORWARDING) if "layer2_forward" in denied else _NEW if what.runs else (),
     )
     items: list[Item] = [*dhcp.port_rows(reader, view, owner, own, me.opts), row] if own else [row]
-    if refused:
-        items.append(me.wrong(*refused.values()))
+    if denied:
+        items.append(me.wrong(*denied.values()))
     if problem:
         name = annotation("port_vips", net.provider)
         items.append(me.wrong(annotation_fault(name, f"annotation {name}: {problem}")))
     node, port = pod.spec.node_name, Ref("Logical_Switch_Port", owner)
-    if groups := wished.get("security_groups"):
-        kept = refused_groups(reader, pod.metadata.namespace, groups) if "security_groups" in refused else ()
+    if groups := requested.get("security_groups"):
+        kept = denied_groups(reader, pod.metadata.namespace, groups) if "security_groups" in denied else ()
         items += _groups(reader, me, port, groups, kept, security or addresses)
     if not node:
         return items
     in_default = _of_default_vpc(view, me.opts)
-    if in_default or view.vlan:  # what the node reaches without a router of somebody's own
+    if in_default or view.vlan:  # The node can reach these pods without a custom VPC's router.
         items.append(Member("Port_Group", node_group(node), "ports", port))
     if not in_default:
         return items
     if view.logical:
-        own_way = _translated(me) or bool(_north_gateway(me))
+        own_egress = _has_nat(me) or bool(_north_gateway(me))
         # Under strict tenancy the annotations eip and snat do not take a pod out of its gateway's port group.
-        stays = not own_way or (not _north_gateway(me) and reader.query(restricted, me.pod.metadata.namespace))
+        stays = not own_egress or (not _north_gateway(me) and reader.query(restricted, me.pod.metadata.namespace))
         barred = bool(_north_gateway(me)) and reader.query(restricted, pod.metadata.namespace)
         if view.gateway_type == DISTRIBUTED and (stays or barred):
             group = me.opts.gateway_group(view.name, node)
             items.append(Member("Port_Group", group, "ports", port, None if stays else STANDS))
-        if net.primary and own_way:
-            items += _way_out(me, lease, view, barred=barred)
+        if net.primary and own_egress:
+            items += _egress_policy(me, lease, view, barred=barred)
     elif ungrouped(view, me.opts):
         items.append(Member("Port_Group", subnet_node_group(view.name, node), "ports", port))
     return items
@@ -259,7 +263,7 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
 def _groups(
     reader: Reader, me: _Pod, port: Ref, names: str, kept: tuple[str, ...], addresses: frozenset[str]
 ) -> Iterator[Item]:
-    """Yield the port's memberships in security groups. It stays in the groups `kept`, and does not join them."""
+    """Yield the port's security group memberships. Memberships in the groups `kept` are preserved, but not added."""
     joined = ",".join(name for name in listed(names) if name not in kept)
     wanted = list(security_group.members(reader, me.key, port, joined, addresses))
     yield from wanted
@@ -269,16 +273,17 @@ def _groups(
 
 
 def _chassis(reader: Reader, me: _Pod) -> Mapping[str, Value]:
-    """Only the pod's own node may claim its port: the agent of the node where a pod of that name was before may hang.
+    """Return the `requested-chassis` option, which binds the port to the pod's node.
 
-    A virtual machine's port is on two nodes while it migrates.
+    Without it, a node with a stalled agent could still claim the port for an earlier pod of the same name. A virtual
+    machine's port has no such option, because it is on two nodes during a migration.
     """
     own = reader.query(_claimed_by, me.pod.spec.node_name) if me.pod_type != VIRTUAL_MACHINE else None
     return {"options": own} if own else {}
 
 
 def _claimed_by(reader: Reader, node: str) -> Mapping[str, str]:
-    """Options of the ports of a node's pods (memoised question): one value for all of them."""
+    """Return the port options for a node's pods, as one shared object. Memoised query."""
     chassis = reader.query(chassis_of, node) if node else ""
     return {"requested-chassis": chassis} if chassis else {}
 
@@ -287,8 +292,8 @@ def _of_default_vpc(view: SubnetView, opts: Options) -> bool:
     return view.is_ovn and view.vpc == opts.cluster_router
 
 
-def _translated(me: _Pod) -> bool:
-    """Whether the pod has an external address of its own, and does not leave through its node."""
+def _has_nat(me: _Pod) -> bool:
+    """Return whether the pod has an `eip` or `snat` annotation, and so does not use its node for egress."""
     return me.opts.enable_eip_snat and bool(me.wishes.get("eip") or me.wishes.get("snat"))
 
 
@@ -296,17 +301,19 @@ def _north_gateway(me: _Pod) -> str:
     return address.shortest(me.wishes.get("north_gateway", ""))
 
 
-def _way_out(me: _Pod, lease: IP, view: SubnetView, *, barred: bool) -> Iterator[Item]:
-    """The policy of a pod with a gateway of its own, for its address of that family. Those of EIPs,
-    which are IPv4 only, are not compiled here."""
+def _egress_policy(me: _Pod, lease: IP, view: SubnetView, *, barred: bool) -> Iterator[Item]:
+    """Yield the egress policy of a pod with `north_gateway`, for its address of the gateway's family.
+
+    The IPv4 policy of a pod with `eip` or `snat` is only held.
+    """
     gateway = _north_gateway(me)
-    if _translated(me):
+    if _has_nat(me):
         yield Hold(
             Ref("Logical_Router_Policy", (view.vpc, priorities.POD_EGRESS, f"ip4.src == {lease.spec.v4_ip_address}"))
         )
         return
     version = address.host_family(gateway)
-    if version is None or barred:  # which has been told with the other annotations
+    if version is None or barred:  # The annotation checks report this.
         for own in _addresses(lease).split(","):
             yield Hold(
                 Ref("Logical_Router_Policy", (view.vpc, priorities.POD_EGRESS, f"ip{address.family(own)}.src == {own}"))
@@ -320,13 +327,13 @@ def _way_out(me: _Pod, lease: IP, view: SubnetView, *, barred: bool) -> Iterator
         yield me.wrong(annotation_fault(name, message))
 
 
-def _external_ids(me: _Pod, wished: Mapping[str, str], view: SubnetView, vips: tuple[str, ...]) -> dict[str, str]:
+def _external_ids(me: _Pod, requested: Mapping[str, str], view: SubnetView, vips: tuple[str, ...]) -> dict[str, str]:
     ids = {"pod": f"{me.pod.metadata.namespace}/{me.own}"}
-    groups = listed(wished.get("security_groups", ""))
+    groups = listed(requested.get("security_groups", ""))
     if groups:
         ids["security_groups"] = "/".join(groups)
         ids |= {f"associated_sg_{group}": "true" for group in groups}
-    # The literal name, whatever the flag `--cluster-router` says.
+    # Kube-OVN compares with the literal name, regardless of `--cluster-router`.
     if view.vpc != "ovn-cluster" and _DEFAULT_GROUP not in groups:
         ids[f"associated_sg_{_DEFAULT_GROUP}"] = "false"
     if vips:
@@ -339,32 +346,32 @@ def _addresses(lease: IP) -> str:
 
 
 def _annotations(me: _Pod, what: Asked, lease: IP, place: _Place) -> dict[str, str | None]:
-    """What the pod's annotations say of one network."""
+    """Return the pod's annotations for one network."""
     net = what.net
-    told, provider = me.pod.metadata.all_annotations(), net.provider
+    current, provider = me.pod.metadata.all_annotations(), net.provider
     values = {**place.annotations}
     values[annotation("ip_address", provider)] = _addresses(lease)
     values[annotation("mac_address", provider)] = lease.spec.mac_address or foreign_mac(what) or None
     if net.is_ovn:
         kind = annotation("pod_nic_type", provider)
-        values[kind] = told.get(kind) or me.opts.pod_nic_type
+        values[kind] = current.get(kind) or me.opts.pod_nic_type
     if me.pod_type == VIRTUAL_MACHINE:
         values[annotation("virtualmachine", provider)] = me.own
     if me.pod.spec.node_name:
         values[annotation("routed", provider)] = "true"
-    values.update(previous_cidr.outgrown(told, provider, place.view.cidr_block))
-    for suffix in _OF_SUBNET:  # what its subnet was before
+    values.update(previous_cidr.outgrown(current, provider, place.view.cidr_block))
+    for suffix in _OF_SUBNET:  # Remove annotations that no longer apply to the subnet.
         key = annotation(suffix, provider)
-        if told.get(key) and key not in values:
+        if current.get(key) and key not in values:
             values[key] = None
     return values
 
 
 def _place(reader: Reader, subnet: str, provider: str, is_ovn: bool) -> _Place | str:
-    """Where all pods of a subnet are in one network (memoised question); a text says why none can be there."""
+    """Return what a subnet's pods share for one provider, or the reason why the subnet is unusable. Memoised query."""
     view = reader.query(subnet_view, subnet)
     if view is None:
-        return "it is not valid at present"
+        return "it is currently invalid"
     if view.is_ovn and reader.get(Vpc, view.vpc) is None:
         return f"vpc {view.vpc} does not exist"
     values: dict[str, str | None] = {
@@ -384,7 +391,11 @@ def _place(reader: Reader, subnet: str, provider: str, is_ovn: bool) -> _Place |
 
 
 def compiled_port(row: ActualRow) -> bool:
-    """Ports of pods, nodes, subnets and Vips, and those towards routers; not those of gateways and so on."""
+    """Return whether the controller owns a switch port.
+
+    It owns the ports of pods, nodes, subnets and Vips, and the ports to routers. It does not own those of transit
+    switches and unimplemented features.
+    """
     kind, name = row.columns.get("type") or "", name_of(row)
     subnet = external_id(row, "ls")
     if not ours(row) or kind not in {"", "router", "localnet", "virtual"} or is_transit_switch(subnet):
@@ -397,10 +408,10 @@ def compiled_port(row: ActualRow) -> bool:
     if pod:
         values = row.columns.get("options")
         if isinstance(values, Mapping) and "activation-strategy" in values:
-            return False  # of a virtual machine that migrates, which is not compiled here
+            return False  # Live migration of virtual machines is not implemented.
         primary = port_name(pod, namespace)
         return name == primary or name.startswith(f"{primary}.")
-    # `<vip>.<namespace>`; an OvnEip's port has the name of the OvnEip, or of a node, and is held.
+    # A Vip's port is `<vip>.<namespace>`. An OvnEip's port is named after the OvnEip or a node, and is held.
     return name.startswith(node_port_name("")) or "." in name
 
 

@@ -1,8 +1,8 @@
-"""The network and broadcast addresses of a subnet's previous CIDR, which running pods still treat as such.
+"""Tracks the network and broadcast addresses of a subnet's previous CIDR while running pods still use that CIDR.
 
-A pod's interface keeps its prefix for as long as the pod runs. In a /30 that became a /29, its fourth address is the
-broadcast address of the pods from before, and they cannot talk to whoever has it: it is not given by chance until they
-are gone. `compile/pods/pod.py` notes the old CIDR on such pods, the doctor names them.
+A pod keeps its prefix length for as long as it runs. If a /30 grows to a /29, the older pods still treat the fourth
+address as broadcast and cannot reach a pod that has it. Dynamic allocation skips such addresses until those pods are
+gone. `pod.py` records the old CIDR in an annotation, and `doctor` lists the affected pods.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import NODE_ALLOCATED, OVN_PROVIDER, annotation
 
 CONNECTED_CIDR: Final = "connected_cidr"
-"""Suffix of the annotation of a running pod whose subnet has another cidrBlock by now: the one that it started with."""
+"""Suffix of the annotation that stores the CIDR a pod started with, if the subnet's `cidrBlock` has changed since."""
 
 
 def borders(reader: Reader, subnet: str) -> frozenset[str]:
-    """IPv4 addresses of a subnet that some of its running pods cannot talk to (memoised question)."""
+    """Return the IPv4 addresses of a subnet that some running pods treat as network or broadcast. Memoised query."""
     view = reader.query(subnet_view, subnet)
     if view is None:
         return frozenset()
@@ -34,7 +34,7 @@ def borders(reader: Reader, subnet: str) -> frozenset[str]:
 
 @lru_cache(maxsize=1024)
 def of(cidr_block: str) -> frozenset[str]:
-    """The network's own addresses of an IPv4 CIDR: IPv6 has no broadcast. Empty for what cannot be read."""
+    """Return the IPv4 network and broadcast addresses of a `cidrBlock`. An invalid one has none."""
     if not address.protocol(cidr_block):
         return frozenset()
     nets = [net for net in address.networks(cidr_block) if net.version == 4 and net.num_addresses > 2]
@@ -42,7 +42,7 @@ def of(cidr_block: str) -> frozenset[str]:
 
 
 def outgrown(told: Mapping[str, str], provider: str, cidr_block: str) -> dict[str, str]:
-    """The annotation for a pod that runs with a CIDR that its subnet had before, if it has other borders."""
+    """Return the `connected_cidr` annotation if the pod's CIDR and the subnet's differ in boundary addresses."""
     before, key = told.get(annotation("cidr", provider), ""), annotation(CONNECTED_CIDR, provider)
     if before == cidr_block or key in told or told.get(annotation("allocated", provider)) != "true":
         return {}
@@ -50,17 +50,17 @@ def outgrown(told: Mapping[str, str], provider: str, cidr_block: str) -> dict[st
 
 
 def _cidrs(pod: Pod) -> list[tuple[str, str]]:
-    """(subnet, cidrBlock) of a pod's interfaces, as they are and as its subnet was last told to it."""
-    notes = pod.metadata.annotations or {}
-    if NETWORKS in notes or DEFAULT_NETWORK in notes:
-        providers = allocated_providers(notes)
-    else:  # as nearly all
-        providers = (OVN_PROVIDER,) if notes.get(NODE_ALLOCATED) == "true" else ()
+    """Return the (subnet, cidrBlock) pairs in a pod's `cidr` and `connected_cidr` annotations."""
+    annotations = pod.metadata.annotations or {}
+    if NETWORKS in annotations or DEFAULT_NETWORK in annotations:
+        providers = allocated_providers(annotations)
+    else:  # Fast path for a pod with one network.
+        providers = (OVN_PROVIDER,) if annotations.get(NODE_ALLOCATED) == "true" else ()
     found: list[tuple[str, str]] = []
     for provider in providers:
-        subnet = notes.get(annotation("logical_switch", provider), "")
+        subnet = annotations.get(annotation("logical_switch", provider), "")
         for suffix in ("cidr", CONNECTED_CIDR):
-            cidr_block = notes.get(annotation(suffix, provider), "")
+            cidr_block = annotations.get(annotation(suffix, provider), "")
             if subnet and cidr_block:
                 found.append((subnet, cidr_block))
     return found

@@ -33,10 +33,10 @@ _CIDR: Final = annotation("cidr")
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """A pod's network with what is known of its address.
+    """One network of a pod, with its current allocation.
 
-    `wishes` are the pod's annotations about it (`nets.wishes`). `own` and `pod_type` are what the IP object says of the
-    holder, `owner` is its name, `runs` says that the address has been handed to the pod.
+    `wishes` are the user's annotations for the network. `owner` is the name of the IP object, and `own` and `pod_type`
+    are its `podName` and `podType`. `runs` means that the pod is annotated as allocated.
     """
 
     pod: Pod
@@ -50,84 +50,85 @@ class Asked(msgspec.Struct, frozen=True):
 
 
 def annotation_faults(what: Asked) -> list[Fault]:
-    """What is wrong with the pod's annotations about one network."""
-    net, wishes, notes = what.net, what.wishes, what.pod.metadata.all_annotations()
-    faults = _primary_faults(notes, wishes, what.lease) if net.primary else []
-    if not wishes:
+    """Return the validation errors of a pod's annotations for one network."""
+    net, requested, annotations = what.net, what.wishes, what.pod.metadata.all_annotations()
+    faults = _primary_faults(annotations, requested, what.lease) if net.primary else []
+    if not requested:
         return faults
-    faults += list_faults(wishes, net.provider)
+    faults += list_faults(requested, net.provider)
     name = annotation("ip_family", net.provider)
-    family = wishes.get("ip_family", "")
+    family = requested.get("ip_family", "")
     if family and family not in _FAMILIES:
         faults.append(annotation_fault(name, f"{family!r} in annotation {name} must be ipv4 or ipv6"))
     elif family:
-        static = notes.get(annotation("ip_address", net.provider), "")
+        static = annotations.get(annotation("ip_address", net.provider), "")
         other = [part for part in static.split(",") if (v := address.family(part.strip())) and f"ipv{v}" != family]
         if other:
-            message = f"{', '.join(other)} is not of the family {family} that annotation {name} asks for"
+            message = f"{', '.join(other)} is not of the family {family} that annotation {name} requests"
             faults.append(annotation_fault(name, message))
     for suffix in ("ingress_rate", "egress_rate", "ingress_burst", "egress_burst"):
-        text, name = wishes.get(suffix, ""), annotation(suffix, net.provider)
+        text, name = requested.get(suffix, ""), annotation(suffix, net.provider)
         if text and not (text.isascii() and text.isdigit()):
             faults.append(annotation_fault(name, f"{text!r} in annotation {name} must be a non-negative integer"))
     return faults
 
 
-def _primary_faults(notes: Mapping[str, str], wishes: Mapping[str, str], lease: IP | None) -> list[Fault]:
-    """What is wrong with what a pod says of its primary network's addresses."""
-    cidr, given = notes.get(_CIDR, ""), notes.get(_ADDRESS, "")
-    mac = notes.get(_MAC, "")
+def _primary_faults(annotations: Mapping[str, str], requested: Mapping[str, str], lease: IP | None) -> list[Fault]:
+    """Return the validation errors of the primary network's address annotations."""
+    cidr, given = annotations.get(_CIDR, ""), annotations.get(_ADDRESS, "")
+    mac = annotations.get(_MAC, "")
     faults = []
-    if lease is None or (given, mac) != (lease.spec.ip_address, lease.spec.mac_address):  # else it was written here
+    # Skip values that the controller wrote.
+    if lease is None or (given, mac) != (lease.spec.ip_address, lease.spec.mac_address):
         faults = _address_faults(given, cidr, mac)
-    if not wishes:
+    if not requested:
         return faults
-    gateway, name = wishes.get("north_gateway", ""), annotation("north_gateway")
+    gateway, name = requested.get("north_gateway", ""), annotation("north_gateway")
     if gateway and address.host_family(gateway) is None:
         faults.append(annotation_fault(name, f"{gateway!r} in annotation {name} is not an IP address"))
-    return faults + _pool_faults(wishes.get("ip_pool", ""), cidr)
+    return faults + _pool_faults(requested.get("ip_pool", ""), cidr)
 
 
 def _address_faults(given: str, cidr: str, mac: str) -> list[Fault]:
-    """What is wrong with the addresses that a pod is to have: `given` is one, or one of each family."""
+    """Return the validation errors of a static MAC and of `given`, which is one address or one per family."""
     if given.count(",") > 1:
-        return [annotation_fault(_ADDRESS, f"annotation {_ADDRESS} holds more than one address of a family")]
+        return [annotation_fault(_ADDRESS, f"annotation {_ADDRESS} has more than one address of the same family")]
     faults = []
     for part in given.split(",") if given else ():
         if part and address.family(part.strip()) is None:
             faults.append(annotation_fault(_ADDRESS, f"{part!r} in annotation {_ADDRESS} is not an IP address"))
         elif part and cidr and not _inside(cidr, part.strip()):
             faults.append(annotation_fault(_ADDRESS, f"{part} in annotation {_ADDRESS} is not in cidr {cidr}"))
-    faults += _twice(given, _ADDRESS)
+    faults += _duplicate_family(given, _ADDRESS)
     if mac and not address.valid_mac(mac):
         faults.append(annotation_fault(_MAC, f"{mac!r} in annotation {_MAC} is not a MAC address"))
     return faults
 
 
 def _pool_faults(text: str, cidr: str) -> list[Fault]:
-    """What is wrong with a list of addresses in annotation ip_pool; an IPPool's name is checked where it is used."""
+    """Return the validation errors of an address list in `ip_pool`. An IPPool name is checked where it is used."""
     if not text or not is_list(text):
         return []
     name = annotation("ip_pool")
-    wrong = [part for group in text.split(";") for part in group.split(",") if not address.host_family(part.strip())]
-    if wrong:
-        message = f"{', '.join(map(repr, wrong))} in annotation {name} is not an IP address"
+    error = [part for group in text.split(";") for part in group.split(",") if not address.host_family(part.strip())]
+    if error:
+        message = f"{', '.join(map(repr, error))} in annotation {name} is not an IP address"
         return [annotation_fault(name, message)]
-    doubled = [fault for group in groups(text) for fault in _twice(group, name)]
+    doubled = [fault for group in groups(text) for fault in _duplicate_family(group, name)]
     if doubled:
         return doubled
     outside = [g for g in groups(text) if cidr and not any(_inside(cidr, part) for part in g.split(","))]
     return [annotation_fault(name, f"{group} in annotation {name} is not in cidr {cidr}") for group in outside]
 
 
-def _twice(group: str, name: str) -> list[Fault]:
-    """What is wrong with addresses for one interface, which has one of each family."""
+def _duplicate_family(group: str, name: str) -> list[Fault]:
+    """Return an error if the addresses for one interface include two of the same family."""
     if "," not in group:
         return []
     families = [version for part in group.split(",") if (version := address.family(part.strip()))]
     if len(set(families)) == len(families):
         return []
-    return [annotation_fault(name, f"{group} in annotation {name} holds more than one address of a family")]
+    return [annotation_fault(name, f"{group} in annotation {name} has more than one address of the same family")]
 
 
 def _inside(cidr: str, text: str) -> bool:
@@ -138,12 +139,12 @@ def _inside(cidr: str, text: str) -> bool:
 
 
 def is_list(text: str) -> bool:
-    """Whether annotation ip_pool lists addresses; otherwise it names an IPPool."""
+    """Return whether an `ip_pool` annotation is a list of addresses rather than an IPPool name."""
     return ";" in text or "," in text or address.host_family(text.strip()) is not None
 
 
 def groups(text: str) -> tuple[str, ...]:
-    """The entries of a list of addresses: each one address, or `v4,v6`."""
+    """Split an address list into its entries. Each entry is one address or `v4,v6`."""
     text = text.strip()
     if ";" in text:
         return tuple(",".join(p.strip() for p in g.split(",")) for g in text.split(";") if g.strip())
@@ -153,10 +154,10 @@ def groups(text: str) -> tuple[str, ...]:
     return tuple(parts)
 
 
-def asked(reader: Reader, what: Asked) -> AddressRequest | str | None:
-    """The pod's request. A text says why there can be none; None: its namespace is not known yet.
+def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
+    """Return the pod's address request, an error message, or None if its namespace is not known yet.
 
-    What a pod that runs holds is not exchanged any more, whatever its annotations and its subnet become.
+    A running pod keeps its addresses, even if its annotations or its subnet change.
     """
     pod, net, lease = what.pod, what.net, what.lease
     if what.runs and lease is not None:
@@ -175,7 +176,7 @@ def asked(reader: Reader, what: Asked) -> AddressRequest | str | None:
     static = _static(what, pool if not named else "")
     if isinstance(static, str):
         return static
-    mac = _wished(what, "mac_address", net.mac)
+    mac = _static_value(what, "mac_address", net.mac)
     problem = mac_problem(reader, subnets, mac) if lease is None and net.is_ovn else ""
     if problem:
         return problem
@@ -185,7 +186,7 @@ def asked(reader: Reader, what: Asked) -> AddressRequest | str | None:
         family=_FAMILIES.get(what.wishes.get("ip_family", ""), ""),
         mac=mac if net.is_ovn and address.valid_mac(mac) else "",
         want_mac=net.is_ovn,
-        # Whoever has an address does not care when nodes come and go.
+        # Omitted once allocated, so that node changes do not recompile the pod.
         skip=skipped(reader, subnets) if lease is None else frozenset(),
         mode=Mode.RUN if what.runs else Mode.TAKE,
         pool=named,
@@ -198,7 +199,7 @@ def asked(reader: Reader, what: Asked) -> AddressRequest | str | None:
 
 
 def _held(what: Asked, lease: IP) -> AddressRequest:
-    """The request of a pod that runs with a lease: what it has."""
+    """Return the request that keeps a running pod's current addresses."""
     spec, pod = lease.spec, what.pod
     addresses = address.join(spec.v4_ip_address, spec.v6_ip_address)
     return AddressRequest(
@@ -215,8 +216,11 @@ def _held(what: Asked, lease: IP) -> AddressRequest:
 
 
 def skipped(reader: Reader, subnets: Iterable[str]) -> frozenset[str]:
-    """Addresses that are not given by chance: nodes', in overlay subnets of the default VPC, and those that
-    running pods take for their network's own."""
+    """Return the addresses that dynamic allocation must skip.
+
+    These are the boundaries of previous CIDRs (`previous_cidr.py`), and in overlay subnets of the default VPC, the node
+    addresses.
+    """
     views = [reader.query(subnet_view, name) for name in subnets]
     router = options(reader).cluster_router
     found = frozenset[str]().union(*(reader.query(borders, view.name) for view in views if view is not None))
@@ -227,54 +231,54 @@ def skipped(reader: Reader, subnets: Iterable[str]) -> frozenset[str]:
 
 
 def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
-    """Why nobody can have a MAC: it is none, or the gateway's. "" when they can."""
+    """Return an error if a MAC address is malformed or is the gateway's, otherwise ""."""
     if mac and not address.valid_mac(mac):
         return f"{mac!r} is not a MAC address"
     for name in subnets if mac else ():
         view = reader.query(subnet_view, name)
         found = reader.get(ROUTER_MAC, router_port_name(view.vpc, name)) if view is not None else None
         if found and found.lower() == mac.lower():
-            return f"AddressConflict: MAC {mac} is the gateway's"
+            return f"AddressConflict: MAC {mac} belongs to the gateway"
     return ""
 
 
 def _subnets(reader: Reader, what: Asked, named: str) -> tuple[str, ...]:
-    """Candidates, in order."""
-    net, lease, notes = what.net, what.lease, what.pod.metadata.all_annotations()
-    given = notes.get(annotation("logical_switch", net.provider), "") if net.is_ovn or not what.runs else ""
+    """Return the candidate subnets in order of preference."""
+    net, lease, annotations = what.net, what.lease, what.pod.metadata.all_annotations()
+    given = annotations.get(annotation("logical_switch", net.provider), "") if net.is_ovn or not what.runs else ""
     stays = lease is not None and (not lease.spec.pod_type or reader.query(keeps_address, what.owner))
     if lease is not None and stays and not given:
         return (lease.spec.subnet,)
     if given:
         return (given,)
-    facts = reader.query(pool_facts, named) if named else None
-    if facts is not None:
-        return (facts.subnet,)
+    config = reader.query(pool_facts, named) if named else None
+    if config is not None:
+        return (config.subnet,)
     if not net.primary:
         subnet = attached_subnet(reader, net)
         return (subnet,) if subnet else ()
     return reader.query(namespace_subnets, what.pod.metadata.namespace)
 
 
-def _wished(what: Asked, suffix: str, requested: str) -> str:
-    """A static address or MAC: of the interface, else of the networks annotation, else of the provider."""
-    notes, net = what.pod.metadata.all_annotations(), what.net
+def _static_value(what: Asked, suffix: str, requested: str) -> str:
+    """Return a static IP or MAC address from the interface's annotation, the networks annotation or the provider's."""
+    annotations, net = what.pod.metadata.all_annotations(), what.net
     by_interface = annotation(f"{suffix}.{net.interface}", net.attachment) if net.interface else ""
-    return notes.get(by_interface, "") or requested or notes.get(annotation(suffix, net.provider), "")
+    return annotations.get(by_interface, "") or requested or annotations.get(annotation(suffix, net.provider), "")
 
 
 def foreign_mac(what: Asked) -> str:
-    """The MAC address that a pod requests for an interface of another plug-in, or "". No lease has it."""
-    mac = _wished(what, "mac_address", what.net.mac)
+    """Return the MAC address requested for an interface of another CNI plugin, or "". No IP object records it."""
+    mac = _static_value(what, "mac_address", what.net.mac)
     return mac if address.valid_mac(mac) else ""
 
 
 def _static(what: Asked, pool: str) -> tuple[str, ...] | str:
-    """Static addresses to try, in order; a text when the pool has none for this pod."""
-    wished = _wished(what, "ip_address", what.net.ips)
-    parts = [text for part in wished.split(",") if (text := part.strip().partition("/")[0])]
+    """Return the static addresses to try in order, or an error message."""
+    requested = _static_value(what, "ip_address", what.net.ips)
+    parts = [text for part in requested.split(",") if (text := part.strip().partition("/")[0])]
     if not all(map(address.host_family, parts)):
-        return f"{wished!r} is not an IP address"
+        return f"{requested!r} is not an IP address"
     if parts:
         return (",".join(map(address.canonical, parts)),)
     if not pool:
@@ -289,7 +293,7 @@ def _static(what: Asked, pool: str) -> tuple[str, ...] | str:
 
 
 def _from_vip(reader: Reader, what: Asked, name: str) -> AddressRequest | str:
-    """The address and MAC of a Vip, once it is this pod's."""
+    """Return the request for a Vip's addresses, or an error message until the Vip is assigned to this pod."""
     vip = vip_of(reader, name)
     lease = vip_lease(vip) if vip is not None else None
     if vip is None or lease is None:
@@ -307,3 +311,7 @@ def _from_vip(reader: Reader, what: Asked, name: str) -> AddressRequest | str:
         node=what.pod.spec.node_name,
         pod_type=what.pod_type,
     )
+
+
+# Former names, kept for other packages.
+asked = address_request

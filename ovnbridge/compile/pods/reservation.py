@@ -1,4 +1,4 @@
-"""IP objects that people make or edit: addresses reserved for pods to come, fields that do not change."""
+"""Handles IP objects that users create or edit: allocates reservations, and reverts edits of immutable fields."""
 
 from __future__ import annotations
 
@@ -30,21 +30,23 @@ from ovnbridge.model.resource import IP as IP_RESOURCE
 
 
 def reservation_fault(reader: Reader, owner: str) -> Fault | None:
-    """Why an IP object made by hand cannot be answered, None when it can, or is none."""
+    """Return the validation error of a user-created IP object. Return None if it is valid or is not a reservation."""
     ip = ip_object(reader, owner)
     if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is None:
         return None
     spec = ip.spec
     if not of_pod(ip):
         name = port_name(spec.pod_name or "POD", spec.namespace)
-        return Fault("metadata.name", f"an IP object that reserves an address has the name of the port, as {name}")
+        return Fault(
+            "metadata.name", f"an IP object that reserves an address must be named after the port, such as {name}"
+        )
     if not spec.subnet:
         return Fault("spec.subnet", "spec.subnet is required")
     for field, text, version in (("v4IpAddress", spec.v4_ip_address, 4), ("v6IpAddress", spec.v6_ip_address, 6)):
         if text and address.host_family(text) != version:
             return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address")
     if spec.pod_type not in ("", STATEFUL_SET, VIRTUAL_MACHINE):
-        message = f"podType {spec.pod_type!r} is none of {STATEFUL_SET}, {VIRTUAL_MACHINE} and empty"
+        message = f"podType {spec.pod_type!r} must be {STATEFUL_SET}, {VIRTUAL_MACHINE} or empty"
         return Fault("spec.podType", message)
     problem = mac_problem(reader, (spec.subnet,), spec.mac_address)
     return Fault("spec.macAddress", f"macAddress: {problem}") if problem else None
@@ -60,7 +62,7 @@ def _reservation(reader: Reader, owner: str) -> Iterator[Item]:
     spec = ip.spec
     view = reader.query(subnet_view, spec.subnet)
     static = address.join(spec.v4_ip_address, spec.v6_ip_address)
-    wish = AddressRequest(
+    request = AddressRequest(
         subnets=(spec.subnet,),
         addresses=(static,) if static else (),
         mac=spec.mac_address if view is None or view.is_ovn else "",
@@ -71,14 +73,14 @@ def _reservation(reader: Reader, owner: str) -> Iterator[Item]:
         namespace=spec.namespace,
         pod_type=spec.pod_type,
     )
-    held = claimed(reader, ("IP", owner), owner, wish)
+    held = claimed(reader, ("IP", owner), owner, request)
     yield from held.items
     if held.lease is not None:
         yield from _filled(ip, held.lease)
 
 
 def _filled(ip: IP, lease: Lease) -> Iterator[Item]:
-    """The object with its addresses, marked as reserved (unless it says that it is not) in the same write."""
+    """Write the allocated addresses to the IP object, and label it as reserved unless the user set that label."""
     owner = ip.metadata.name
     mark = ip.metadata.label(LABEL_IP_RESERVED) or "true"
     labels: dict[str, str | None] = {LABEL_SUBNET: label_value(lease.subnet), LABEL_IP_RESERVED: mark}
@@ -89,7 +91,7 @@ def _filled(ip: IP, lease: Lease) -> Iterator[Item]:
 
 
 def _amended(reader: Reader, owner: str) -> Iterator[Item]:
-    """A lease whose addresses are exchanged in place, as its subnet is another than it was."""
+    """Update an IP object in place with the addresses that were reallocated after its subnet changed."""
     ip = ip_object(reader, owner)
     granted: Lease | None = reader.get(GRANT, owner)
     if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is not None:
@@ -99,7 +101,7 @@ def _amended(reader: Reader, owner: str) -> Iterator[Item]:
 
 
 def _fields(lease: Lease) -> dict[str, str]:
-    """What the spec of an IP object says of a lease."""
+    """Return the spec fields of an IP object for a lease."""
     return {
         "ipAddress": address.join(lease.v4, lease.v6),
         "v4IpAddress": lease.v4,
@@ -109,7 +111,7 @@ def _fields(lease: Lease) -> dict[str, str]:
 
 
 def _edited(reader: Reader, owner: str) -> Iterator[Item]:
-    """An IP object whose addresses somebody has changed is written as it was."""
+    """Revert an edit of an IP object's immutable fields, and emit a warning."""
     ip = ip_object(reader, owner)
     before: IPSpec | None = reader.get(EDITED, owner)
     if ip is None or before is None or ip.metadata.deleting:
@@ -132,7 +134,7 @@ def _edited(reader: Reader, owner: str) -> Iterator[Item]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """An IP object's addresses must be free, and do not change."""
+    """Reject an IP object whose addresses are invalid, in use or changed."""
     new, old = request.value, request.old
     if not isinstance(new, IP):
         return
@@ -142,18 +144,18 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
             before, after = getattr(old.spec, name), getattr(spec, name)
             if before and before != after:
                 wire = dict(zip(spec.__struct_fields__, spec.__struct_encode_fields__))[name]
-                yield Denial(f"spec.{wire}", f"cannot change: it is {before}")
+                yield Denial(f"spec.{wire}", f"cannot be changed from {before}")
     if not spec.subnet:
-        yield Denial("spec.subnet", "an IP belongs to a subnet")
+        yield Denial("spec.subnet", "a subnet is required")
     if spec.pod_type not in ("", "VirtualMachine", "StatefulSet"):
-        yield Denial("spec.podType", f"{spec.pod_type!r} is none of StatefulSet, VirtualMachine and empty")
+        yield Denial("spec.podType", f"{spec.pod_type!r} must be StatefulSet, VirtualMachine or empty")
     if spec.mac_address and not address.valid_mac(spec.mac_address):
         yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
     view = reader.query(subnet_view, spec.subnet)
     own = {f"ip {request.key}"}
     pod = reader.get(Pod, f"{spec.namespace}/{spec.pod_name}")
     if pod is not None:
-        own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # whose address the pod takes over
+        own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # The pod takes over this Vip's address.
     yield from holders.check_address(reader, spec.subnet, view, "spec.v4IpAddress", spec.v4_ip_address, own)
     yield from holders.check_address(reader, spec.subnet, view, "spec.v6IpAddress", spec.v6_ip_address, own)
 

@@ -11,7 +11,7 @@ from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.workloads.networks import allocated_providers
 from ovnbridge.compile.workloads.sticky import holder
-from ovnbridge.compile.workloads.tenancy import further_problem
+from ovnbridge.compile.workloads.tenancy import extra_address_problem
 from ovnbridge.compile.workloads.vip import allowed_pairs, vip_of
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Item, Row
@@ -62,7 +62,7 @@ def _parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
         given, space = dict(_port_vips(pod)), pod.metadata.namespace
         own, _ = holder(reader, pod)
         pairs = allowed_pairs(reader, pod.metadata.annotation(annotation("aaps")), space, subnet)
-        may = view is not None and not further_problem(reader, space, view, (vip,))
+        may = view is not None and not extra_address_problem(reader, space, view, (vip,))
         for provider in {OVN_PROVIDER, *given, *allocated_providers(pod.metadata.all_annotations())}:
             if vip in pairs or (may and vip in given.get(provider, ())):
                 owner = port_name(own, space, provider)

@@ -1,4 +1,4 @@
-"""The router port that BFD sessions of egress and NAT gateways end on."""
+"""Compiles a Vpc's `bfdPort`: the router port that terminates the BFD sessions of egress and NAT gateways."""
 
 from __future__ import annotations
 
@@ -22,12 +22,14 @@ from ovnbridge.model.names import bfd_port_name
 from ovnbridge.model.ovn import Ref, Value
 
 _MOST_NODES: Final = 3
-"""Without a selector, at most so many nodes may host the port."""
+"""Maximum number of nodes that can host the port if it has no node selector."""
 
 
 def bfd_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Nodes that may host a VPC's BFD port, those that do first, then by name: ready ones with a chassis, or if there
-    are none such, those that are not ready (memoised question)."""
+    """Return the nodes that may host a VPC's BFD port: the current hosts first, then the others by name.
+
+    Only nodes with a chassis qualify. Nodes that are not ready are used only if none is ready. Memoised query.
+    """
     found = reader.get(Vpc, vpc)
     if found is None or not _enabled(found):
         return ()
@@ -39,15 +41,15 @@ def bfd_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
             for name in names
             if (node := reader.get(Node, name)) is not None and matches(selector, node.metadata.all_labels())
         ]
-    # Nodes that host it already go first, in their order: the first one is active, and it need not move.
-    standing = [name for name in reader.query(_hosts, vpc) if name in names]
-    names = list(dict.fromkeys([*standing, *names]))
+    # The current hosts keep their order, so that the active one does not change.
+    hosting = [name for name in reader.query(_hosts, vpc) if name in names]
+    names = list(dict.fromkeys([*hosting, *names]))
     chosen = [name for name in names if reader.query(node_ready, name)] or names
     return tuple(chosen if selector is not None else chosen[:_MOST_NODES])
 
 
 def _hosts(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Nodes that the VPC's status names (memoised question)."""
+    """Return the nodes in the VPC's `status.bfdPort`. Memoised query."""
     found = reader.get(Vpc, vpc)
     return found.status.bfd_port.nodes if found is not None else ()
 
@@ -57,17 +59,17 @@ def _enabled(vpc: Vpc) -> bool:
 
 
 def faults(vpc: Vpc) -> list[Fault]:
-    """What is wrong with the port that is asked for."""
+    """Return the validation errors of `spec.bfdPort`."""
     if not _enabled(vpc) or vpc.spec.bfd_port is None or all(map(family, _addresses(vpc.spec.bfd_port))):
         return []
     return [Fault("spec.bfdPort.ip", f"ip {vpc.spec.bfd_port.ip!r} in bfdPort is not a list of addresses")]
 
 
 def obstacles(reader: Reader, vpc: Vpc) -> list[Fault]:
-    """What keeps the port from being made at present."""
+    """Return an error if no node can host the port yet."""
     if not _enabled(vpc) or faults(vpc) or reader.query(bfd_nodes, vpc.metadata.name):
         return []
-    return [Fault("spec.bfdPort", "bfdPort: no node that it selects has a chassis", waits=True)]
+    return [Fault("spec.bfdPort", "bfdPort: none of the selected nodes has a chassis", waits=True)]
 
 
 def _possible(reader: Reader, vpc: Vpc) -> bool:
@@ -79,7 +81,7 @@ def _addresses(port: BfdPort) -> list[str]:
 
 
 def bfd_port(reader: Reader, vpc: Vpc) -> Iterator[Item]:
-    """The port and the chassis that may host it; what there is of one that cannot be made stays."""
+    """Yield the port and its HA chassis group. If the port cannot be compiled, hold its existing rows."""
     if not _enabled(vpc) or vpc.spec.bfd_port is None:
         return
     router = vpc.metadata.name
@@ -110,25 +112,26 @@ def _group(name: str, chassis: Sequence[str]) -> Iterator[Item]:
 
 
 def port_of(row: ActualRow) -> str:
-    """The BFD port that an HA_Chassis_Group or HA_Chassis is for."""
+    """Return the name of the BFD port that an HA_Chassis_Group or HA_Chassis row belongs to."""
     return name_of(row) or external_id(row, "group")
 
 
 def own_group(row: ActualRow) -> bool:
-    """Whether an HA_Chassis_Group or HA_Chassis is that of a VPC's BFD port."""
+    """Return whether an HA_Chassis_Group or HA_Chassis row belongs to a VPC's BFD port."""
     return ours(row) and port_of(row).startswith(bfd_port_name(""))
 
 
 def own_session(row: ActualRow) -> bool:
-    """Whether a BFD row is an egress gateway's session on a VPC's BFD port.
+    """Return whether a BFD row is an egress gateway's session on a VPC's BFD port.
 
-    It stays while the port does. It must go with the port: ovn-northd 26.03 crashes on a session without one.
+    The row is kept while the port exists. It must be deleted with the port, because ovn-northd 26.03 crashes on a
+    session without a port.
     """
     return ours(row) and str(row.columns.get("logical_port", "")).startswith(bfd_port_name(""))
 
 
 def session_scopes(row: ActualRow) -> tuple[str, ...]:
-    """The scopes that keep such a session."""
+    """Return the hold scopes that protect a session on a BFD port."""
     port = str(row.columns.get("logical_port", ""))
     return (_sessions_scope(port), vpc_scope(port.removeprefix(bfd_port_name("")))) if own_session(row) else ()
 
@@ -138,7 +141,7 @@ def _sessions_scope(port: str) -> str:
 
 
 def bfd_status(reader: Reader, vpc: Vpc) -> BfdPortStatus:
-    """The port as it is made; what it was while it cannot be made."""
+    """Return `status.bfdPort`. The previous value is kept while the port cannot be compiled."""
     if not _enabled(vpc) or vpc.spec.bfd_port is None:
         return BfdPortStatus()
     if not _possible(reader, vpc):

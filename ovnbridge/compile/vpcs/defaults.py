@@ -1,4 +1,4 @@
-"""Things that every cluster has: the default VPC, the default and join subnets, NB options."""
+"""Creates what every cluster has: the default VPC, the default and join subnets, and the NB_Global options."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from ovnbridge.model.ovn import Key, Value
 from ovnbridge.model.resource import NODE, PROVIDER_NETWORK, SERVICE_CIDR, SUBNET, VLAN, VPC
 
 UNDERLAY = "vlan"
-"""Value of `--network-type` of a cluster whose default subnet is an underlay one."""
+"""The `--network-type` of a cluster whose default subnet is an underlay."""
 _ENCRYPTED = "EncryptedTunnels"
-"""World table with what NB says about tunnels now."""
+"""World table: the current value of `NB_Global.ipsec`."""
 _ENCRYPTING = "nodes-by-encryption"
 
 
@@ -34,12 +34,12 @@ def _cluster(reader: Reader, key: str) -> Iterator[Item]:
     opts = options(reader)
     yield from _objects(opts)
     yield from _global(reader, opts)
-    for router in ("", opts.cluster_router):  # Kube-OVN's external gateway, which no feature compiles
+    for router in ("", opts.cluster_router):  # Keep Kube-OVN's external gateway, which no feature compiles.
         yield Hold(_uplink_scope(opts.external_gateway_switch, router))
 
 
 def _uplink_scope(subnet: str, router: str) -> str:
-    """Scope of a switch's port towards a router; without a router, of the switch and its ports that are no pods'."""
+    """Return the scope of a switch's port to `router`, or with no router, of the switch and its non-pod ports."""
     return f"uplink:{subnet}:{router}"
 
 
@@ -98,14 +98,14 @@ def _objects(opts: Options) -> Iterator[Item]:
 
 
 def _underlay_spec(opts: Options) -> dict[str, object]:
-    """What the default subnet says in a cluster whose network is a vlan."""
+    """Return the default subnet's additional spec fields for `--network-type=vlan`."""
     if opts.network_type != UNDERLAY:
         return {}
     spec: dict[str, object] = {"vlan": opts.default_vlan_name}
     if opts.default_logical_gateway:
         spec["logicalGateway"] = True
     if opts.default_u2o_interconnection:
-        spec["u2oInterconnection"] = True  # with logicalGateway as well, the subnet says that they exclude each other
+        spec["u2oInterconnection"] = True  # Subnet validation rejects this together with logicalGateway.
     return spec
 
 
@@ -124,19 +124,19 @@ def _body(kind: str, name: str, spec: dict[str, object]) -> dict[str, object]:
 
 
 def _can_encrypt(reader: Reader) -> bool:
-    """Whether all nodes could when tunnels were in clear text the last time; nodes that come later have to."""
+    """Return whether IPsec is already enabled, or every node with a chassis is ready for it."""
     if reader.get(_ENCRYPTED, ""):
         return True
     return bool(reader.by(_ENCRYPTING, "able")) and not reader.by(_ENCRYPTING, "unable")
 
 
 def _encrypting(node: Node) -> tuple[str, ...]:
-    notes = node.metadata.all_annotations()
-    return (("able" if ENCRYPTS in notes else "unable"),) if annotation("chassis") in notes else ()
+    annotations = node.metadata.all_annotations()
+    return (("able" if ENCRYPTS in annotations else "unable"),) if annotation("chassis") in annotations else ()
 
 
 def _global(reader: Reader, opts: Options) -> Iterator[Item]:
-    """NB_Global, which belongs to OVN: only what is ours in it is wanted."""
+    """Yield the controller's columns and options of NB_Global. All other content of the row is left unchanged."""
     columns: dict[str, Value] = {"ipsec": opts.encrypted and _can_encrypt(reader)}
     connected = reader.query(interconnection)
     if connected is not None and connected.zone:

@@ -1,11 +1,11 @@
-"""How a default-VPC subnet's traffic leaves the logical network.
+"""Compiles the egress policies of the default VPC's subnets.
 
-Distributed: one port group and policy per node and subnet, so that each pod leaves through its own node. Centralized:
-one policy towards the active gateway node's join address, or all of them with ECMP. Above that policy, one policy for
-each ECMP gateway selects the gateway by the source address (`ecmp.py`).
+A distributed subnet has a port group and a policy per node, so that each pod's traffic exits through its own node. A
+centralized subnet has one policy that reroutes to the join address of the active gateway node, or of all gateway nodes
+with ECMP. With ECMP, a higher-priority policy per gateway selects the gateway by source address (`ecmp.py`).
 
-With `--gateway-groups=node` the distributed subnets share one group and policy per node, so that the rows grow with
-nodes + subnets and not with their product; which pods are in is the same.
+With `--gateway-groups=node`, all distributed subnets share one group and policy per node. The number of rows is then
+proportional to nodes + subnets instead of nodes * subnets.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NODE, SUBNET
 
 _NEXT_HOPS: Final = "GatewayNextHops"
-"""World table: next hops that the policies of centralized subnets have in NB. Key: router and match."""
+"""World table: the next hops of centralized subnets' policies in NB. Key: router and match."""
 
 
 def _gateway(reader: Reader, name: str) -> Iterator[Item]:
@@ -74,12 +74,12 @@ def _distributed(view: SubnetView, node: NodeView | None) -> Iterator[Item]:
 
 
 def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
-    """A node's group and policies for all distributed subnets."""
+    """Yield the port group and policies that a node shares among all distributed subnets."""
     opts, node = options(reader), reader.query(node_view, name)
     if node is None:
         return
     if reader.query(broken_subnets, opts.cluster_router):
-        yield Hold(_node_scope(name))  # pods of a subnet that cannot be compiled may have no other way out
+        yield Hold(_node_scope(name))  # Pods of an invalid subnet may depend on these rows for egress.
     if opts.gateway_groups != PER_NODE or reader.get(Vpc, opts.cluster_router) is None:
         return
     group = distributed_group(name)
@@ -92,7 +92,7 @@ def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
 
 def _centralized(reader: Reader, view: SubnetView) -> Iterator[Item]:
     active = reader.query(active_gateways, view.name)
-    names = active or reader.query(_standing, view.name)
+    names = active or reader.query(_fallback_gateways, view.name)
     nodes = [v for n in names if (v := reader.query(node_view, n)) is not None]
     for cidr, _ in view.pairs():
         version = family(cidr) or 4
@@ -100,13 +100,13 @@ def _centralized(reader: Reader, view: SubnetView) -> Iterator[Item]:
         if not hops:
             continue
         match = f"ip{version}.src == {cidr}"
-        # With no node ready, the last working ones stay. NB remembers them, also over a restart.
+        # If no gateway is ready, keep the last next hops. They are read from NB, so they survive a restart.
         last = reader.get(_NEXT_HOPS, f"{view.vpc} {match}") if view.enable_ecmp and not active else None
         hops = {node: hop for node, hop in hops.items() if hop in (last or ())} or hops
         row = router_policy(
             view.vpc, priorities.SUBNET_EGRESS, match, "reroute", hops.values(), {"subnet": view.name, **hops}
         )
-        # What was read is not written back: that would undo a transaction that is still on its way.
+        # Do not write back a value read from NB: that could undo a transaction in flight.
         yield replace(row, initial=("nexthops", "external_ids")) if last == row.columns["nexthops"] else row
         if len(hops) > 1:
             yield from ecmp.policies(
@@ -114,8 +114,8 @@ def _centralized(reader: Reader, view: SubnetView) -> Iterator[Item]:
             )
 
 
-def _standing(reader: Reader, name: str) -> tuple[str, ...]:
-    """Gateway nodes while none is ready: traffic stays where it is, the node's network may well work (memoised)."""
+def _fallback_gateways(reader: Reader, name: str) -> tuple[str, ...]:
+    """Return the gateways to use while none is ready: the current ones, which may still forward. Memoised query."""
     nodes, view = reader.query(gateway_nodes, name), reader.query(subnet_view, name)
     current = reader.query(current_gateway, name)
     return nodes if view is not None and view.enable_ecmp else tuple(n for n in nodes if n == current)
@@ -124,13 +124,13 @@ def _standing(reader: Reader, name: str) -> tuple[str, ...]:
 def _next_hops(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
     if (
         row.get("priority") != priorities.SUBNET_EGRESS or "/" not in row["match"]
-    ):  # the many policies of nodes match no CIDR
+    ):  # Skip the per-node policies, which match no CIDR.
         return "", None
     return f"{key[0]} {row['match']}", frozenset(row.get("nexthops") or ())
 
 
 def _node_scope(node: str) -> str:
-    """Scope of the group and the policies that a node's pods of all distributed subnets share."""
+    """Return the scope of the port group and policies that a node shares among all distributed subnets."""
     return f"node-gateway:{node}"
 
 

@@ -1,7 +1,7 @@
-"""Edits of a Subnet's `gatewayType` and `gatewayNode` → events with the old and the new value.
+"""Emits an event with the old and new value when a Subnet's `gatewayType` or `gatewayNode` changes.
 
-Only a process that saw both versions of the object knows of an edit. `observe` puts the last edit of each field into
-the World, and the unit reports it. An edit made while no controller runs has no event.
+Only a process that saw both versions of the object can detect a change. `observe` stores the last change of each field
+in the World, and the unit reports it. A change made while no controller runs causes no event.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.crd.subnet import Subnet
 
 _EDITS: Final = "GatewayEdit"
-"""World table: the message of the last edit, by the reason of its event. Key: the subnet's name."""
+"""World table: the message of the last change, by event reason. Key: subnet name."""
 _SUBJECTS: Final = {"SubnetGatewayTypeChanged": "subnet gateway type", "SubnetGatewayNodeChanged": "gateway node"}
-"""Users of Kube-OVN select events by these reasons and words."""
+"""The reasons and wording match Kube-OVN's, because users filter events by them."""
 
 
 def observe(world: World, name: str, new: Any | None) -> Any | None:
-    """Note how a Subnet differs from the version that the World has. Returns `new`."""
+    """Record how a Subnet differs from its version in the World. Return `new`."""
     old = world.get("Subnet", name)
     if not (isinstance(old, Subnet) and isinstance(new, Subnet) and old.metadata.uid == new.metadata.uid):
         world.put(_EDITS, name, None)

@@ -1,8 +1,8 @@
-"""A VPC's ports on external switches, their gateway chassis and BFD session.
+"""Compiles a VPC's router ports on external switches, with their gateway chassis and BFD session.
 
-The address of a port is an OvnEip `<vpc>-<subnet>` of type lrp: it is made here when the subnet is there, and used as
-soon as it says an address, which is its user's to give as long as EIPs are not compiled. The default VPC's
-own external switch is another feature's: its rows are left as they are.
+A port takes its address from the OvnEip `<vpc>-<subnet>` of type lrp. This module creates the OvnEip once the subnet
+exists. OvnEip addresses are not allocated, so the user must set one. The rows of the default VPC's own external switch
+are left unchanged.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from ovnbridge.model.resource import OVN_EIP
 
 
 class Attachment(msgspec.Struct, frozen=True):
-    """What a port on an external switch is made of; `networks` are addresses with prefix lengths."""
+    """The settings of a router port on an external switch. `networks` are addresses with prefix lengths."""
 
     subnet: str
     networks: tuple[str, ...]
@@ -43,7 +43,7 @@ class Attachment(msgspec.Struct, frozen=True):
 
 
 def external_subnets(vpc: Vpc, opts: Options) -> tuple[str, ...]:
-    """External subnets that the router is to be attached to."""
+    """Return the external subnets that the VPC's router should be attached to."""
     if not vpc.spec.enable_external:
         return ()
     if vpc.spec.extra_external_subnets:
@@ -52,21 +52,21 @@ def external_subnets(vpc: Vpc, opts: Options) -> tuple[str, ...]:
 
 
 def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
-    """A port on an external switch, or why it cannot be made (memoised question)."""
+    """Return the settings of a port on an external switch, or the reason why it cannot be created. Memoised query."""
     view = reader.query(subnet_view, subnet)
     if view is None:
         return f"external subnet {subnet} does not exist or is not valid"
     if not view.is_ovn:
-        return f"external subnet {subnet} has no switch, because its provider is {view.provider}: name a subnet of OVN"
+        return f"external subnet {subnet} has no switch, because its provider is {view.provider}: specify an OVN subnet"
     if reader.get(Vpc, view.vpc) is None:
         return f"external subnet {subnet} has no switch: create its vpc {view.vpc}"
     if view.needs_router and view.vpc == vpc:
-        return f"subnet {subnet} is attached to the router as one of its own"
+        return f"subnet {subnet} is already attached to the router as an internal subnet"
     eip = reader.get(OvnEip, router_port_name(vpc, subnet))
     networks, mac = _addresses(eip, view.cidr_block) if eip is not None else ((), "")
     if not networks:
         name = router_port_name(vpc, subnet)
-        return f"OvnEip {name} has no address in external subnet {subnet}: give it one in spec.v4Ip or spec.v6Ip"
+        return f"OvnEip {name} has no address in external subnet {subnet}: set spec.v4Ip or spec.v6Ip"
     chassis = reader.query(external_chassis)
     if not chassis:
         return f"no node with label {EXTERNAL_GATEWAY}=true has a chassis"
@@ -74,7 +74,7 @@ def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
 
 
 def _addresses(eip: OvnEip, cidr: str) -> tuple[tuple[str, ...], str]:
-    """Addresses with prefix lengths, and MAC, of an OvnEip."""
+    """Return an OvnEip's addresses, with prefix lengths, and its MAC address."""
     lease = eip_lease(eip)
     if lease is None:
         return (), ""
@@ -87,13 +87,13 @@ def _addresses(eip: OvnEip, cidr: str) -> tuple[tuple[str, ...], str]:
 
 
 def attachments(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Attachment | str]:
-    """By external subnet: the port, or why it cannot be made."""
+    """Return the result of `attachment` for each external subnet of a VPC."""
     name = vpc.metadata.name
     return {subnet: reader.query(attachment, name, subnet) for subnet in external_subnets(vpc, opts)}
 
 
 def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
-    """What keeps external ports and their BFD session from being made at present."""
+    """Yield the unmet dependencies of the external ports and their BFD session."""
     made = attachments(reader, vpc, opts)
     named = vpc.spec.extra_external_subnets
     for subnet, found in made.items():
@@ -110,7 +110,7 @@ def _wants_bfd(vpc: Vpc, opts: Options) -> bool:
 
 
 def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
-    """The ports that can be made; what exists of others stays as it is."""
+    """Yield the external ports that can be created, and hold the existing rows of the others."""
     router, opts = vpc.metadata.name, options(reader)
     made = attachments(reader, vpc, opts)
     for subnet, found in made.items():
@@ -120,7 +120,7 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
         if isinstance(found, Attachment):
             order = found.chassis
             if subnet == opts.external_gateway_switch and _wants_bfd(vpc, opts):
-                order = tuple(failover.ranked(order, _remembered(reader, router, found).lost_on))
+                order = tuple(failover.ranked(order, _failover_state(reader, router, found).lost_on))
             yield from _port(reader, router, name, found, order)
         else:
             yield Hold(port_scope(name))
@@ -132,9 +132,9 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
 
 
 def external_status(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Any]:
-    """`enableExternal`, `extraExternalSubnets` and `enableBfd` of the status: what is, not what is wished for."""
+    """Return the status fields `enableExternal`, `extraExternalSubnets` and `enableBfd` as they are in effect."""
     if vpc.metadata.name == opts.cluster_router and not external_subnets(vpc, opts):
-        # Made by another feature, which says so in the spec as well.
+        # This module does not create the default VPC's port, so report whether it exists in NB.
         port = reader.get(ROUTER_MAC, router_port_name(opts.cluster_router, opts.external_gateway_switch))
         return {
             "enable_external": vpc.spec.enable_external and port is not None,
@@ -165,18 +165,18 @@ def _port(reader: Reader, router: str, name: str, found: Attachment, chassis_ord
     yield from gateway_chassis(name, chassis_order)
 
 
-def _remembered(reader: Reader, router: str, found: Attachment) -> failover.Session:
-    """What is to be remembered of the BFD session with the external gateway."""
+def _failover_state(reader: Reader, router: str, found: Attachment) -> failover.Session:
+    """Return the failover state to store for the BFD session with the external gateway."""
     known = reader.get(failover.SESSIONS, failover.session_key(router_port_name(router, found.subnet), found.gateway))
     return failover.after(found.chassis, known or failover.Session())
 
 
 def _session(reader: Reader, router: str, found: Attachment, opts: Options) -> Iterator[Item]:
-    """BFD with the external gateway."""
+    """Yield the BFD session with the external gateway."""
     port = router_port_name(router, found.subnet)
     views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, router))
     if any(view.enable_ecmp for view in views if view is not None):
-        yield Hold(port_scope(port))  # sessions with nodes' external gateway ports, which are not made here
+        yield Hold(port_scope(port))  # Keep Kube-OVN's sessions with the nodes' external gateway ports.
     yield Row(
         "BFD",
         (port, found.gateway),
@@ -186,13 +186,13 @@ def _session(reader: Reader, router: str, found: Attachment, opts: Options) -> I
             "min_tx": opts.bfd_min_tx,
             "min_rx": opts.bfd_min_rx,
             "detect_mult": opts.detect_mult,
-            "external_ids": marked(failover.marks(_remembered(reader, router, found))),
+            "external_ids": marked(failover.marks(_failover_state(reader, router, found))),
         },
     )
 
 
 def _eip_port(reader: Reader, name: str) -> Iterator[Item]:
-    """The bare port of an OvnEip of type lsp, which is not compiled yet."""
+    """Hold the existing switch port of an OvnEip of type lsp, which is not implemented."""
     eip = reader.get(OvnEip, name)
     if eip is not None and eip.spec.type == "lsp":
         yield Hold(port_scope(name))

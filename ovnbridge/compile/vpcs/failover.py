@@ -1,8 +1,8 @@
-"""Which gateway chassis of an external port comes first: one that has lost the external gateway goes last.
+"""Orders the gateway chassis of an external port, so that a chassis that lost the external gateway comes last.
 
-OVN moves a port when it cannot reach its chassis, but not when that chassis cannot reach the gateway any more: this is
-what the BFD session is for. What has happened is kept with the session in NB, so that a restart changes nothing: where
-it was last up, and who has lost it since.
+OVN moves a port when its chassis is unreachable, but not when that chassis cannot reach the gateway. The BFD session
+detects that case. Its external_ids record where it was last up and which chassis lost it, so the order survives a
+restart.
 """
 
 from __future__ import annotations
@@ -13,16 +13,15 @@ from typing import Any, Final
 import msgspec
 
 SESSIONS: Final = "ExternalSession"
-"""World table: BFD sessions in NB as `Session`. Key: `session_key`."""
+"""World table: the BFD rows of NB as `Session`. Key: `session_key`."""
 _UP_ON: Final = "up-on"
 _LOST_ON: Final = "lost-on"
 MARKS: Final = frozenset({_UP_ON, _LOST_ON})
-"""external_ids of a session that say what has happened to it."""
+"""The external_ids in which a BFD row stores its failover state."""
 
 
 class Session(msgspec.Struct, frozen=True):
-    """A BFD session: its status in OVN's words, the chassis on which it was last up, and those on which it was lost
-    since then, the last one at the end."""
+    """A BFD session's OVN status, the chassis on which it was last up, and those that lost it, oldest first."""
 
     status: str = ""
     up_on: str = ""
@@ -30,19 +29,19 @@ class Session(msgspec.Struct, frozen=True):
 
 
 def session_key(port: str, address: str) -> str:
-    """Key in SESSIONS of the session of a router port with an address."""
+    """Return the key in `SESSIONS` of the session between a router port and an address."""
     return f"{port} {address}"
 
 
 def session(row: Mapping[str, Any]) -> Session:
-    """What a row's columns say."""
+    """Return the `Session` stored in a BFD row."""
     ids = row.get("external_ids") or {}
     lost = tuple(filter(None, ids.get(_LOST_ON, "").split(",")))
     return Session(row.get("status") or "", ids.get(_UP_ON, ""), lost)
 
 
 def after(chassis: Sequence[str], found: Session) -> Session:
-    """What is to be remembered of a session of a port that these chassis may host, in their usual order."""
+    """Return the next failover state of a session. `chassis` are the port's candidates in their default order."""
     lost = [one for one in found.lost_on if one in chassis]
     first = next(iter(ranked(chassis, lost)), "")
     others = [one for one in lost if one != first]
@@ -54,11 +53,11 @@ def after(chassis: Sequence[str], found: Session) -> Session:
 
 
 def ranked(chassis: Iterable[str], lost: Sequence[str]) -> list[str]:
-    """Chassis by priority: those that have lost the gateway last, the longest ago first."""
+    """Return the chassis by priority. Those that lost the gateway come last, with the most recent loss at the end."""
     return [*(one for one in chassis if one not in lost), *lost]
 
 
 def marks(found: Session) -> dict[str, str]:
-    """external_ids that say what is to be remembered."""
+    """Return the external_ids that store a session's failover state."""
     given = {_UP_ON: found.up_on, _LOST_ON: ",".join(found.lost_on)}
     return {key: value for key, value in given.items() if value}

@@ -1,8 +1,8 @@
-"""Interconnection with other clusters by OVN-IC → the default VPC's ports on the transit switches.
+"""Compiles the default VPC's ports on the transit switches of OVN-IC.
 
-`roles/ic_controller` reads the ConfigMap `ovn-ic-config` and the databases that the clusters share. It says in an
-annotation of the default Vpc what is to be: this cluster's name, its gateway nodes, its address on each transit switch.
-OVN's own program `ovn-ic`, which runs there too, makes these switches and the routes to the other clusters.
+The ic-controller role reads the ConfigMap `ovn-ic-config` and the shared IC databases. It writes this cluster's zone
+name, gateway nodes and transit switch addresses to an annotation of the default Vpc. OVN's `ovn-ic` daemon creates the
+transit switches and the routes to other clusters.
 """
 
 from __future__ import annotations
@@ -31,25 +31,25 @@ from ovnbridge.model.ovn import Key, Value
 from ovnbridge.model.resource import NODE, SUBNET, VPC
 
 GATEWAY: Final = "ovn.kubernetes.io/ic-gw"
-"""Label of the nodes that connect this cluster with others; their agents tell OVN so."""
+"""Label of the interconnection gateway nodes. Their agents set `ovn-is-interconn` in Open vSwitch."""
 _SWITCH: Final = "TransitSwitch"
-"""World table: transit switches that ovn-ic has made here."""
+"""World table: the transit switches that ovn-ic created in this cluster's NB."""
 _ROUTE: Final = "LearnedRoute"
 """World table: `LearnedRoute` by UUID."""
 _PORTS: Final = "interconnection/ports"
 _LEARNED: Final = "interconnection/learned"
-"""Scopes of what is made here, and of what ovn-ic makes: that is left to it, and goes when the cluster leaves."""
+"""Hold scopes of the controller's rows and of ovn-ic's rows. The latter are deleted only when the cluster leaves."""
 
 
 class LearnedRoute(msgspec.Struct, frozen=True):
-    """A route to another cluster, from ovn-ic."""
+    """A route to another cluster that ovn-ic learned."""
 
     prefix: str
     origin: str
 
 
 def interconnection(reader: Reader) -> Interconnection | None:
-    """What is asked for; None when nobody has said anything (memoised question)."""
+    """Return the interconnection settings, or None if the default Vpc has no such annotation. Memoised query."""
     vpc = reader.get(Vpc, options(reader).cluster_router)
     return parse(vpc.metadata.annotation(ANNOTATION)) if vpc is not None else None
 
@@ -58,7 +58,7 @@ def _cluster(reader: Reader, name: str) -> Iterator[Item]:
     if name != options(reader).cluster_router or reader.get(Vpc, name) is None:
         return
     wanted = reader.query(interconnection)
-    if wanted is None:  # a cluster may have been connected before this program came
+    if wanted is None:  # Kube-OVN may have connected the cluster.
         yield Hold(_PORTS)
     if wanted is None or wanted.zone:
         yield Hold(_LEARNED)
@@ -67,15 +67,18 @@ def _cluster(reader: Reader, name: str) -> Iterator[Item]:
     exchange = str(bool(wanted.zone) and wanted.routes).lower()
     settings = {"ic-route-adv": exchange, "ic-route-learn": exchange}
     if wanted.zone:
-        settings["ic-route-blacklist"] = ",".join(_private(reader, wanted.remote))
+        settings["ic-route-blacklist"] = ",".join(_blacklist(reader, wanted.remote))
         yield from _ports(reader, name, wanted)
     for key, value in settings.items():
         yield Member("NB_Global", (), "options", key, entry=value)
 
 
-def _private(reader: Reader, remote: tuple[str, ...]) -> list[str]:
-    """Prefixes that are neither announced nor learned: those of subnets that do not want it and of nodes, and what two
-    clusters have both."""
+def _blacklist(reader: Reader, remote: tuple[str, ...]) -> list[str]:
+    """Return the prefixes that ovn-ic must neither advertise nor learn.
+
+    These are the node addresses, the join subnet, subnets with `disableInterConnection`, and CIDRs that overlap with
+    another cluster's.
+    """
     found: set[str] = set()
     for key in reader.keys("Subnet"):
         subnet = reader.get(Subnet, key)
@@ -98,7 +101,7 @@ def _host(address: str) -> str:
 
 
 def _ports(reader: Reader, router: str, wanted: Interconnection) -> Iterator[Item]:
-    """A pair of ports for each transit switch; their active gateways are on different nodes."""
+    """Yield a router port and a switch port per transit switch, spreading the active gateways over the nodes."""
     chassis = [found for node in wanted.gateways if (found := reader.query(chassis_of, node))]
     for index, (switch, addresses) in enumerate(sorted(wanted.switches.items())):
         if reader.get(_SWITCH, switch) is None or not chassis:
@@ -121,11 +124,12 @@ def _label(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _policy(reader: Reader, uuid: str) -> Iterator[Item]:
-    """What is for another cluster does not leave by this one's gateways."""
+    """Yield a policy that exempts traffic to another cluster from the egress policies."""
     route = reader.get(LearnedRoute, uuid)
     if route is not None and reader.query(interconnection) is not None:
         match = (
-            f"ip{family(route.prefix)}.dst == {normalise(route.prefix)}"  # ovn-ic writes a port's address with length
+            # ovn-ic writes a port's address with its prefix length.
+            f"ip{family(route.prefix)}.dst == {normalise(route.prefix)}"
         )
         yield router_policy(
             options(reader).cluster_router, priorities.INTERCONNECTION, match, "allow", (), {"origin": route.origin}
@@ -143,7 +147,7 @@ def _learned(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Learned
 
 
 def _own_port(row: ActualRow) -> bool:
-    """Ports between a router and a transit switch."""
+    """Return whether a port connects a router and a transit switch."""
     name = name_of(row)
     return ours(row) and (is_transit_switch(external_id(row, "ls")) or is_transit_switch(name.rpartition("-")[2]))
 
@@ -152,8 +156,8 @@ def _own_policy(row: ActualRow) -> bool:
     return ours(row) and row.columns.get("priority") == priorities.INTERCONNECTION
 
 
-def _of_program(row: ActualRow) -> bool:
-    """Switches and routes that ovn-ic has made."""
+def _created_by_ovn_ic(row: ActualRow) -> bool:
+    """Return whether ovn-ic created this switch or route."""
     config = row.columns.get("other_config")
     made = isinstance(config, Mapping) and bool(config.get("interconn-ts"))
     return made or bool(external_id(row, "ic-learned-route"))
@@ -175,15 +179,15 @@ FEATURE = Feature(
         "Logical_Switch_Port": _own_port,
         "Logical_Router_Port": _own_port,
         "Logical_Router_Policy": _own_policy,
-        "Logical_Switch": _of_program,
-        "Logical_Router_Static_Route": _of_program,
+        "Logical_Switch": _created_by_ovn_ic,
+        "Logical_Router_Static_Route": _created_by_ovn_ic,
     },
     scopes={
         "Logical_Switch_Port": lambda row, _: (_PORTS,) if _own_port(row) else (),
         "Logical_Router_Port": lambda row, _: (_PORTS,) if _own_port(row) else (),
         "Logical_Router_Policy": lambda row, _: (_PORTS,) if _own_policy(row) else (),
-        "Logical_Switch": lambda row, _: (_LEARNED,) if _of_program(row) else (),
-        "Logical_Router_Static_Route": lambda row, _: (_LEARNED,) if _of_program(row) else (),
+        "Logical_Switch": lambda row, _: (_LEARNED,) if _created_by_ovn_ic(row) else (),
+        "Logical_Router_Static_Route": lambda row, _: (_LEARNED,) if _created_by_ovn_ic(row) else (),
     },
     writes=(Write(NODE, ("patch",)),),
 )

@@ -1,6 +1,6 @@
-"""The load balancers of a VPC: six rows, one for each protocol, with and without session affinity.
+"""Builds a VPC's Load_Balancer rows. The six standard ones cover each protocol with and without session affinity.
 
-`compile/vpcs/router.py` yields them; Services (`compile/services/service.py`) and load-balancer rules fill their VIPs.
+`router.py` yields the rows. Services and load balancer rules add the VIPs.
 """
 
 from __future__ import annotations
@@ -21,54 +21,59 @@ NODE_PORTS: Final = "node-ports"
 AFFINITY: Final = "affinity"
 OUTER: Final = "outer"
 HAIRPIN_SOURCES: Final = ("169.254.169.5", "fd69::5")
-"""Source of a connection that a load balancer returns to the pod that opened it: addresses that nobody has.
+"""Source addresses of hairpin connections, in which a pod reaches itself through a VIP. No host has them.
 
-OVN's default is the VIP, and OVN then returns to the pod whatever the pod sends to the VIP from the port that it
-serves. Where the VIP is also a client's address, as a node's is, that client would get no more answers."""
+OVN's default source is the VIP. OVN then treats everything that the pod sends from its serving port to the VIP as a
+hairpin reply. If the VIP is also a client's address, as a node address is, that client would get no replies.
+"""
 _HAIRPIN: Final = {"hairpin_snat_ip": " ".join(HAIRPIN_SOURCES)}
 _FLUSHING: Final = "FlushingBalancer"
-"""World table: True for the load balancers that exist with `ct_flush`. Key: name."""
+"""World table: True for each existing load balancer that has `ct_flush`. Key: name."""
 AFFINITY_TIMEOUT: Final = "AffinityTimeout"
-"""World table: `affinity_timeout` of the load balancers that exist. Key: name."""
+"""World table: the `affinity_timeout` of each existing load balancer. Key: name."""
 
 
 def load_balancers(reader: Reader, vpc: str, opts: Options) -> Iterator[Item]:
-    """The rows, without VIPs."""
+    """Yield the six standard load balancers of a VPC, without VIPs."""
     for protocol in PROTOCOLS:
         for session in (False, True):
             yield _row(reader, vpc, opts.load_balancer(vpc, protocol, session), protocol, session=session)
 
 
 class OtherBalancer(NamedTuple):
-    """A load balancer of a VPC besides its six."""
+    """A special-purpose load balancer of a VPC, in addition to the six standard ones."""
 
     vpc: str
     purpose: str
-    """ROUTER: for connections from outside, through the VPC's router. NODE_PORTS: with nodes' own addresses.
-    OUTER: with `externalIPs` and LoadBalancer addresses.
-    AFFINITY: for Services whose clients keep their endpoint for `seconds`."""
+    """One of:
+
+    - ROUTER: external connections through the VPC's router.
+    - NODE_PORTS: VIPs on node addresses.
+    - OUTER: `externalIPs` and LoadBalancer addresses.
+    - AFFINITY: Services whose session affinity expires after `seconds`.
+    """
     protocol: str
     session: bool
     seconds: int = 0
 
     @property
     def name(self) -> str:
-        """Its name in OVN."""
+        """The name of the Load_Balancer row."""
         purpose = f"{self.purpose}-{self.seconds}" if self.seconds else self.purpose
         return f"vpc-{self.vpc}-{purpose}-{self.protocol}-{'sess-load' if self.session else 'load'}"
 
     def row(self, reader: Reader) -> Row:
-        """Its row, without VIPs."""
+        """Return the Load_Balancer row, without VIPs."""
         more = {} if self.purpose == ROUTER else {**_HAIRPIN}
         if self.seconds:
             more["affinity_timeout"] = str(self.seconds)
-        # By the hash of his address a client would come back to the same endpoint after that time.
+        # With a source hash, a client would return to the same endpoint even after the timeout.
         by_hash = self.session and not self.seconds
         return _row(reader, self.vpc, self.name, self.protocol, more, session=by_hash)
 
 
 class NearBalancer(NamedTuple):
-    """A load balancer whose backends are variables (`compile/services/topology.py`). OVN wants one for each family."""
+    """A template load balancer with per-node backends (`services/topology.py`). OVN needs one per address family."""
 
     vpc: str
     protocol: str
@@ -77,11 +82,11 @@ class NearBalancer(NamedTuple):
 
     @property
     def name(self) -> str:
-        """Its name in OVN."""
+        """The name of the Load_Balancer row."""
         return f"vpc-{self.vpc}-near{self.version}-{self.protocol}-{'sess-load' if self.session else 'load'}"
 
     def row(self, reader: Reader) -> Row:
-        """Its row, without VIPs."""
+        """Return the Load_Balancer row, without VIPs."""
         return _row(reader, self.vpc, self.name, self.protocol, _HAIRPIN, session=self.session, version=self.version)
 
 
@@ -95,14 +100,15 @@ def _row(
     session: bool,
     version: int = 0,
 ) -> Row:
-    """A client with session affinity stays with its backend by the hash of its address. OVN's `affinity_timeout` loses
-    the first packets of every client in the userspace datapath and holds on to backends that are gone: it stands where
-    Kube-OVN has written it, and is written only when a flag asks for it.
+    """Return a Load_Balancer row. `version` is the address family of a template load balancer.
 
-    `ct_flush` moves UDP senders as soon as their endpoint starts to terminate. In the default VPC the node agents move
-    them when kube-proxy would, and the option only stays where it is: removing it makes OVN flush every sender.
+    Session affinity uses a hash of the source address. OVN's `affinity_timeout` drops each client's first packets on
+    the userspace datapath and keeps using deleted backends. It is preserved where Kube-OVN set it, and otherwise set
+    only on request.
 
-    `version`: the family of one whose backends are variables.
+    `ct_flush` moves UDP clients as soon as their endpoint starts to terminate. In the default VPC, the node agents move
+    them when kube-proxy would, so the option is not added there. An existing one is kept, because removing it makes OVN
+    flush every client.
     """
     opts = options(reader)
     fields = frozenset(

@@ -1,4 +1,4 @@
-"""VPC peering → a pair of router ports that name each other. Each VPC makes its own side."""
+"""Compiles VPC peering into two router ports that are each other's `peer`. Each VPC creates its own port."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ovnbridge.model.ovn import Value
 
 
 def peerings(reader: Reader, vpc: Vpc) -> dict[str, VpcPeering]:
-    """The peerings that can be made, by the other VPC's name."""
+    """Return the valid peerings of a VPC, by remote VPC name."""
     found: dict[str, VpcPeering] = {}
     for peering in vpc.spec.vpc_peerings:
         if not _problem(reader, vpc, peering):
@@ -25,10 +25,10 @@ def peerings(reader: Reader, vpc: Vpc) -> dict[str, VpcPeering]:
 
 
 def faults(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
-    """What is wrong with the peerings of a VPC."""
+    """Yield the validation errors of `spec.vpcPeerings`."""
     for number, peering in enumerate(vpc.spec.vpc_peerings):
-        if wrong := _problem(reader, vpc, peering):
-            yield Fault(f"spec.vpcPeerings[{number}]", wrong)
+        if error := _problem(reader, vpc, peering):
+            yield Fault(f"spec.vpcPeerings[{number}]", error)
     names = [peering.remote_vpc for peering in vpc.spec.vpc_peerings]
     for name in dict.fromkeys(names):
         if names.count(name) > 1:
@@ -36,12 +36,12 @@ def faults(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
 
 
 def obstacles(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
-    """Peerings that carry nothing yet, because the other VPC has no side of its own."""
+    """Yield an error for each peering that the remote VPC has not declared yet."""
     name = vpc.metadata.name
     for remote, peering in peerings(reader, vpc).items():
         if name not in reader.query(_named_peers, remote):
-            wanted = f"until VPC {remote} names remoteVpc {name} too"
-            message = f"vpcPeerings: nothing passes between {name} and {remote} {wanted}"
+            wanted = f"until VPC {remote} also lists remoteVpc {name}"
+            message = f"vpcPeerings: no traffic passes between {name} and {remote} {wanted}"
             yield Fault(f"spec.vpcPeerings[{vpc.spec.vpc_peerings.index(peering)}]", message, waits=True)
 
 
@@ -68,7 +68,7 @@ def _addresses(peering: VpcPeering) -> list[str]:
 
 
 def peering_ports(reader: Reader, vpc: Vpc, peered: dict[str, VpcPeering]) -> Iterator[Item]:
-    """This side's router ports. They need not wait for the other VPC: OVN connects them as soon as both exist."""
+    """Yield this VPC's peering ports. They need not wait for the peer: OVN connects the ports once both exist."""
     router = vpc.metadata.name
     for remote, peering in peered.items():
         name = router_port_name(router, remote)
@@ -78,5 +78,5 @@ def peering_ports(reader: Reader, vpc: Vpc, peered: dict[str, VpcPeering]) -> It
             "options": {},
             "ipv6_ra_configs": {},
         }
-        # The name may have been an external port's, which has chassis.
+        # Clear `gateway_chassis`, in case an external port had this name before.
         yield router_port(name, router, router_mac(reader, name), columns, members=("gateway_chassis",))

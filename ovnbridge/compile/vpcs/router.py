@@ -1,4 +1,4 @@
-"""Vpc → logical router with its ports, routes and load balancers; status and deletion."""
+"""Compiles a Vpc into a logical router with ports, routes and load balancers, and handles its status and deletion."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NAMESPACE, VPC
 
 EXTERNAL_VPC = "ovn.kubernetes.io/vpc_external"
-"""Label of Vpc objects that show routers which somebody else made."""
+"""Label of a Vpc that mirrors a router created by another program."""
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
@@ -43,9 +43,9 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if vpc is None:
         return
     if vpc.metadata.label(EXTERNAL_VPC) == "true":
-        yield Hold(vpc_scope(name))  # somebody else's router, of which the object is only an image
+        yield Hold(vpc_scope(name))  # The router belongs to another program.
         if vpc.metadata.deleting:
-            yield Finalizer("Vpc", name, FINALIZER, present=False)  # from the time before it had the label
+            yield Finalizer("Vpc", name, FINALIZER, present=False)  # It may have been added before the label.
         else:
             conditions = with_condition(reader, vpc, vpc.status.conditions)
             yield Status("Vpc", name, replace(vpc.status, conditions=conditions), after_commit=False)
@@ -59,18 +59,18 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
         return
     yield Finalizer("Vpc", name, FINALIZER)
     if vpc.metadata.deleting:
-        yield _refusal(vpc, opts, users)
-    wrong = [*vpc_routes.faults(vpc), *vpc_peering.faults(reader, vpc), *bfd.faults(vpc)]
-    if wrong:
+        yield _deletion_blocked(vpc, opts, users)
+    error = [*vpc_routes.faults(vpc), *vpc_peering.faults(reader, vpc), *bfd.faults(vpc)]
+    if error:
         yield Hold(vpc_scope(name))
-        yield warning("Vpc", name, "ValidateVpcFailed", *wrong)
+        yield warning("Vpc", name, "ValidateVpcFailed", *error)
     missing = [
         *vpc_routes.obstacles(reader, vpc),
         *vpc_peering.obstacles(reader, vpc),
         *bfd.obstacles(reader, vpc),
         *vpc_external.obstacles(reader, vpc, opts),
     ]
-    if missing:  # nothing is wrong with the VPC: what cannot be made yet is held by itself
+    if missing:  # The spec is valid. Each incomplete part holds its own rows.
         yield warning("Vpc", name, "VpcIncomplete", *missing)
     yield _router(vpc, u2o=reader.query(connects_underlay, name))
     if opts.enable_lb:
@@ -81,14 +81,14 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     yield from vpc_peering.peering_ports(reader, vpc, peered)
     yield from vpc_external.external_ports(reader, vpc)
     yield from bfd.bfd_port(reader, vpc)
-    if broken:  # their routes by source are not told apart
+    if broken:  # The source routes of an invalid subnet cannot be distinguished from other routes.
         yield Hold(vpc_scope(name))
     yield from _overlay_cidrs(name, subnets, complete=not broken)
     yield _status(reader, vpc, opts, users, tuple(peered))
 
 
-def _refusal(vpc: Vpc, opts: Options, users: list[str]) -> Event:
-    """Why a VPC that somebody deleted is still there."""
+def _deletion_blocked(vpc: Vpc, opts: Options, users: list[str]) -> Event:
+    """Return the event that explains why a VPC's deletion is blocked."""
     name = vpc.metadata.name
     why = "it is the default VPC" if name == opts.cluster_router else f"it has subnets: {', '.join(users)}"
     return Event("Vpc", name, "Warning", "DeleteVpcFailed", f"vpc {name} cannot be deleted, {why}")
@@ -103,9 +103,10 @@ def _router(vpc: Vpc, *, u2o: bool) -> Row:
 
 
 def _overlay_cidrs(vpc: str, subnets: list[SubnetView], *, complete: bool) -> Iterator[Item]:
-    """Address sets of all overlay CIDRs of the VPC; `complete`: all of them are known.
+    """Yield the address sets of the VPC's overlay CIDRs. `complete` means that all CIDRs are known.
 
-    There are empty ones where only policies of underlay subnets name them, which a missing set would make invalid.
+    The sets are created even when empty if policies of underlay subnets refer to them. A missing set would invalidate
+    those policies.
     """
     if not any(s.is_ovn and (not s.vlan or (s.u2o and s.overlay_only)) for s in subnets):
         return
@@ -142,15 +143,15 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
 
 
 def preferred_subnet(reader: Reader, name: str) -> str:
-    """A custom VPC's `spec.defaultSubnet`, "" for the default VPC (memoised question)."""
+    """Return a custom VPC's `spec.defaultSubnet`, or "" for the default VPC. Memoised query."""
     vpc = reader.get(Vpc, name)
     return vpc.spec.default_subnet if vpc is not None and name != options(reader).cluster_router else ""
 
 
 def default_switch(reader: Reader, vpc: str) -> str:
-    """A VPC's subnet for namespaces that nothing else is said for, "" for none (memoised question).
+    """Return the subnet for a VPC's namespaces that are bound to no subnet, or "". Memoised query.
 
-    `spec.defaultSubnet` counts once it is a subnet of the VPC, also while it cannot be compiled.
+    `spec.defaultSubnet` applies once that subnet belongs to the VPC, even if the subnet is invalid.
     """
     preferred = reader.query(preferred_subnet, vpc)
     described_as = reader.query(described, preferred) if preferred else None
@@ -161,7 +162,7 @@ def default_switch(reader: Reader, vpc: str) -> str:
 
 
 def vpc_of_namespace(reader: Reader, namespace: str) -> str:
-    """The VPC that a namespace is bound to by `vpc.spec.namespaces`, else the default VPC (memoised question)."""
+    """Return the VPC whose `spec.namespaces` lists a namespace, or the default VPC. Memoised query."""
     bound = reader.by(VPCS_BY_NAMESPACE, namespace)
     return bound[0] if bound else options(reader).cluster_router
 
@@ -171,7 +172,7 @@ def _namespaces(vpc: Vpc) -> tuple[str, ...]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """The deletion of a VPC waits for its subnets. A new VPC must not have a subnet's name."""
+    """Warn that a VPC's deletion waits for its subnets, and reject a new VPC that has a subnet's name."""
     if request.operation == DELETE:
         names = {*reader.query(subnets_of_vpc, request.key), *reader.query(broken_subnets, request.key)}
         if names and request.key == options(reader).cluster_router:
@@ -179,11 +180,11 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         elif names:
             yield Caution("", deletion.in_use(f"vpc {request.key}", "subnet", sorted(names)))
     elif request.operation == CREATE and reader.get(Subnet, request.key) is not None:
-        yield Denial("metadata.name", f"subnet {request.key} has this name already", CONFLICT)
+        yield Denial("metadata.name", f"the name is already used by subnet {request.key}", CONFLICT)
 
 
 def _own_port(row: ActualRow) -> bool:
-    """Ports towards subnets and other VPCs, and for BFD; not those towards other clusters."""
+    """Return whether this feature owns a router port: subnet, peering and BFD ports, but not OVN-IC ports."""
     name, router = name_of(row), external_id(row, "lr")
     return ours(row) and (name.startswith(router_port_name(router, "")) or name == bfd_port_name(router))
 
@@ -193,7 +194,7 @@ def _own_load_balancer(row: ActualRow) -> bool:
 
 
 def _port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
-    """Ports for BFD and peering follow the Vpc's spec; those towards subnets follow their subnet."""
+    """Put BFD and peering ports in the VPC's scope. Ports to subnets are in their subnet's scope instead."""
     router = external_id(row, "lr")
     return (vpc_scope(router),) if name_of(row) == bfd_port_name(router) or row.columns.get("peer") else ()
 
@@ -223,7 +224,7 @@ FEATURE = Feature(
         "Logical_Router": ours,
         "Logical_Router_Port": _own_port,
         "Logical_Router_Static_Route": ours,
-        "Logical_Router_Policy": only_marked,  # the policies of subnets and nodes say whose they are
+        "Logical_Router_Policy": only_marked,  # Subnet and node policies have additional external_ids.
         "Load_Balancer": _own_load_balancer,
         "HA_Chassis_Group": bfd.own_group,
         "HA_Chassis": bfd.own_group,

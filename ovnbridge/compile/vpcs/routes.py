@@ -1,7 +1,7 @@
-"""Static routes and routing policies of a VPC's router, with their validation.
+"""Validates and compiles the static routes and policies of a VPC's router.
 
-Both are what the user says plus what the VPC itself needs: the default VPC's way to the nodes, a custom VPC's routes by
-source. Policies of subnets and nodes are other units'.
+Besides the routes in the spec, the default VPC gets default routes to the join subnet, and a custom VPC gets source
+routes. Other units compile the policies of subnets and nodes.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ovnbridge.model.crd.vpc import PolicyRoute, StaticRoute, Vpc
 from ovnbridge.model.ovn import Columns, Ref
 
 BFD_SESSIONS: Final = "BfdSession"
-"""World table: UUIDs of the BFD rows in NB, which a route may name."""
+"""World table: the UUIDs of the BFD rows in NB, which a route's `bfdId` can refer to."""
 
 _ROUTE_POLICY: Final = {"": "dst-ip", "policyDst": "dst-ip", "policySrc": "src-ip"}
 _SYMMETRIC: Final = "ecmp_symmetric_reply"
@@ -33,7 +33,7 @@ _PLAIN: Final[Columns] = {"bfd": None, "options": {}}
 
 
 def route_problem(route: StaticRoute) -> str:
-    """What is wrong with a static route, or ""."""
+    """Return the validation error of a static route, or ""."""
     if route.policy not in _ROUTE_POLICY:
         return f"{route.policy!r} in staticRoutes is neither policyDst nor policySrc"
     if family(route.cidr) is None:
@@ -55,42 +55,44 @@ def _is_uuid(text: str) -> bool:
 
 
 def _waits(reader: Reader, route: StaticRoute) -> bool:
-    """Whether the BFD session that a route needs is not there. OVSDB would drop the reference to it without a word, and
-    the route would be used although its next hop is down."""
+    """Return whether a route's BFD session does not exist.
+
+    OVSDB would silently drop the weak reference, and the route would be used even while its next hop is down.
+    """
     return bool(route.bfd_id) and reader.get(BFD_SESSIONS, route.bfd_id) is None
 
 
 def obstacles(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
-    """What keeps routes from being made at present."""
+    """Yield an error for each route whose BFD session does not exist yet."""
     for number, route in enumerate(vpc.spec.static_routes):
         if not route_problem(route) and _waits(reader, route):
-            message = f"no BFD session has the UUID {route.bfd_id}: the route to {route.cidr} waits"
+            message = f"no BFD session has the UUID {route.bfd_id}: the route to {route.cidr} is not installed yet"
             yield Fault(f"spec.staticRoutes[{number}].bfdId", message, waits=True)
 
 
 def policy_problem(route: PolicyRoute) -> str:
-    """What is wrong with a policy route, or ""."""
+    """Return the validation error of a policy route, or ""."""
     if route.action not in ("allow", "drop", "reroute"):
-        return f"{route.action!r} in policyRoutes is none of allow, drop, reroute"
+        return f"{route.action!r} in policyRoutes must be allow, drop or reroute"
     if not 0 <= route.priority <= _HIGHEST_PRIORITY:
         return f"priority {route.priority} in policyRoutes is not between 0 and {_HIGHEST_PRIORITY}"
     if not route.match.strip():
         return "match in policyRoutes is empty"
-    if wrong := match.problem(route.match):
-        return f"match {route.match!r} in policyRoutes: {wrong}"
+    if error := match.problem(route.match):
+        return f"match {route.match!r} in policyRoutes: {error}"
     if route.action == "reroute" and not all(map(host_family, _hops(route))):
         return f"nextHopIP {route.next_hop_ip!r} in policyRoutes is not a list of addresses"
     return ""
 
 
 def faults(vpc: Vpc) -> Iterator[Fault]:
-    """What is wrong with the routes of a VPC, as far as the spec alone says it."""
+    """Yield the errors in a VPC's routes and policies that can be found from the spec alone."""
     for number, given in enumerate(vpc.spec.static_routes):
-        if wrong := route_problem(given):
-            yield Fault(f"spec.staticRoutes[{number}]", wrong)
+        if error := route_problem(given):
+            yield Fault(f"spec.staticRoutes[{number}]", error)
     for number, route in enumerate(vpc.spec.policy_routes):
-        if wrong := policy_problem(route):
-            yield Fault(f"spec.policyRoutes[{number}]", wrong)
+        if error := policy_problem(route):
+            yield Fault(f"spec.policyRoutes[{number}]", error)
     actions: dict[tuple[int, str], tuple[str, tuple[str, ...]]] = {}
     for number, route in enumerate(vpc.spec.policy_routes):
         effect = (route.action, _hops(route))
@@ -100,19 +102,21 @@ def faults(vpc: Vpc) -> Iterator[Fault]:
 
 
 def _hops(route: PolicyRoute) -> tuple[str, ...]:
-    """Next hops of a policy; those of other actions than reroute are ignored."""
+    """Return the next hops of a `reroute` policy. Other actions have none."""
     return tuple(hop.strip() for hop in route.next_hop_ip.split(",")) if route.action == "reroute" else ()
 
 
 def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetView]) -> Iterator[Item]:
-    """All routes of the router that are ours. Several next hops for one prefix are an ECMP route."""
+    """Yield the router's static routes. Several next hops for one prefix form an ECMP route."""
     router = vpc.metadata.name
     wanted: dict[tuple[str, str, str, str], Columns] = {}
     if router == opts.cluster_router:
         wanted |= dict.fromkeys(_default_routes(reader, vpc, opts), _PLAIN)
     else:
-        said = {(r.route_table, _ROUTE_POLICY.get(r.policy), r.cidr) for r in vpc.spec.static_routes}
-        wanted |= dict.fromkeys((route for route in _source_routes(opts, subnets) if route[:3] not in said), _PLAIN)
+        specified = {(r.route_table, _ROUTE_POLICY.get(r.policy), r.cidr) for r in vpc.spec.static_routes}
+        wanted |= dict.fromkeys(
+            (route for route in _source_routes(opts, subnets) if route[:3] not in specified), _PLAIN
+        )
     broken = False
     as_policies = source_routes.replaced(reader, vpc)
     yield from source_routes.policies(reader, vpc)
@@ -129,7 +133,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
             continue
         wanted[key] = {"bfd": given.bfd_id, "options": {_SYMMETRIC: "true"}} if given.bfd_id else _PLAIN
     if router != opts.cluster_router and not opts.vpc_source_routes and not broken:
-        # While a route is broken, what it was before stays: a second default route would take half of its packets.
+        # An invalid route keeps its previous row. An additional default route would take half of its traffic.
         wanted |= dict.fromkeys(_last_resorts(subnets, wanted), _PLAIN)
     paths = Counter(key[:3] for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
@@ -138,7 +142,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
 
 
 def _default_routes(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[tuple[str, str, str, str]]:
-    """The default VPC's default routes, in every route table that its routes mention."""
+    """Yield the default VPC's default routes, for the main table and each table that its static routes name."""
     join = reader.query(subnet_view, opts.node_switch)
     tables = dict.fromkeys(["", *(route.route_table for route in vpc.spec.static_routes)])
     for gateway in join.gateway.split(",") if join is not None else ():
@@ -147,12 +151,13 @@ def _default_routes(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[tuple[s
 
 
 def _source_routes(opts: Options, subnets: list[SubnetView]) -> Iterator[tuple[str, str, str, str]]:
-    """A custom VPC's routes by source: every subnet's in its own table, and in the main one. One that
-    the user gives for the same prefix stands alone: half of the packets would end at the gateway otherwise.
+    """Yield a custom VPC's source routes: one per subnet CIDR in the subnet's route table, and one in the main table.
 
-    Kube-OVN's OVN prefers all routes by destination to them. The original goes by the length of the prefix, so that a
-    subnet's route by source hides a default route, and subnets with a shorter prefix: there `_last_resorts`
-    are right.
+    A user's route for the same prefix replaces the generated one. Otherwise ECMP would drop half of the traffic at the
+    gateway address.
+
+    Kube-OVN's patched OVN prefers all destination routes to source routes. Unpatched OVN compares prefix lengths, so a
+    source route hides default routes and subnets with a shorter prefix. `_last_resorts` is the replacement there.
     """
     for subnet in subnets if opts.vpc_source_routes else ():
         for cidr, gateway in subnet.pairs() if subnet.is_ovn else ():
@@ -164,11 +169,10 @@ def _source_routes(opts: Options, subnets: list[SubnetView]) -> Iterator[tuple[s
 def _last_resorts(
     subnets: list[SubnetView], given: Collection[tuple[str, str, str, str]]
 ) -> Iterator[tuple[str, str, str, str]]:
-    """What routes by source are for in an OVN that prefers routes by destination: packets that no other route takes
-    come as far as the router's policies. One default route for each route table and family that has none.
+    """Yield a default route for each route table and address family that has none.
 
-    The next hop is any address in a network of the router: what no policy reroutes goes nowhere, as with routes by
-    source to a subnet's gateway.
+    These routes replace source routes: they let packets without a matching route reach the router's policies. The next
+    hop is a subnet's gateway address, so a packet that no policy reroutes is dropped.
     """
     whole = {(table, cidr) for table, policy, cidr, _ in given if policy == "dst-ip" and cidr.endswith("/0")}
     found = {(table, _EVERYWHERE[family(cidr)]) for table, cidr in whole}
@@ -182,13 +186,13 @@ def _last_resorts(
 
 
 def policy_routes(vpc: Vpc) -> Iterator[Item]:
-    """The policies that the user gives."""
+    """Yield the policies in `spec.policyRoutes`."""
     router = vpc.metadata.name
     for route in vpc.spec.policy_routes:
         if policy_problem(route):
             continue
         hops = set(_hops(route))
-        # OVN ignores a policy with next hops of both families. A comment would swallow what is appended to the match.
+        # OVN ignores a policy with next hops of both families. A `//` comment would hide text appended to the match.
         if len(hops) > 1 and len(set(map(host_family, hops))) == 1 and "//" not in route.match:
             yield from ecmp.policies(router, route.priority, route.match, hops)
         else:

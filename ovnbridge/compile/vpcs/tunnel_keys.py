@@ -1,6 +1,6 @@
-"""Warns before a switch has more ports, or the cluster more switches and routers, than the encapsulation can number.
+"""Warns when a switch's ports, or the cluster's switches and routers, approach the encapsulation's tunnel key limit.
 
-ovn-northd only logs that the tunnel keys are exhausted. The next pod then gets an address and never a working port.
+ovn-northd only logs that the keys are exhausted. The next pod then gets an address, but its port never works.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _VXLAN_DATAPATHS: Final = 4095
 _VXLAN_PORTS: Final = 2047
 _GENEVE_PORTS: Final = 32767
 _OTHER_PORTS: Final = 2
-"""Ports of a switch that hold no address of its subnet: the router's and the localnet port."""
+"""Ports of a switch that have no IP object: the router port and the localnet port."""
 _WARN_AT: Final = 0.9
 _LARGE: Final = "large-subnets"
 """Index of the subnets that are near the lower of the two port limits."""

@@ -1,1 +1,1 @@
-"""Which networks and addresses a workload may have."""
+"""Determines which networks and addresses a workload may use."""

@@ -1,4 +1,4 @@
-"""Namespace → its subnets, and the annotations that say so."""
+"""Determines the subnets of a Namespace and writes them to its annotations."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from ovnbridge.model.resource import NAMESPACE
 
 
 def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
-    """Subnets of a namespace, the first one being the default for its pods (memoised question).
+    """Return a namespace's subnets. The first one is the default for its pods. Memoised query.
 
-    One that cannot be compiled at present counts: its pods wait, and do not land in another network.
+    Invalid subnets are included, so that their pods wait instead of joining another network.
     """
     namespace = reader.get(Namespace, name)
     if namespace is None:
@@ -43,7 +43,7 @@ def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
         bound = {preferred: None, **bound}
     if not bound:
         return (preferred or reader.query(default_switch, vpc) or opts.default_ls,)
-    # The same subnets stay in the order that the annotation has: new pods get addresses of the first.
+    # Keep the annotation's order while the set is unchanged, because new pods use the first subnet.
     written = tuple(namespace.metadata.annotation(annotation("logical_switch")).split(","))
     found = written if sorted(written) == sorted(bound) else tuple(bound)
     return found if preferred not in bound or found[0] == next(iter(bound)) else tuple(bound)

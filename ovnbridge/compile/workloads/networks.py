@@ -1,4 +1,4 @@
-"""Which networks a pod is attached to: its primary one, and those of `k8s.v1.cni.cncf.io/networks`."""
+"""Determines a pod's networks: the primary one and those in the annotation `k8s.v1.cni.cncf.io/networks`."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ from ovnbridge.model.names import OVN_PROVIDER, annotated_providers, annotation
 NETWORKS: Final = "k8s.v1.cni.cncf.io/networks"
 DEFAULT_NETWORK: Final = "v1.multus-cni.io/default-network"
 KUBE_OVN: Final = "kube-ovn"
-"""CNI type of an OVN attachment, and `ipam.type` of others whose addresses are managed here."""
+"""The CNI `type` of an OVN attachment, and the `ipam.type` of an IPAM-only attachment."""
 _WRITTEN: Final = (
     *("allocated", "ip_address", "mac_address", "cidr", "gateway", "logical_switch", "logical_router"),
     *("pod_nic_type", "vlan_id", "provider_network", "virtualmachine", "routed", "connected_cidr"),
 )
-"""Suffixes of the annotations that are written to pods, some of which users may have written before."""
+"""Suffixes of the pod annotations that the controller writes. Users can set some of them in advance."""
 
 
 class Net(msgspec.Struct, frozen=True):
     """One network of a pod.
 
-    `provider` prefixes its annotations and ends the name of its port. `attachment` is `<nad>.<namespace>`, "" for the
-    primary network. `interface`, `ips` and `mac` are what the networks annotation asks for. `is_ovn`: it has a port;
-    otherwise only its addresses are managed.
+    `provider` is the prefix of its annotations and the suffix of its port name. `attachment` is `<nad>.<namespace>`, or
+    "" for the primary network. `interface`, `ips` and `mac` come from the networks annotation. `is_ovn` is False for an
+    IPAM-only network, which has no OVN port.
     """
 
     provider: str
@@ -51,7 +51,7 @@ class Net(msgspec.Struct, frozen=True):
 
     @property
     def subnet_provider(self) -> str:
-        """`spec.provider` of its subnets: never with an interface's name."""
+        """The `spec.provider` of the network's subnets. Unlike `provider`, it never includes an interface name."""
         return f"{self.attachment}.{OVN_PROVIDER}" if self.attachment and self.is_ovn else self.provider
 
 
@@ -77,7 +77,7 @@ class _Json(msgspec.Struct, frozen=True):
 
 
 def elements(text: str, namespace: str, name: str = NETWORKS) -> tuple[Element, ...]:
-    """The entries of the networks annotation `name`, JSON or `ns/name@interface,…`. Raises ValueError."""
+    """Parse the networks annotation `name`, given as JSON or `ns/name@interface,…`. Raise ValueError if malformed."""
     text = text.strip()
     if not text:
         return ()
@@ -85,14 +85,14 @@ def elements(text: str, namespace: str, name: str = NETWORKS) -> tuple[Element, 
         try:
             found = msgspec.json.decode(text, type=tuple[_Json, ...] if text.startswith("[") else _Json)
         except (msgspec.DecodeError, RecursionError) as error:
-            raise ValueError(f"annotation {name} cannot be read: {error}") from error
+            raise ValueError(f"annotation {name} cannot be parsed: {error}") from error
         many = found if isinstance(found, tuple) else (found,)
         return tuple(
             Element(e.name, e.namespace or namespace, e.interface, ",".join(_bare(ip) for ip in e.ips or ()), e.mac)
             for e in many
         )
     result = []
-    for part in text.split(",", MOST_NETWORKS + 1)[: MOST_NETWORKS + 1]:  # one too many says enough
+    for part in text.split(",", MOST_NETWORKS + 1)[: MOST_NETWORKS + 1]:  # One extra entry shows the excess.
         path, _, interface = part.strip().partition("@")
         space, slash, own = path.partition("/")
         if not path or (slash and not (space and own)) or "/" in own:
@@ -106,9 +106,9 @@ def _bare(text: str) -> str:
 
 
 def attachment_kind(reader: Reader, key: str) -> bool | str | None:
-    """What a NetworkAttachmentDefinition is to us (memoised question).
+    """Classify a NetworkAttachmentDefinition. Memoised query.
 
-    True: a network of OVN; False: addresses only; None: nothing; a text: why it cannot be used.
+    Return True for an OVN network, False for an IPAM-only network, None for an unrelated one, or an error message.
     """
     found = reader.get(NetworkAttachmentDefinition, key)
     if found is None:
@@ -121,7 +121,7 @@ def attachment_kind(reader: Reader, key: str) -> bool | str | None:
     except (msgspec.DecodeError, RecursionError) as error:
         return f"NetworkAttachmentDefinition {key} has an unreadable config: {error}"
     if not isinstance(config, Mapping):
-        return f"NetworkAttachmentDefinition {key} has a config that is no JSON object"
+        return f"NetworkAttachmentDefinition {key} has a config that is not a JSON object"
     listed = config.get("plugins")
     plugins = [p for p in (config, *(listed if isinstance(listed, list) else ())) if isinstance(p, Mapping)]
     for plugin in plugins:
@@ -137,36 +137,36 @@ def _managed(plugin: Mapping[str, Any]) -> bool:
 
 
 def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ...]]:
-    """A pod's networks, the primary one first, and what is wrong with its requests for networks.
+    """Return a pod's networks, the primary one first, and the errors in its network annotations.
 
-    A network whose definition has vanished, or cannot be read, stays attached while the pod names it.
+    An allocated network stays attached while the pod names it, even if its definition is deleted or malformed.
     """
-    notes = pod.metadata.all_annotations()
+    annotations = pod.metadata.all_annotations()
     primary = () if options(reader).non_primary_cni_mode else _PRIMARY
-    if NETWORKS not in notes and DEFAULT_NETWORK not in notes:
+    if NETWORKS not in annotations and DEFAULT_NETWORK not in annotations:
         return primary, ()
     faults: list[Fault] = []
     wanted: list[tuple[str, Element]] = []
     unreadable = False
     for name in (DEFAULT_NETWORK, NETWORKS):
         try:
-            wanted += [(name, found) for found in elements(notes.get(name, ""), pod.metadata.namespace, name)]
+            wanted += [(name, found) for found in elements(annotations.get(name, ""), pod.metadata.namespace, name)]
         except ValueError as error:
             faults.append(annotation_fault(name, str(error)))
             unreadable = True
-        if name == DEFAULT_NETWORK and notes.get(name, "").strip():
+        if name == DEFAULT_NETWORK and annotations.get(name, "").strip():
             primary = ()
             if not wanted and not faults:
                 faults.append(annotation_fault(name, f"annotation {name} names no network"))
     if len(wanted) > MOST_NETWORKS:
-        faults.append(annotation_fault(NETWORKS, f"more than {MOST_NETWORKS} networks are asked for"))
+        faults.append(annotation_fault(NETWORKS, f"more than {MOST_NETWORKS} networks are requested"))
         wanted = wanted[:MOST_NETWORKS]
     times: dict[tuple[str, str], int] = {}
     for _, element in wanted:
         named = (element.namespace, element.name)
         times[named] = times.get(named, 0) + 1
     nets = {net.provider: net for net in primary}
-    held = allocated_providers(notes)
+    held = allocated_providers(annotations)
     for name, element in wanted:
         attachment = f"{element.name}.{element.namespace}"
         kind = reader.query(attachment_kind, f"{element.namespace}/{element.name}")
@@ -185,27 +185,27 @@ def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ..
 
 
 def default_provider(pod: Pod) -> str:
-    """The provider of a pod's default interface; "" when Multus gives it one that has no address of ours yet."""
-    notes = pod.metadata.all_annotations()
+    """Return the provider of a pod's default interface, or "" if that is a Multus network without an allocation."""
+    annotations = pod.metadata.all_annotations()
     try:
-        named = elements(notes.get(DEFAULT_NETWORK, ""), pod.metadata.namespace, DEFAULT_NETWORK)
+        named = elements(annotations.get(DEFAULT_NETWORK, ""), pod.metadata.namespace, DEFAULT_NETWORK)
     except ValueError:
         return ""
     if not named:
         return OVN_PROVIDER
     attachment = f"{named[0].name}.{named[0].namespace}"
     forms = (f"{attachment}.{OVN_PROVIDER}", f"{attachment}.{OVN_PROVIDER}.{named[0].interface}", attachment)
-    return next((provider for provider in forms if notes.get(annotation("allocated", provider)) == "true"), "")
+    return next((provider for provider in forms if annotations.get(annotation("allocated", provider)) == "true"), "")
 
 
-def pod_note(pod: Pod, suffix: str) -> str:
-    """An annotation about a pod's default interface, such as `ip_address`."""
+def pod_annotation(pod: Pod, suffix: str) -> str:
+    """Return an annotation, such as `ip_address`, of a pod's default interface."""
     provider = default_provider(pod)
     return pod.metadata.annotation(annotation(suffix, provider)) if provider else ""
 
 
 def _held_net(provider: str) -> Net | None:
-    """A network as its annotations tell of it, when the request for it cannot be read any more."""
+    """Reconstruct an allocated network from its provider name, for a pod whose networks annotation is malformed."""
     parts = provider.split(".")
     if provider == OVN_PROVIDER or len(parts) < 2:
         return None
@@ -215,7 +215,7 @@ def _held_net(provider: str) -> Net | None:
 
 
 def allocated_providers(notes: Mapping[str, str]) -> tuple[str, ...]:
-    """Providers that annotations say are allocated."""
+    """Return the providers whose `allocated` annotation is true."""
     return tuple(p for p in annotated_providers("allocated", notes) if notes[annotation("allocated", p)] == "true")
 
 
@@ -224,16 +224,15 @@ def _written(provider: str) -> frozenset[str]:
     return frozenset(annotation(suffix, provider) for suffix in _WRITTEN)
 
 
-def wishes(notes: Mapping[str, str], provider: str) -> dict[str, str]:
-    """The annotations about one network that only users write, by suffix. Most pods have none: whoever asks
-    for one of them then looks into an empty dict."""
+def requested_annotations(notes: Mapping[str, str], provider: str) -> dict[str, str]:
+    """Return the annotations for one provider that only users write, by suffix. Most pods have none."""
     written, prefix = _written(provider), annotation("", provider)
     return {key[len(prefix) :]: notes[key] for key in notes if key not in written and key.startswith(prefix)}
 
 
 def detached(notes: Mapping[str, str], nets: Iterable[Net]) -> dict[str, None]:
-    """Annotations of networks that the pod is not attached to any more, to be removed."""
-    if annotated_providers("allocated", notes) in ((), (OVN_PROVIDER,)):  # as nearly all
+    """Return the annotations to remove for networks that the pod is no longer attached to."""
+    if annotated_providers("allocated", notes) in ((), (OVN_PROVIDER,)):  # Fast path for a pod with one network.
         return {}
     present = {OVN_PROVIDER, *(net.provider for net in nets)}
     gone = [p for p in allocated_providers(notes) if p not in present]
@@ -241,7 +240,7 @@ def detached(notes: Mapping[str, str], nets: Iterable[Net]) -> dict[str, None]:
 
 
 def attached_subnet(reader: Reader, net: Net) -> str:
-    """The subnet that a network's addresses come from when the pod names none, or ""."""
+    """Return the subnet that a secondary network uses if the pod names none, or ""."""
     names = reader.by(SUBNETS_BY_PROVIDER, net.subnet_provider)
     return names[0] if names else ""
 
@@ -251,3 +250,8 @@ def _by_provider(subnet: Subnet) -> tuple[str, ...]:
 
 
 INDEXES = (Index(SUBNETS_BY_PROVIDER, "Subnet", _by_provider),)
+
+
+# Former names, kept for other packages.
+wishes = requested_annotations
+pod_note = pod_annotation

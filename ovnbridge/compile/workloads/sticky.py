@@ -1,7 +1,8 @@
-"""Workloads whose pods keep their addresses: StatefulSets and virtual machines.
+"""Keeps the addresses of StatefulSet pods and virtual machines while their pods are recreated.
 
-A lease that says a `podType` may outlive its pod. What keeps it is a claim of its own, beside the pod's, for as long as
-the rules below hold; the port stays as well, without its groups. When neither is left, the lease ends like any other.
+An IP object with a `podType` can outlive its pod. This module yields a second claim for it while the workload still
+needs the address. The switch port is also kept, without its port groups. The address is released when neither claim
+remains.
 """
 
 from __future__ import annotations
@@ -38,8 +39,7 @@ _ORDINAL: Final = re.compile(r"(.+)-(\d+)")
 
 
 def alive(pod: Pod) -> bool:
-    """Whether a pod still needs its network. One that is lost with its node is not in the
-    World any more (`reactor/overdue.py`)."""
+    """Return whether a pod still needs its network. `reactor/overdue.py` handles pods of lost nodes."""
     if pod.status.phase == "Succeeded":
         return pod.spec.restart_policy == "Always"
     if pod.status.phase == "Failed":
@@ -48,7 +48,7 @@ def alive(pod: Pod) -> bool:
 
 
 def virtual_machine(pod: Pod) -> str:
-    """The virtual machine that a pod runs, or ""."""
+    """Return the name of the virtual machine that a pod runs, or ""."""
     for owner in pod.metadata.owner_references or ():
         if owner.kind == _INSTANCE and owner.api_version.startswith("kubevirt.io/"):
             return owner.name
@@ -56,7 +56,7 @@ def virtual_machine(pod: Pod) -> str:
 
 
 def ordinal(pod: Pod) -> int | None:
-    """A StatefulSet pod's number, None for other pods."""
+    """Return the ordinal of a StatefulSet pod, or None for other pods."""
     for owner in pod.metadata.owner_references or ():
         if owner.kind == STATEFUL_SET and owner.api_version.startswith("apps/"):
             found = _ORDINAL.fullmatch(pod.metadata.name)
@@ -65,16 +65,15 @@ def ordinal(pod: Pod) -> int | None:
 
 
 def holder(reader: Reader, pod: Pod) -> tuple[str, str]:
-    """(name, podType) under which a pod holds its addresses: a virtual machine's name with `--keep-vm-ip`."""
-    machine = virtual_machine(pod)
-    if machine and options(reader).keep_vm_ip:
-        return machine, VIRTUAL_MACHINE
+    """Return the `podName` and `podType` of a pod's IP objects. With `--keep-vm-ip`, a VM pod uses the VM's name."""
+    vm = virtual_machine(pod)
+    if vm and options(reader).keep_vm_ip:
+        return vm, VIRTUAL_MACHINE
     return pod.metadata.name, STATEFUL_SET if ordinal(pod) is not None else ""
 
 
 def serving_pod(reader: Reader, machine: str) -> str:
-    """Of a virtual machine's pods that are alive the eldest, by `namespace/name`; "" when there is none (memoised
-    question). During a migration there are two."""
+    """Return the key of a virtual machine's oldest live pod, or "". A migrating VM has two pods. Memoised query."""
     found = []
     for key in reader.by("pod-vm", machine):
         pod = reader.get(Pod, key)
@@ -84,14 +83,14 @@ def serving_pod(reader: Reader, machine: str) -> str:
 
 
 def keeps_address(reader: Reader, owner: str) -> bool:
-    """Whether a lease stays when its pod is gone (memoised question)."""
+    """Return whether an IP object is kept after its pod is deleted. Memoised query."""
     lease = lease_of(reader, owner)
     if lease is None:
         return False
     if lease.spec.pod_type == STATEFUL_SET:
         return _set_keeps(reader, owner, lease)
     if lease.spec.pod_type == VIRTUAL_MACHINE:
-        return options(reader).keep_vm_ip and _machine_keeps(reader, f"{lease.spec.namespace}/{lease.spec.pod_name}")
+        return options(reader).keep_vm_ip and _vm_keeps(reader, f"{lease.spec.namespace}/{lease.spec.pod_name}")
     return False
 
 
@@ -107,12 +106,12 @@ def _set_keeps(reader: Reader, owner: str, lease: IP) -> bool:
     if int(found[2]) >= start + owning.spec.replicas:
         return False
     provider = _provider(owner, lease)
-    notes = owning.spec.template.metadata.all_annotations()
-    wanted = notes.get(annotation("logical_switch", provider), "")
+    annotations = owning.spec.template.metadata.all_annotations()
+    wanted = annotations.get(annotation("logical_switch", provider), "")
     if wanted:
         if wanted != spec.subnet:
             return False
-    elif provider == OVN_PROVIDER and not _allowed(reader, spec.namespace, spec.subnet, notes):
+    elif provider == OVN_PROVIDER and not _allowed(reader, spec.namespace, spec.subnet, annotations):
         return False
     view = reader.query(subnet_view, spec.subnet)
     if view is None or not view.cidr_block:
@@ -120,17 +119,17 @@ def _set_keeps(reader: Reader, owner: str, lease: IP) -> bool:
     return all(address.contains(view.cidr_block, text) for text in (spec.v4_ip_address, spec.v6_ip_address) if text)
 
 
-def _allowed(reader: Reader, namespace: str, subnet: str, notes: Mapping[str, str]) -> bool:
-    """Whether a namespace's pods may still be in a subnet: by the namespace, or by the pool that the template names."""
-    named = notes.get(annotation("ip_pool"), "")
+def _allowed(reader: Reader, namespace: str, subnet: str, annotations: Mapping[str, str]) -> bool:
+    """Return whether the subnet is still available to the pods, through their namespace or the template's IPPool."""
+    named = annotations.get(annotation("ip_pool"), "")
     pool = reader.query(pool_facts, named) if named and address.host_family(named) is None else None
     return (pool is not None and pool.subnet == subnet) or subnet in reader.query(namespace_subnets, namespace)
 
 
-def _machine_keeps(reader: Reader, key: str) -> bool:
-    machine = reader.get(VirtualMachine, key)
-    if machine is not None:
-        return not machine.metadata.deleting
+def _vm_keeps(reader: Reader, key: str) -> bool:
+    vm = reader.get(VirtualMachine, key)
+    if vm is not None:
+        return not vm.metadata.deleting
     if unknown(reader, VIRTUAL_MACHINE) or unknown(reader, _INSTANCE):
         return True
     instance = reader.get(VirtualMachineInstance, key)
@@ -145,7 +144,7 @@ def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
         return
     spec, pods = lease.spec, _pods(reader, lease)
     if pods and not any(_attached(reader, pod, _provider(owner, lease)) for pod in pods):
-        return  # unplugged: neither the pod nor the next one has this network
+        return  # The network was detached from the pod, so release its address.
     yield Claim(
         owner,
         AddressRequest(
@@ -153,19 +152,19 @@ def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
         ),
     )
     if pods:
-        return  # the pod says what its port is like
+        return  # The pod's unit compiles the port.
     view = reader.query(subnet_view, spec.subnet)
     if view is None or (view.is_ovn and reader.get(Vpc, view.vpc) is None):
         yield Hold(spec.subnet)
     elif view.is_ovn:
         columns = {"addresses": address_columns(lease_value(lease))}
         ids = {"pod": f"{spec.namespace}/{spec.pod_name}"}
-        # Of a pod that was: `unknown`, security groups, further addresses.
+        # Keep what the previous pod configured: `unknown`, security groups and additional addresses.
         yield switch_port(owner, view.name, columns, ids, initial=("addresses", "external_ids"))
 
 
 def _pods(reader: Reader, lease: IP) -> list[Pod]:
-    """The pods that live with a lease: of a machine that migrates there are two."""
+    """Return the live pods that use an IP object. A migrating virtual machine has two."""
     key = f"{lease.spec.namespace}/{lease.spec.pod_name}"
     keys = reader.by("pod-vm", key) if lease.spec.pod_type == VIRTUAL_MACHINE else (key,)
     found = (reader.get(Pod, name) for name in keys)
@@ -173,22 +172,22 @@ def _pods(reader: Reader, lease: IP) -> list[Pod]:
 
 
 def _attached(reader: Reader, pod: Pod, provider: str) -> bool:
-    """Whether a pod is attached to a network, as far as its networks can be told."""
+    """Return whether a pod is attached to a network. Assume so if its network annotations have errors."""
     nets, problems = pod_nets(reader, pod)
     return bool(problems) or any(net.provider == provider for net in nets)
 
 
 def _provider(owner: str, lease: IP) -> str:
-    """The network that a lease is of, by its name."""
+    """Return the provider of an IP object, derived from its name."""
     return owner.removeprefix(port_name(lease.spec.pod_name, lease.spec.namespace)).removeprefix(".") or OVN_PROVIDER
 
 
-def _by_machine(pod: Pod) -> tuple[str, ...]:
-    machine = virtual_machine(pod)
-    return (f"{pod.metadata.namespace}/{machine}",) if machine else ()
+def _by_vm(pod: Pod) -> tuple[str, ...]:
+    vm = virtual_machine(pod)
+    return (f"{pod.metadata.namespace}/{vm}",) if vm else ()
 
 
-INDEXES = (Index("pod-vm", "Pod", _by_machine),)
+INDEXES = (Index("pod-vm", "Pod", _by_vm),)
 
 
 FEATURE = Feature(

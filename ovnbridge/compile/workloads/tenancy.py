@@ -1,9 +1,10 @@
-"""What a namespace is entitled to (`--tenancy`): subnets, IPPools, Vips, security groups and static addresses.
+"""Enforces `--tenancy`: which subnets, IPPools, Vips, security groups and static addresses a namespace may use.
 
-Kube-OVN lets whoever may create pods choose everything. With `--tenancy=strict` a namespace is entitled to its own
-subnets, to those of its VPC that are nobody else's, and to what an administrator lists. The pod's unit asks here, so
-the webhook gives the same answer. A running pod keeps what it has, and gains nothing by an edit of its annotations.
-`model/annotations.py` lists every input with its rule. `service_tenancy` has the rules for Services.
+In Kube-OVN, any user who can create pods can request any of them. With `--tenancy=strict`, a namespace may use its own
+subnets, the unbound subnets of its VPC, and whatever an administrator grants. The pod's unit applies these rules, so
+the webhook and the controller agree. A running pod keeps what it has, and gains nothing if its annotations are edited.
+
+`model/inputs.py` lists every input with its rule. `services/permissions.py` has the rules for Services.
 """
 
 from __future__ import annotations
@@ -43,13 +44,13 @@ from ovnbridge.model.mirror import tunnel
 from ovnbridge.model.names import OVN_PROVIDER, annotation
 
 NAMESPACES: Final = "ovnbridge.io/namespaces"
-"""Annotation of a Subnet, Vip or SecurityGroup: further namespaces that may use it; `*` for all."""
+"""Annotation of a Subnet, Vip or SecurityGroup: additional namespaces that may use it, or `*` for all."""
 SUBNETS: Final = "ovnbridge.io/subnets"
-"""Annotation of a Namespace: subnets that its pods may choose besides."""
+"""Annotation of a Namespace: additional subnets that its pods may use."""
 
 
 def granted(reader: Reader, namespace: str) -> Grants:
-    """Return what an administrator grants a namespace (memoised question)."""
+    """Return what an administrator has granted to a namespace. Memoised query."""
     if options(reader).tenancy != STRICT:
         return EVERYTHING
     found = reader.get(Namespace, namespace)
@@ -57,45 +58,46 @@ def granted(reader: Reader, namespace: str) -> Grants:
 
 
 def restricted(reader: Reader, namespace: str) -> bool:
-    """Whether the pods of a namespace may not choose everything (memoised question)."""
+    """Return whether strict tenancy applies to a namespace. Memoised query."""
     return not granted(reader, namespace).unrestricted
 
 
 def choice_faults(
     reader: Reader, namespace: str, net: Net, notes: Mapping[str, str], wishes: Mapping[str, str]
 ) -> list[Fault]:
-    """Which of a new pod's wishes for one of its networks its namespace is not entitled to.
+    """Return an error for each annotation of a new pod that requests something its namespace may not use.
 
-    `wishes` are those of its annotations `notes` that only users write."""
+    `notes` are all of the pod's annotations. `wishes` are the user's annotations for this network, by suffix.
+    """
     if not reader.query(restricted, namespace):
         return []
-    return [annotation_fault(*wrong) for wrong in _problems(reader, namespace, net, notes, wishes) if wrong[1]]
+    return [annotation_fault(*error) for error in _problems(reader, namespace, net, notes, wishes) if error[1]]
 
 
 def _problems(
-    reader: Reader, namespace: str, net: Net, notes: Mapping[str, str], wishes: Mapping[str, str]
+    reader: Reader, namespace: str, net: Net, annotations: Mapping[str, str], requested: Mapping[str, str]
 ) -> Iterator[tuple[str, str]]:
-    """Annotations with what is wrong with them, or ""."""
+    """Yield pairs of an annotation name and its error message, which is "" if the annotation is permitted."""
     name = annotation("logical_switch", net.provider)
-    given = notes.get(name, "")
-    # Who made the subnet for an attachment named the attachment's namespace.
+    given = annotations.get(name, "")
+    # An administrator who bound a subnet to an attachment has granted it to the attachment's namespace.
     own = net.attachment.rpartition(".")[2] == namespace
     attached = "" if net.primary else attached_subnet(reader, net)
     if given and not (own and given == attached):
         yield name, reader.query(subnet_problem, namespace, given)
     elif attached and not own:
         yield NETWORKS, reader.query(subnet_problem, namespace, attached)
-    if not wishes:
+    if not requested:
         return
-    if pool := wishes.get("ip_pool", "").strip():
+    if pool := requested.get("ip_pool", "").strip():
         yield annotation("ip_pool", net.provider), pool_problem(reader, namespace, pool)
-    if vip := wishes.get("vip", "") if net.primary else "":
+    if vip := requested.get("vip", "") if net.primary else "":
         yield annotation("vip"), _vip_problem(reader, namespace, vip)
-    for suffix, problem in _port_problems(reader, namespace, net, wishes):
+    for suffix, problem in _port_problems(reader, namespace, net, requested):
         yield annotation(suffix, net.provider), problem
 
 
-def refused_wishes(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> dict[str, Fault]:
+def denied_annotations(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> dict[str, Fault]:
     """Return the annotations that would change the port of a running pod and are not permitted, by suffix."""
     if not wishes or not reader.query(restricted, namespace):
         return {}
@@ -103,21 +105,22 @@ def refused_wishes(reader: Reader, namespace: str, net: Net, wishes: Mapping[str
     return {suffix: annotation_fault(annotation(suffix, net.provider), problem) for suffix, problem in found}
 
 
-def _port_problems(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    reserved = f"is for namespaces with the label {NETWORK_ADMIN}=true"
-    if wishes.get("north_gateway"):
+def _port_problems(reader: Reader, namespace: str, net: Net, requested: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    reserved = f"requires a namespace with the label {NETWORK_ADMIN}=true"
+    if requested.get("north_gateway"):
         yield "north_gateway", f"annotation {annotation('north_gateway', net.provider)} {reserved}"
-    if wishes.get("layer2_forward") == "true":
+    if requested.get("layer2_forward") == "true":
         yield "layer2_forward", f"annotation {annotation('layer2_forward', net.provider)} {reserved}"
-    if groups := refused_groups(reader, namespace, wishes.get("security_groups", "")):
+    if groups := denied_groups(reader, namespace, requested.get("security_groups", "")):
         advice = f"an administrator can list it in annotation {NAMESPACES} of the SecurityGroup"
         yield "security_groups", f"namespace {namespace} may not use security group {', '.join(groups)}: {advice}"
 
 
-def refused_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]:
-    """Return the listed security groups that exist and do not name the namespace.
+def denied_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]:
+    """Return the listed security groups that exist and are not granted to the namespace.
 
-    Other groups trust the addresses of a group's members, and its rules take precedence over NetworkPolicies.
+    Membership needs a grant because other groups trust the members' addresses, and because a group's rules take
+    precedence over NetworkPolicies.
     """
     found = ((name, reader.get(SecurityGroup, name)) for name in listed(names))
     return tuple(
@@ -126,7 +129,7 @@ def refused_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...
 
 
 def node_faults(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> Iterator[Fault]:
-    """Yield the annotations of a pod that speakers and node agents ignore for lack of a grant."""
+    """Yield an error for each pod annotation that speakers and node agents ignore because it is not granted."""
     if net.primary and wishes.get("bgp") in POLICIES and (problem := bgp_problem(reader, namespace)):
         yield annotation_fault(annotation("bgp"), problem)
     target = tunnel(wishes.get("mirror", ""))
@@ -145,15 +148,15 @@ def bgp_problem(reader: Reader, namespace: str) -> str:
 
 
 def most_log_lines(reader: Reader, namespace: str) -> int:
-    """Return how many lines a second a NetworkPolicy may log. All namespaces share the disks of the nodes."""
+    """Return the maximum ACL log rate per second for a namespace. The limit protects the nodes' shared disks."""
     return 1000 if reader.query(restricted, namespace) else 2**32 - 1
 
 
 def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of_service: bool = False) -> str:
-    """Return why a namespace may not request this address of a subnet, or "".
+    """Return why a namespace may not request this static address, or "".
 
-    The ledger knows only the addresses that it allocated. Machines outside the cluster have excluded ones. A pod can
-    displace such a machine only on a physical network, but a Service's address is served on every switch.
+    The ledger knows only the addresses that it allocated. Hosts outside the cluster use excluded addresses. A pod can
+    displace such a host only on a physical network, but a Service's address is served on every switch.
     """
     view = reader.query(subnet_view, subnet)
     if view is None or not address.contains(view.cidr_block, host):
@@ -161,16 +164,16 @@ def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of
     if reader.query(granted, namespace).may_take(host) or has_alone(reader, namespace, subnet):
         return ""
     if view.provider.removesuffix(f".{OVN_PROVIDER}").rpartition(".")[2] == namespace != OVN_PROVIDER:
-        return ""  # the subnet of one of the namespace's attachments
+        return ""  # The subnet belongs to one of the namespace's attachments.
     if (of_service or view.vlan or not view.is_ovn) and is_excluded(view, host):
         advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of Namespace {namespace}"
         return f"{host} is in excludeIps of subnet {subnet}: {advice}"
     version, number = address.host_family(host), address.number_of(host)
     for name in reader.by(IPPOOLS_BY_SUBNET, subnet):
-        pool, facts = reader.get(IPPool, name), reader.query(pool_facts, name)
+        pool, config = reader.get(IPPool, name), reader.query(pool_facts, name)
         foreign = pool is not None and pool.spec.namespaces and namespace not in pool.spec.namespaces
-        if foreign and facts is not None and any(v == version and lo <= number <= hi for v, lo, hi in facts.ranges):
-            return f"{host} is in ippool {name}, which is for other namespaces: request another address"
+        if foreign and config is not None and any(v == version and lo <= number <= hi for v, lo, hi in config.ranges):
+            return f"{host} is in ippool {name}, which is reserved for other namespaces: request another address"
     return ""
 
 
@@ -179,7 +182,7 @@ def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> 
     namespace, wanted = service.metadata.namespace, service.spec.load_balancer_ip
     if not reader.query(restricted, namespace):
         return None
-    if (pool or subnet) != options(reader).service_address_pool:  # the flag's pool is for all namespaces
+    if (pool or subnet) != options(reader).service_address_pool:  # All namespaces may use the flag's pool.
         problem = pool_problem(reader, namespace, pool) if pool else reader.query(subnet_problem, namespace, subnet)
         if problem:
             return Fault("metadata.annotations", problem)
@@ -201,15 +204,15 @@ def has_alone(reader: Reader, namespace: str, subnet: str) -> bool:
 
 
 def namespace_vpcs(reader: Reader, namespace: str) -> tuple[str, ...]:
-    """Return the VPC of a namespace and those of its subnets, sorted (memoised question)."""
+    """Return the sorted VPCs of a namespace and of its subnets. Memoised query."""
     views = (reader.query(subnet_view, name) for name in reader.query(namespace_subnets, namespace))
     return tuple(sorted({reader.query(vpc_of_namespace, namespace), *(v.vpc for v in views if v is not None)}))
 
 
 def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
-    """Why the pods of a namespace may not choose a subnet, or "" (memoised question)."""
+    """Return why a namespace may not use a subnet, or "". Memoised query."""
     if name == options(reader).node_switch:
-        return f"subnet {name} is for nodes"
+        return f"subnet {name} is reserved for nodes"
     found = reader.get(Subnet, name)
     own = reader.query(namespace_subnets, namespace)
     if found is None or name in own or _allows(found.metadata.annotation(NAMESPACES), namespace):
@@ -218,47 +221,48 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
     if space is not None and _allows(space.metadata.annotation(SUBNETS), name):
         return ""
     spec, view = found.spec, reader.query(subnet_view, name)
-    somebodys = spec.namespaces or spec.namespace_selectors or spec.private
-    if view is not None and view.vpc in reader.query(namespace_vpcs, namespace) and not somebodys:
+    bound = spec.namespaces or spec.namespace_selectors or spec.private
+    if view is not None and view.vpc in reader.query(namespace_vpcs, namespace) and not bound:
         return ""
     return f"namespace {namespace} may not use subnet {name}: an administrator can list it in annotation {NAMESPACES}"
 
 
 def pool_problem(reader: Reader, namespace: str, name: str) -> str:
-    """Why a namespace may not use an IPPool; a text that names none is a list of addresses."""
-    pool, facts = reader.get(IPPool, name), reader.query(pool_facts, name)
-    if pool is None or facts is None:
+    """Return why a namespace may not use an IPPool, or "". A value that names no pool, such as a list, passes."""
+    pool, config = reader.get(IPPool, name), reader.query(pool_facts, name)
+    if pool is None or config is None:
         return ""
     if pool.spec.namespaces and namespace not in pool.spec.namespaces:
-        return f"ippool {name} is for other namespaces"
-    return reader.query(subnet_problem, namespace, facts.subnet)
+        return f"ippool {name} is reserved for other namespaces"
+    return reader.query(subnet_problem, namespace, config.subnet)
 
 
 def _vip_problem(reader: Reader, namespace: str, name: str) -> str:
     vip = reader.get(Vip, name)
     if vip is None or vip_entitled(vip, namespace):
         return ""
-    return f"vip {name} is not for namespace {namespace}: its spec.namespace or annotation {NAMESPACES} must say so"
+    return f"namespace {namespace} may not use vip {name}: list it in the Vip's spec.namespace or {NAMESPACES}"
 
 
 def vip_entitled(vip: Vip, namespace: str) -> bool:
-    """Whether the pods of a namespace may use a Vip."""
+    """Return whether the pods of a namespace may use a Vip."""
     return vip.spec.namespace == namespace or _allows(vip.metadata.annotation(NAMESPACES), namespace)
 
 
-def further_problem(reader: Reader, namespace: str, view: SubnetView, texts: Iterable[str]) -> str:
-    """Why a port may not use one of these addresses besides its own (annotation `port_vips`), or "".
+def extra_address_problem(reader: Reader, namespace: str, view: SubnetView, texts: Iterable[str]) -> str:
+    """Return why a port may not use these additional addresses (annotation `port_vips`), or "".
 
-    In a subnet of this namespace alone it may. Elsewhere the address could be a neighbour's tomorrow.
+    In a shared subnet, each address must belong to a permitted Vip. Otherwise it could later be allocated to another
+    namespace.
     """
     if not reader.query(restricted, namespace):
         return ""
     alone = has_alone(reader, namespace, view.name)
     for text in texts:
         if not alone and not has_vip(reader, namespace, view.name, text):
-            return f"{text} is no address of a Vip for namespace {namespace} in subnet {view.name}"
+            return f"{text} is not the address of a Vip for namespace {namespace} in subnet {view.name}"
         if not address.contains(view.cidr_block, text) or text in address.split(view.gateway):
-            return f"{text} is not for pods of subnet {view.name}"
+            return f"{text} is not a pod address in subnet {view.name}"
     return ""
 
 
@@ -270,3 +274,9 @@ def has_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
 
 def _allows(text: str, name: str) -> bool:
     return name in listed(text) or text.strip() == "*"
+
+
+# Former names, kept for other packages.
+refused_wishes = denied_annotations
+refused_groups = denied_groups
+further_problem = extra_address_problem

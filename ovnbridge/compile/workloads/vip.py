@@ -1,4 +1,4 @@
-"""Vip → an address without a pod, its port, and the pods that may use it."""
+"""Compiles a Vip: reserves an address without a pod, creates its port, and tracks the pods that may use it."""
 
 from __future__ import annotations
 
@@ -61,13 +61,13 @@ HOST_VM: Final = "kube_host_vm_vip"
 
 
 def vip_of(reader: Reader, name: str) -> Vip | None:
-    """A Vip by name."""
+    """Return the Vip with this name, or None."""
     found = reader.get(Vip, name)
     return found if found is not None else None
 
 
 def allowed_pairs(reader: Reader, names: str, namespace: str, subnet: str) -> tuple[str, ...]:
-    """Addresses of the Vips that a pod's `aaps` annotation names, as far as they are in its namespace and subnet."""
+    """Return the addresses of the Vips in a pod's `aaps` annotation that are in the pod's namespace and subnet."""
     found: dict[str, None] = {}
     for name in listed(names):
         vip = vip_of(reader, name)
@@ -119,20 +119,20 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _paired_pods(reader: Reader, name: str, vip: Vip) -> list[str]:
-    """The live pods that may use the Vip's address by their annotation `aaps`."""
+    """Return the live pods whose `aaps` annotation names the Vip."""
     keys = reader.by(PODS_BY_ADDRESS_PAIR, f"{vip.spec.namespace}/{name}") if vip_lease(vip) is not None else ()
     return [key for key in keys if (pod := reader.get(Pod, key)) is not None and alive(pod)]
 
 
 def _fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault | None:
-    """What is wrong with a Vip."""
+    """Return the first validation error of a Vip, or None."""
     spec = vip.spec
     if lease is not None:
         for field, given, held in (
             ("subnet", spec.subnet, lease.subnet),
             ("v4ip", spec.v4_ip, lease.v4),
             ("v6ip", spec.v6_ip, lease.v6),
-            # A load balancer's address answers with its router's MAC, whatever that becomes.
+            # A `switch_lb_vip` uses its router's MAC address, which can change.
             ("macAddress", "" if spec.type == SWITCH_LB else spec.mac_address.lower(), lease.mac.lower()),
         ):
             if given and given != held:
@@ -176,7 +176,7 @@ def _request(reader: Reader, name: str, vip: Vip, subnet: str, lease: Lease | No
 
 
 def _router_mac(reader: Reader, vip: Vip, subnet: str) -> str:
-    """The MAC that a load balancer's address answers with: the router port's. "" for other types."""
+    """Return the router port's MAC address for a Vip of type `switch_lb_vip`, or "" for other types."""
     view = reader.query(subnet_view, subnet)
     if vip.spec.type != SWITCH_LB or view is None:
         return ""
@@ -190,16 +190,16 @@ def _router_mac(reader: Reader, vip: Vip, subnet: str) -> str:
 
 
 def _awaits_router(reader: Reader, vip: Vip, subnet: str) -> bool:
-    """Whether the router whose MAC a load balancer's address answers with is still to come: it is drawn with the
-    router's address in an interconnected underlay."""
+    """Return whether a `switch_lb_vip` in a U2O subnet must wait until the router's MAC address is allocated."""
     view = reader.query(subnet_view, subnet)
     return vip.spec.type == SWITCH_LB and view is not None and view.u2o and not view.u2o_mac
 
 
 def _user(reader: Reader, name: str, vip: Vip) -> str:
-    """The owner of the lease that has taken the Vip's address over (annotation `vip`), or "".
+    """Return the name of the IP object that takes over the Vip's address (pod annotation `vip`), or "".
 
-    Who has it keeps it, also while a StatefulSet's pod is not there; otherwise the eldest pod that asks for it.
+    The current holder keeps the address, even while a StatefulSet pod is being recreated. Otherwise the oldest
+    requesting pod gets it.
     """
     present = vip.metadata.label(LABEL_IP_RESERVED)
     held = lease_of(reader, present) if present else None
@@ -210,7 +210,7 @@ def _user(reader: Reader, name: str, vip: Vip) -> str:
         pod = reader.get(Pod, key)
         if pod is not None and alive(pod) and not pod.spec.host_network and _may_take(reader, pod, vip):
             if not any(net.primary for net in pod_nets(reader, pod)[0]):
-                continue  # only the network of provider `ovn` takes a Vip's address
+                continue  # Only the network of provider `ovn` can take a Vip's address.
             own, _ = holder(reader, pod)
             users[port_name(own, pod.metadata.namespace)] = (pod.metadata.creation_timestamp, key)
     if present in users or not users:
@@ -219,7 +219,7 @@ def _user(reader: Reader, name: str, vip: Vip) -> str:
 
 
 def _may_take(reader: Reader, pod: Pod, vip: Vip) -> bool:
-    """Whether a pod is entitled to the Vip and has no other address: a running pod does not change its address."""
+    """Return whether a pod may use the Vip and is not already running with a different address."""
     if not vip_entitled(vip, pod.metadata.namespace) and reader.query(restricted, pod.metadata.namespace):
         return False
     runs = pod.metadata.annotation(annotation("allocated")) == "true"
@@ -228,14 +228,14 @@ def _may_take(reader: Reader, pod: Pod, vip: Vip) -> bool:
 
 
 def _written(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) -> Iterator[Item]:
-    """What the object says of its address; the status goes last and makes it true."""
+    """Write the allocated address to the Vip. The status is written last, and is the record of the allocation."""
     values = {"v4ip": lease.v4, "v6ip": lease.v6, "macAddress": lease.mac}
     given = {"v4ip": vip.spec.v4_ip, "v6ip": vip.spec.v6_ip, "macAddress": vip.spec.mac_address}
     missing = {field: value for field, value in values.items() if value and not given[field]}
     if missing:
         yield Spec("Vip", name, missing)
     yield Labels("Vip", name, {LABEL_SUBNET: label_value(lease.subnet), LABEL_IP_RESERVED: user})
-    # A status with an address but without selector is of a writer that does not say it: taken over as it is.
+    # Leave an allocated status without a selector unchanged: Kube-OVN may have written it that way.
     silent = vip_lease(vip) is not None and not vip.status.selector
     selector = () if silent else vip.spec.selector
     status = VipStatus(
@@ -250,21 +250,21 @@ def _written(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) -> It
 
 
 def balanced(reader: Reader, subnet: str) -> tuple[str, ...]:
-    """Load balancers' addresses in a subnet, for which the port towards its router answers (memoised question)."""
+    """Return a subnet's `switch_lb_vip` addresses, for which its router port proxies ARP. Memoised query."""
     found = (vip_of(reader, name) for name in reader.by(VIPS_BY_SUBNET, subnet))
     leases = (vip_lease(vip) for vip in found if vip is not None and vip.spec.type == SWITCH_LB)
     return tuple(sorted(text for lease in leases if lease is not None for text in (lease.v4, lease.v6) if text))
 
 
 def vip_port(name: str, vip: Vip, provider: str = OVN_PROVIDER) -> str:
-    """The name of a Vip's port, "" when it has none."""
+    """Return the name of a Vip's switch port, or "" if it has none."""
     if vip.spec.type in (SWITCH_LB, HOST_VM):
         return port_name(name, vip.spec.namespace, provider)
     return name if vip.spec.namespace else ""
 
 
 def vip_with_port(reader: Reader, port: str, pod: str) -> str:
-    """The Vip whose port has the name of this port of a pod, or ""."""
+    """Return the name of the Vip whose port name collides with this pod's port, or ""."""
     for name in (pod, port):
         vip = vip_of(reader, name)
         if vip is not None and vip_lease(vip) is not None and vip_port(name, vip) == port:
@@ -280,7 +280,7 @@ def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -
     mac = _router_mac(reader, vip, view.name) or lease.mac
     addresses = " ".join(part for part in (mac, lease.v4, lease.v6) if part)
     if vip.spec.type in (SWITCH_LB, HOST_VM):
-        # With the router's MAC here as well, OVN may send to this port, where nobody is, what the router is to get.
+        # If this unbound port also had the router's MAC address, OVN could deliver the router's packets to it.
         by_router = vip.spec.type == SWITCH_LB and view.needs_router
         columns: dict[str, Value] = {"addresses": frozenset() if by_router else frozenset({addresses})}
         if vip.spec.type == SWITCH_LB:
@@ -295,7 +295,9 @@ def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -
 
 
 def _parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:
-    """Ports of the pods that may take the address: in the Vip's namespace, selected, and naming it in `aaps`."""
+    """Yield the virtual parents: ports of the pods in the Vip's namespace that match its selector and list it in
+    `aaps`.
+    """
     wanted = dict(entry.replace(" ", "").partition(":")[::2] for entry in vip.spec.selector)
     for key in reader.by(PODS_BY_ADDRESS_PAIR, f"{vip.spec.namespace}/{name}"):
         pod = reader.get(Pod, key)
@@ -309,7 +311,7 @@ def _parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:
 
 
 def _ports(reader: Reader, pod: Pod, own: str, subnet: str) -> Iterator[str]:
-    """A pod's ports in a subnet. The annotations say which leases to look at."""
+    """Yield the names of a pod's allocated ports in a subnet."""
     namespace = pod.metadata.namespace
     for provider in sorted(allocated_providers(pod.metadata.all_annotations())):
         lease = own_lease(reader, port := port_name(own, namespace, provider), namespace, own)
@@ -318,7 +320,7 @@ def _ports(reader: Reader, pod: Pod, own: str, subnet: str) -> Iterator[str]:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """The deletion of a Vip waits for its pods. A new Vip needs a subnet and free addresses."""
+    """Warn that a Vip's deletion waits for its pods, and reject a Vip without a subnet or with an address in use."""
     if request.operation == DELETE:
         if users := reader.by("admission-pod-vip", request.key):
             yield Caution("", deletion.in_use(f"vip {request.key}", "pod", users))
@@ -328,7 +330,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         return
     spec = new.spec
     if not spec.subnet:
-        yield Denial("spec.subnet", "a vip belongs to a subnet")
+        yield Denial("spec.subnet", "a subnet is required")
     elif request.operation == CREATE and reader.query(described, spec.subnet) is None:
         yield Denial("spec.subnet", f"subnet {spec.subnet} does not exist: create it before the vip")
     if spec.mac_address and not address.valid_mac(spec.mac_address):
@@ -339,7 +341,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
 
 
 def _by_any_use(pod: Pod) -> Iterable[str]:
-    """Vips that a pod names: `aaps` and `vip`, which are names in its own namespace's view."""
+    """Return the Vips in a pod's `aaps` and `vip` annotations."""
     names = ",".join(pod.metadata.annotation(annotation(name)) for name in ("aaps", "vip"))
     return {name.strip() for name in names.split(",") if name.strip()}
 

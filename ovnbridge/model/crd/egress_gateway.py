@@ -1,4 +1,4 @@
-"""VpcEgressGateway: pods through which chosen traffic of a VPC leaves the cluster, with BFD, BGP and scaling."""
+"""VpcEgressGateway: pods that carry selected egress traffic of a VPC, with BFD, BGP and scaling."""
 
 from __future__ import annotations
 
@@ -30,23 +30,23 @@ class EgressBfd(Value, frozen=True, kw_only=True, rename=names(min_rx="minRX", m
     """BFD between the gateway pods and the VPC's router."""
 
     enabled: Annotated[
-        bool, doc("Whether a pod that does not answer is skipped; needs the VPC's bfdPort.", defaulted=True)
+        bool, doc("Use BFD to bypass failed gateway pods. Requires the VPC's bfdPort.", defaulted=True)
     ] = False
     min_rx: Annotated[
         Int32,
-        doc("Shortest interval between received packets, in ms.", defaulted=True, minimum=1, maximum=3600000),
+        doc("Minimum receive interval, in ms.", defaulted=True, minimum=1, maximum=3600000),
     ] = 1000
-    min_tx: Annotated[
-        Int32, doc("Shortest interval between sent packets, in ms.", defaulted=True, minimum=1, maximum=3600000)
-    ] = 1000
+    min_tx: Annotated[Int32, doc("Minimum transmit interval, in ms.", defaulted=True, minimum=1, maximum=3600000)] = (
+        1000
+    )
     multiplier: Annotated[
         Int32,
-        doc("Packets missed in a row until the peer counts as down.", defaulted=True, minimum=1, maximum=3600000),
+        doc("Consecutive missed packets after which the peer is down.", defaulted=True, minimum=1, maximum=3600000),
     ] = 3
 
 
 class EgressPolicy(Value, frozen=True, kw_only=True):
-    """Traffic, by source, that leaves through the gateway."""
+    """Selects the gateway's traffic by source address."""
 
     addresses: ClassVar[tuple[str, ...]] = ("ip_blocks",)
 
@@ -56,7 +56,7 @@ class EgressPolicy(Value, frozen=True, kw_only=True):
         )
     )
 
-    snat: Annotated[bool, doc("Translate the source to the gateway pod's external address.", defaulted=True)] = False
+    snat: Annotated[bool, doc("Apply SNAT to the gateway pod's external address.", defaulted=True)] = False
     ip_blocks: Annotated[tuple[str, ...], doc("Source CIDRs.", list_type="set")] = ()
     subnets: Annotated[tuple[str, ...], doc("Source subnets.", list_type="set")] = ()
 
@@ -80,7 +80,7 @@ class EgressSelector(Value, frozen=True, kw_only=True):
 
 
 class EgressNodeSelector(Value, frozen=True, kw_only=True):
-    """Nodes that gateway pods may run on; all requirements must hold."""
+    """Selects the nodes that gateway pods may run on. All requirements must match."""
 
     match_labels: Annotated[dict[str, str], doc("Labels that a node must have with exactly these values.")] = {}
     match_expressions: Annotated[tuple[NodeSelectorRequirement, ...], doc("Requirements on node labels.")] = ()
@@ -123,13 +123,13 @@ class Bandwidth(Value, frozen=True, kw_only=True):
 
 
 class Feature(Value, frozen=True, kw_only=True):
-    """Something that can be switched on."""
+    """An optional feature."""
 
-    enabled: Annotated[bool, doc("Whether it is on.")] = False
+    enabled: Annotated[bool, doc("Whether the feature is enabled.")] = False
 
 
 class PortRange(Value, frozen=True, kw_only=True, omit_defaults=False):
-    """A range of ports, both ends included and always written, because the rule reads both."""
+    """An inclusive port range. Both ends are always serialised, because the validation rule reads both."""
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(
         rules=(Rule("self.start <= self.end", "start must not be greater than end"),)
@@ -165,29 +165,29 @@ class FlowFilter(Value, frozen=True, kw_only=True):
     ] = ()
     nat_types: Annotated[
         tuple[Annotated[str, typed(enum=["snat", "dnat", "snat_dnat"])], ...],
-        doc("Kinds of translation that the flow undergoes.", list_type="set", maxItems=3),
+        doc("Types of NAT applied to the flow.", list_type="set", maxItems=3),
     ] = ()
-    original: Annotated[TupleFilter | None, doc("Addresses and ports before translation.")] = None
-    translated: Annotated[TupleFilter | None, doc("Addresses and ports after translation.")] = None
+    original: Annotated[TupleFilter | None, doc("Addresses and ports before NAT.")] = None
+    translated: Annotated[TupleFilter | None, doc("Addresses and ports after NAT.")] = None
 
 
 class FlowFilters(Value, frozen=True, kw_only=True):
-    """Which flows are logged."""
+    """Selects the flows to log."""
 
     include: Annotated[
         tuple[FlowFilter, ...], doc("Flows that are logged, if any of these matches; all when absent.", maxItems=64)
     ] = ()
     exclude: Annotated[
-        tuple[FlowFilter, ...], doc("Flows that are not logged, whatever include says.", maxItems=64)
+        tuple[FlowFilter, ...], doc("Flows that are not logged, even if include matches them.", maxItems=64)
     ] = ()
 
 
 class RateLimit(Value, frozen=True, kw_only=True):
-    """Limit of the flow log of one gateway pod."""
+    """The rate limit of one gateway pod's flow log."""
 
-    records_per_second: Annotated[Int32 | None, doc("Records a second in the long run.", minimum=1, maximum=100000)] = (
-        None
-    )
+    records_per_second: Annotated[
+        Int32 | None, doc("Sustained rate in records per second.", minimum=1, maximum=100000)
+    ] = None
     burst: Annotated[Int32 | None, doc("Records that may be written at once.", minimum=1, maximum=1000000)] = None
 
 
@@ -204,14 +204,14 @@ class FlowLog(Value, frozen=True, kw_only=True):
 
 
 class ConntrackObservability(Value, frozen=True, kw_only=True):
-    """Metrics and log of the connections that are translated."""
+    """Metrics and logging of NAT connections."""
 
-    metrics: Annotated[Feature | None, doc("Metrics of translated connections.")] = None
-    log: Annotated[FlowLog | None, doc("Log of translated connections.")] = None
+    metrics: Annotated[Feature | None, doc("Metrics of NAT connections.")] = None
+    log: Annotated[FlowLog | None, doc("Log of NAT connections.")] = None
 
 
 class ServiceMonitor(Value, frozen=True, kw_only=True):
-    """The ServiceMonitor that is made for the gateway."""
+    """The ServiceMonitor to create for the gateway."""
 
     labels: Annotated[dict[str, str], doc("Labels of the ServiceMonitor, by which Prometheus finds it.")] = {}
     annotations: Annotated[dict[str, str], doc("Annotations of the ServiceMonitor.")] = {}
@@ -222,9 +222,9 @@ class Observability(Value, frozen=True, kw_only=True):
 
     resources: Annotated[ResourceRequirements | None, doc("Compute resources of the observer container.")] = None
     interface_metrics: Annotated[Feature | None, doc("Metrics of the gateway pods' interfaces.")] = None
-    conntrack: Annotated[ConntrackObservability | None, doc("Metrics and log of translated connections.")] = None
+    conntrack: Annotated[ConntrackObservability | None, doc("Metrics and log of NAT connections.")] = None
     service_monitor: Annotated[
-        ServiceMonitor | None, doc("Make a ServiceMonitor with these labels and annotations.")
+        ServiceMonitor | None, doc("Create a ServiceMonitor with these labels and annotations.")
     ] = None
 
 
@@ -264,13 +264,13 @@ _NAMES = names(
 
 
 class VpcEgressGatewaySpec(Value, frozen=True, kw_only=True, rename=_NAMES):
-    """Which traffic leaves, from where, and how."""
+    """The traffic, addresses and placement of the gateway."""
 
     addresses: ClassVar[tuple[str, ...]] = ("internal_ips", "external_ips")
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(rules=_SPEC_RULES)
 
-    vpc: Annotated[str, doc("Vpc whose traffic leaves; the default VPC when empty.")] = ""
+    vpc: Annotated[str, doc("Vpc of the gateway; the default VPC when empty.")] = ""
     bgp_conf: Annotated[str, doc("BgpConf for announcing routes to external neighbours; no BGP when empty.")] = ""
     evpn_conf: Annotated[str, doc("EvpnConf for carrying the traffic over EVPN; no EVPN when empty.")] = ""
     replicas: Annotated[
@@ -279,7 +279,7 @@ class VpcEgressGatewaySpec(Value, frozen=True, kw_only=True, rename=_NAMES):
     prefix: Annotated[
         str,
         doc(
-            "Put before the object's name to make the name of the Deployment; must not change.",
+            "Prefix of the Deployment's name, followed by the object's name. Immutable.",
             pattern=r"^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?$",
             rules=(Rule("self == oldSelf", "This field is immutable."),),
         ),
@@ -291,14 +291,14 @@ class VpcEgressGatewaySpec(Value, frozen=True, kw_only=True, rename=_NAMES):
     external_subnet: Annotated[str, doc("External subnet that the gateway pods are attached to.", required=True)] = ""
     internal_ips: Annotated[
         tuple[str, ...],
-        doc("Addresses of the gateway pods in the internal subnet, at least one a replica.", list_type="set"),
+        doc("Addresses of the gateway pods in the internal subnet, at least one per replica.", list_type="set"),
     ] = ()
     internal_ip_pool: Annotated[
         str, doc("IPPool of the internal subnet for the gateway pods' addresses, instead of internalIPs.")
     ] = ""
     external_ips: Annotated[
         tuple[str, ...],
-        doc("Addresses of the gateway pods in the external subnet, at least one a replica.", list_type="set"),
+        doc("Addresses of the gateway pods in the external subnet, at least one per replica.", list_type="set"),
     ] = ()
     external_ip_pool: Annotated[
         str, doc("IPPool of the external subnet for the gateway pods' addresses, instead of externalIPs.")
@@ -308,7 +308,7 @@ class VpcEgressGatewaySpec(Value, frozen=True, kw_only=True, rename=_NAMES):
     traffic_policy: Annotated[
         str,
         doc(
-            "Local prefers the gateway pod on the sender's own node (default VPC only); Cluster uses all alike.",
+            "Local prefers the gateway pod on the sender's own node (default VPC only); Cluster uses all pods.",
             defaulted=True,
             enum=["Local", "Cluster"],
         ),
@@ -336,7 +336,7 @@ class VpcEgressGatewaySpec(Value, frozen=True, kw_only=True, rename=_NAMES):
 
 
 class VpcEgressGatewayStatus(Status, frozen=True, kw_only=True, rename=_NAMES):
-    """The gateway as it runs."""
+    """The observed state of the gateway."""
 
     replicas: Annotated[Int32, doc("Number of gateway pods; read by the scale subresource.", minimum=0, maximum=10)] = 0
     label_selector: Annotated[str, doc("Label selector of the gateway pods; read by the scale subresource.")] = ""
@@ -344,7 +344,7 @@ class VpcEgressGatewayStatus(Status, frozen=True, kw_only=True, rename=_NAMES):
     phase: Annotated[
         str,
         doc(
-            "Pending (not looked at yet), Processing (being made) or Completed.",
+            "Pending, Processing or Completed.",
             required=True,
             defaulted=True,
             enum=["Pending", "Processing", "Completed"],
@@ -356,12 +356,12 @@ class VpcEgressGatewayStatus(Status, frozen=True, kw_only=True, rename=_NAMES):
     external_ips: Annotated[
         tuple[str, ...], doc("External addresses, one entry for each gateway pod (IPv4,IPv6).")
     ] = ()
-    conditions: Annotated[Conditions, doc("State of the gateway, one entry for each aspect.", required=True)] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the gateway.", required=True)] = ()
     workload: Annotated[Workload, doc("Workload that runs the gateway pods.")] = Workload()
 
 
 class VpcEgressGateway(Object, frozen=True, kw_only=True):
-    """Pods through which chosen traffic of a VPC leaves the cluster."""
+    """Pods that carry selected egress traffic of a VPC."""
 
     spec: VpcEgressGatewaySpec = VpcEgressGatewaySpec()
     status: VpcEgressGatewayStatus = VpcEgressGatewayStatus()

@@ -1,6 +1,6 @@
-"""The one table of kinds: names, scope, subresources, printer columns and the type of each custom resource.
+"""The table of custom resources: names, scope, subresources, printer columns and Python type.
 
-Read by `schema` (manifests), by `codec` (which kind a type encodes to) and by `resources` (how a kind is addressed).
+`schema` generates the CRD manifests from it, and `codec` uses it to find the kind of a type.
 """
 
 from __future__ import annotations
@@ -395,4 +395,4 @@ KINDS: Mapping[str, KindInfo] = MappingProxyType({info.resource.kind: info for i
 
 
 STATUS_WITH_OBJECT = frozenset(kind for kind, info in KINDS.items() if not info.status_subresource)
-"""Kinds whose status, if they have one, is written with the object."""
+"""Kinds without a status subresource. Their status, if any, is written with the object."""

@@ -1,4 +1,4 @@
-"""VpcNatGateway and the Iptables* rules: NAT done in gateway pods of a VPC."""
+"""VpcNatGateway and the Iptables* rules: NAT in the gateway pods of a VPC."""
 
 from __future__ import annotations
 
@@ -24,30 +24,30 @@ class BgpSpeaker(Value, frozen=True, kw_only=True):
     asn: Annotated[Int32, doc("Autonomous system number of the speaker.")] = 0
     remote_asn: Annotated[Int32, doc("Autonomous system number of the neighbours.")] = 0
     neighbors: Annotated[tuple[str, ...], doc("Addresses of the neighbours.")] = ()
-    hold_time: Annotated[str, doc("Silence after which a neighbour counts as down, a duration such as 90s.")] = ""
+    hold_time: Annotated[str, doc("BGP hold time, as a duration such as 90s.")] = ""
     router_id: Annotated[str, doc("BGP identifier of the speaker, an IPv4 address.")] = ""
     password: Annotated[str, doc("TCP MD5 password of the sessions; none when empty.")] = ""
     enable_graceful_restart: Annotated[bool, doc("Whether neighbours keep the routes while the speaker restarts.")] = (
         False
     )
-    extra_args: Annotated[tuple[str, ...], doc("Further command-line arguments of the speaker.")] = ()
+    extra_args: Annotated[tuple[str, ...], doc("Additional command-line arguments of the speaker.")] = ()
 
 
 class GatewayBfd(Value, frozen=True, kw_only=True, rename=names(min_rx="minRX", min_tx="minTX")):
     """BFD between the gateway pods and the VPC's router."""
 
     enabled: Annotated[
-        bool, doc("Whether a pod that does not answer is skipped; needs the VPC's bfdPort.", defaulted=True)
+        bool, doc("Use BFD to bypass failed gateway pods. Requires the VPC's bfdPort.", defaulted=True)
     ] = False
     min_rx: Annotated[
         Int32,
-        doc("Shortest interval between received packets, in ms.", defaulted=True, minimum=1, maximum=3600000),
+        doc("Minimum receive interval, in ms.", defaulted=True, minimum=1, maximum=3600000),
     ] = 1000
-    min_tx: Annotated[
-        Int32, doc("Shortest interval between sent packets, in ms.", defaulted=True, minimum=1, maximum=3600000)
-    ] = 1000
+    min_tx: Annotated[Int32, doc("Minimum transmit interval, in ms.", defaulted=True, minimum=1, maximum=3600000)] = (
+        1000
+    )
     multiplier: Annotated[
-        Int32, doc("Packets missed in a row until the peer counts as down.", defaulted=True, minimum=1, maximum=255)
+        Int32, doc("Consecutive missed packets after which the peer is down.", defaulted=True, minimum=1, maximum=255)
     ] = 3
 
 
@@ -55,12 +55,12 @@ _GATEWAY_NAMES = names(internal_cidrs="internalCIDRs", no_default_eip="noDefault
 
 
 class VpcNatGatewaySpec(Value, frozen=True, kw_only=True, rename=_GATEWAY_NAMES):
-    """Where the gateway runs and what it connects."""
+    """The placement and networks of the gateway."""
 
     addresses: ClassVar[tuple[str, ...]] = ("lan_ip", "internal_cidrs")
 
     namespace: Annotated[str, doc("Namespace of the gateway pods; the controller's when empty. Must not change.")] = ""
-    vpc: Annotated[str, doc("Vpc whose traffic the gateway translates.")] = ""
+    vpc: Annotated[str, doc("Vpc that the gateway performs NAT for.")] = ""
     subnet: Annotated[str, doc("Subnet of the VPC that the gateway pods are attached to.")] = ""
     external_subnets: Annotated[
         tuple[str, ...],
@@ -87,7 +87,7 @@ class VpcNatGatewaySpec(Value, frozen=True, kw_only=True, rename=_GATEWAY_NAMES)
     internal_cidrs: Annotated[
         tuple[str, ...], doc("CIDRs whose outgoing traffic is routed to the gateway pods, besides internalSubnets.")
     ] = ()
-    routes: Annotated[tuple[GatewayRoute, ...], doc("Further routes of the gateway pods.")] = ()
+    routes: Annotated[tuple[GatewayRoute, ...], doc("Additional routes of the gateway pods.")] = ()
     no_default_eip: Annotated[
         bool, doc("Do not take an address of the external subnet for the gateway pod itself.")
     ] = False
@@ -95,9 +95,9 @@ class VpcNatGatewaySpec(Value, frozen=True, kw_only=True, rename=_GATEWAY_NAMES)
 
 
 class VpcNatGatewayStatus(Status, frozen=True, kw_only=True, rename=_GATEWAY_NAMES):
-    """The gateway as it runs."""
+    """The observed state of the gateway."""
 
-    qos_policy: Annotated[str, doc("QoSPolicy in force.")] = ""
+    qos_policy: Annotated[str, doc("QoSPolicy in effect.")] = ""
     external_subnets: Annotated[tuple[str, ...], doc("External subnets that the gateway pods are attached to.")] = ()
     selector: Annotated[tuple[str, ...], doc("Labels of the nodes that the gateway pods may run on.")] = ()
     replicas: Annotated[Int32, doc("Number of gateway pods.")] = 0
@@ -113,7 +113,7 @@ class VpcNatGatewayStatus(Status, frozen=True, kw_only=True, rename=_GATEWAY_NAM
 
 
 class VpcNatGateway(Object, frozen=True, kw_only=True):
-    """Pods that translate addresses between a VPC and external networks."""
+    """Pods that perform NAT between a VPC and external networks."""
 
     spec: VpcNatGatewaySpec = VpcNatGatewaySpec()
     status: VpcNatGatewayStatus = VpcNatGatewayStatus()
@@ -123,7 +123,7 @@ _RULE_NAMES = names(v4_ip="v4ip", v6_ip="v6ip", internal_cidr="internalCIDR")
 
 
 class IptablesEIPSpec(Value, frozen=True, kw_only=True, rename=_RULE_NAMES):
-    """Which external address to reserve, on which gateway."""
+    """The external address to reserve, and its gateway."""
 
     addresses: ClassVar[tuple[str, ...]] = ("v6_ip",)
 
@@ -137,14 +137,14 @@ class IptablesEIPSpec(Value, frozen=True, kw_only=True, rename=_RULE_NAMES):
 
 
 class IptablesEIPStatus(Status, frozen=True, kw_only=True):
-    """The external address as it is."""
+    """The observed state of the external address."""
 
-    conditions: Annotated[Conditions, doc("State of the address, one entry for each aspect.")] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the address.")] = ()
     ready: Annotated[bool, doc("Whether the gateway pods have the address.")] = False
     ip: Annotated[str, doc("IPv4 address in use.")] = ""
     nat: Annotated[str, doc("Kinds of rules that use the address (fip, snat, dnat), separated by commas.")] = ""
     redo: Annotated[str, doc("Start time of the gateway pod on which the address must be set up again.")] = ""
-    qos_policy: Annotated[str, doc("QoSPolicy in force.")] = ""
+    qos_policy: Annotated[str, doc("QoSPolicy in effect.")] = ""
 
 
 class IptablesEIP(Object, frozen=True, kw_only=True):
@@ -155,9 +155,9 @@ class IptablesEIP(Object, frozen=True, kw_only=True):
 
 
 class IptablesRuleStatus(Status, frozen=True, kw_only=True, rename=_RULE_NAMES):
-    """What the statuses of all NAT rules have in common."""
+    """The status fields that all NAT rules share."""
 
-    conditions: Annotated[Conditions, doc("State of the rule, one entry for each aspect.")] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the rule.")] = ()
     ready: Annotated[bool, doc("Whether the gateway pods have the rule.")] = False
     v4_ip: Annotated[str, doc("External IPv4 address.")] = ""
     v6_ip: Annotated[str, doc("External IPv6 address.")] = ""
@@ -166,33 +166,33 @@ class IptablesRuleStatus(Status, frozen=True, kw_only=True, rename=_RULE_NAMES):
 
 
 class IptablesFIPRuleSpec(Value, frozen=True, kw_only=True):
-    """Which internal address an external one stands for."""
+    """The external and internal address of a floating IP."""
 
     addresses: ClassVar[tuple[str, ...]] = ("internal_ip",)
 
-    eip: Annotated[str, doc("IptablesEIP whose address is the external one.")] = ""
+    eip: Annotated[str, doc("IptablesEIP that provides the external address.")] = ""
     internal_ip: Annotated[str, doc("Internal address.")] = ""
 
 
 class IptablesFIPRuleStatus(IptablesRuleStatus, frozen=True, kw_only=True):
-    """The translation in force."""
+    """The observed state of the floating IP."""
 
     internal_ip: Annotated[str, doc("Internal address.")] = ""
 
 
 class IptablesFIPRule(Object, frozen=True, kw_only=True):
-    """A floating address of a NAT gateway: one external address stands for one internal address."""
+    """A floating IP on a NAT gateway: one-to-one NAT between an external and an internal address."""
 
     spec: IptablesFIPRuleSpec = IptablesFIPRuleSpec()
     status: IptablesFIPRuleStatus = IptablesFIPRuleStatus()
 
 
 class IptablesDnatRuleSpec(Value, frozen=True, kw_only=True):
-    """Which external port leads to which internal address and port."""
+    """The external and internal address and port of a DNAT rule."""
 
     addresses: ClassVar[tuple[str, ...]] = ("internal_ip",)
 
-    eip: Annotated[str, doc("IptablesEIP whose address is the external one.")] = ""
+    eip: Annotated[str, doc("IptablesEIP that provides the external address.")] = ""
     external_port: Annotated[str, doc("Port on the external address, 1 to 65535.")] = ""
     protocol: Annotated[str, doc("tcp or udp.")] = ""
     internal_ip: Annotated[str, doc("Internal address.")] = ""
@@ -200,8 +200,8 @@ class IptablesDnatRuleSpec(Value, frozen=True, kw_only=True):
     type: Annotated[
         str,
         doc(
-            "Whether the external port leads to this address alone (exclusive) or new connections are spread over "
-            "all rules with the same port (share).",
+            "exclusive forwards the external port only to this address. share balances new connections across "
+            "all rules with the same port.",
             defaulted=True,
             enum=["exclusive", "share"],
         ),
@@ -209,7 +209,7 @@ class IptablesDnatRuleSpec(Value, frozen=True, kw_only=True):
 
 
 class IptablesDnatRuleStatus(IptablesRuleStatus, frozen=True, kw_only=True):
-    """The translation in force."""
+    """The observed state of the DNAT rule."""
 
     protocol: Annotated[str, doc("tcp or udp.")] = ""
     internal_ip: Annotated[str, doc("Internal address.")] = ""
@@ -218,29 +218,29 @@ class IptablesDnatRuleStatus(IptablesRuleStatus, frozen=True, kw_only=True):
 
 
 class IptablesDnatRule(Object, frozen=True, kw_only=True):
-    """Port forwarding of a NAT gateway."""
+    """A DNAT rule (port forwarding) on a NAT gateway."""
 
     spec: IptablesDnatRuleSpec = IptablesDnatRuleSpec()
     status: IptablesDnatRuleStatus = IptablesDnatRuleStatus()
 
 
 class IptablesSnatRuleSpec(Value, frozen=True, kw_only=True, rename=_RULE_NAMES):
-    """Whose source address is translated, and to which."""
+    """The internal sources and the external address of an SNAT rule."""
 
     addresses: ClassVar[tuple[str, ...]] = ("internal_cidr",)
 
     eip: Annotated[str, doc("IptablesEIP whose address replaces the source.")] = ""
-    internal_cidr: Annotated[str, doc("Internal address or CIDR that is translated.")] = ""
+    internal_cidr: Annotated[str, doc("Internal address or CIDR to apply SNAT to.")] = ""
 
 
 class IptablesSnatRuleStatus(IptablesRuleStatus, frozen=True, kw_only=True, rename=_RULE_NAMES):
-    """The translation in force."""
+    """The observed state of the SNAT rule."""
 
     internal_cidr: Annotated[str, doc("Internal address or CIDR.")] = ""
 
 
 class IptablesSnatRule(Object, frozen=True, kw_only=True):
-    """Source translation of a NAT gateway."""
+    """An SNAT rule on a NAT gateway."""
 
     spec: IptablesSnatRuleSpec = IptablesSnatRuleSpec()
     status: IptablesSnatRuleStatus = IptablesSnatRuleStatus()

@@ -1,4 +1,4 @@
-"""OvnEip, OvnFip, OvnSnatRule, OvnDnatRule: external addresses and NAT done by the VPC's own logical router."""
+"""OvnEip, OvnFip, OvnSnatRule and OvnDnatRule: external addresses and NAT on a VPC's logical router."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ovnbridge.model.crd.base import Conditions, Object, Status, Value, doc, sho
 
 
 class OvnEipSpec(Value, frozen=True, kw_only=True):
-    """Which external address to reserve, and for what."""
+    """The external address to reserve, and its purpose."""
 
     addresses: ClassVar[tuple[str, ...]] = ("v6_ip",)
 
@@ -34,9 +34,9 @@ class OvnEipSpec(Value, frozen=True, kw_only=True):
 
 
 class OvnEipStatus(Status, frozen=True, kw_only=True):
-    """The external address as it is."""
+    """The observed state of the external address."""
 
-    conditions: Annotated[Conditions, doc("State of the address, one entry for each aspect.")] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the address.")] = ()
     type: Annotated[str, doc("Use of the address: nat, lrp or lsp.")] = ""
     nat: Annotated[str, doc("Kinds of NAT rules that use the address (fip, snat, dnat), separated by commas.")] = ""
     ready: Annotated[bool, doc("Whether the address can be used.")] = False
@@ -45,7 +45,7 @@ class OvnEipStatus(Status, frozen=True, kw_only=True):
     mac_address: Annotated[str, doc("MAC address reserved.")] = ""
 
     def __post_init__(self) -> None:
-        """Kube-OVN writes the address as its user did."""
+        """Normalise the IPv6 address, which Kube-OVN copies from the spec unchanged."""
         shorten(self, "v6_ip")
 
 
@@ -57,67 +57,67 @@ class OvnEip(Object, frozen=True, kw_only=True):
 
 
 class OvnFipSpec(Value, frozen=True, kw_only=True):
-    """Which internal address an external one stands for."""
+    """The external and internal address of a floating IP."""
 
     addresses: ClassVar[tuple[str, ...]] = ("v6_ip",)
 
-    ovn_eip: Annotated[str, doc("OvnEip whose address is the external one.")] = ""
+    ovn_eip: Annotated[str, doc("OvnEip that provides the external address.")] = ""
     ip_type: Annotated[
-        str, doc("Kind of object that ipName means: vip, or ip (when empty).", enum=["", "ip", "vip"])
+        str, doc("Kind of object that ipName refers to: vip, or ip (when empty).", enum=["", "ip", "vip"])
     ] = ""
-    ip_name: Annotated[str, doc("Vip or IP object whose address is the internal one.")] = ""
+    ip_name: Annotated[str, doc("Vip or IP object that provides the internal address.")] = ""
     vpc: Annotated[str, doc("Vpc of v4Ip and v6Ip; needed when ipName is empty.")] = ""
     v4_ip: Annotated[str, doc("Internal IPv4 address, instead of ipName.")] = ""
     v6_ip: Annotated[str, doc("Internal IPv6 address, instead of ipName.")] = ""
     type: Annotated[
         str,
         doc(
-            "Where the translation is done: distributed (the pod's node) or centralized (the gateway node); as the "
-            "external gateway when empty.",
+            "Where NAT is performed: distributed (the pod's node) or centralized (the gateway node). Defaults to "
+            "the type of the external gateway.",
             enum=["", "distributed", "centralized"],
         ),
     ] = ""
 
 
 class OvnFipStatus(Status, frozen=True, kw_only=True):
-    """The translation in force."""
+    """The observed state of the floating IP."""
 
-    conditions: Annotated[Conditions, doc("State of the rule, one entry for each aspect.")] = ()
-    ready: Annotated[bool, doc("Whether the translation is in force.")] = False
-    vpc: Annotated[str, doc("Vpc whose router translates.")] = ""
+    conditions: Annotated[Conditions, doc("Conditions of the rule.")] = ()
+    ready: Annotated[bool, doc("Whether the NAT rule is in effect.")] = False
+    vpc: Annotated[str, doc("Vpc whose router performs the NAT.")] = ""
     v4_eip: Annotated[str, doc("External IPv4 address.")] = ""
     v6_eip: Annotated[str, doc("External IPv6 address.")] = ""
     v4_ip: Annotated[str, doc("Internal IPv4 address.")] = ""
     v6_ip: Annotated[str, doc("Internal IPv6 address.")] = ""
-    mac_address: Annotated[str, doc("MAC address that answers for the external address.")] = ""
+    mac_address: Annotated[str, doc("MAC address in ARP replies for the external address.")] = ""
 
 
 class OvnFip(Object, frozen=True, kw_only=True):
-    """A floating address: one external address stands for one internal address, in both directions."""
+    """A floating IP: one-to-one NAT between an external and an internal address."""
 
     spec: OvnFipSpec = OvnFipSpec()
     status: OvnFipStatus = OvnFipStatus()
 
 
 class OvnSnatRuleSpec(Value, frozen=True, kw_only=True):
-    """Whose source address is translated, and to which."""
+    """The internal sources and the external address of an SNAT rule."""
 
     addresses: ClassVar[tuple[str, ...]] = ("v6_ip_cidr",)
 
     ovn_eip: Annotated[str, doc("OvnEip whose address replaces the source.")] = ""
-    vpc_subnet: Annotated[str, doc("Subnet whose traffic is translated.")] = ""
-    ip_name: Annotated[str, doc("IP object whose traffic is translated, instead of vpcSubnet.")] = ""
+    vpc_subnet: Annotated[str, doc("Subnet to apply SNAT to.")] = ""
+    ip_name: Annotated[str, doc("IP object to apply SNAT to, instead of vpcSubnet.")] = ""
     vpc: Annotated[str, doc("Vpc of v4IpCidr and v6IpCidr; needed when neither subnet nor ipName is given.")] = ""
-    v4_ip_cidr: Annotated[str, doc("Internal IPv4 address or CIDR that is translated.")] = ""
-    v6_ip_cidr: Annotated[str, doc("Internal IPv6 address or CIDR that is translated.")] = ""
+    v4_ip_cidr: Annotated[str, doc("Internal IPv4 address or CIDR to apply SNAT to.")] = ""
+    v6_ip_cidr: Annotated[str, doc("Internal IPv6 address or CIDR to apply SNAT to.")] = ""
 
 
 class OvnSnatRuleStatus(Status, frozen=True, kw_only=True):
-    """The translation in force."""
+    """The observed state of the SNAT rule."""
 
-    conditions: Annotated[Conditions, doc("State of the rule, one entry for each aspect.")] = ()
-    ready: Annotated[bool, doc("Whether the translation is in force.")] = False
-    vpc: Annotated[str, doc("Vpc whose router translates.")] = ""
+    conditions: Annotated[Conditions, doc("Conditions of the rule.")] = ()
+    ready: Annotated[bool, doc("Whether the NAT rule is in effect.")] = False
+    vpc: Annotated[str, doc("Vpc whose router performs the NAT.")] = ""
     v4_eip: Annotated[str, doc("External IPv4 address.")] = ""
     v6_eip: Annotated[str, doc("External IPv6 address.")] = ""
     v4_ip_cidr: Annotated[str, doc("Internal IPv4 address or CIDR.")] = ""
@@ -125,22 +125,22 @@ class OvnSnatRuleStatus(Status, frozen=True, kw_only=True):
 
 
 class OvnSnatRule(Object, frozen=True, kw_only=True):
-    """Source translation: internal addresses leave the VPC with one external address."""
+    """An SNAT rule: traffic from internal addresses leaves the VPC with one external source address."""
 
     spec: OvnSnatRuleSpec = OvnSnatRuleSpec()
     status: OvnSnatRuleStatus = OvnSnatRuleStatus()
 
 
 class OvnDnatRuleSpec(Value, frozen=True, kw_only=True):
-    """Which external port leads to which internal address and port."""
+    """The external and internal address and port of a DNAT rule."""
 
     addresses: ClassVar[tuple[str, ...]] = ("v6_ip",)
 
-    ovn_eip: Annotated[str, doc("OvnEip whose address is the external one.")] = ""
+    ovn_eip: Annotated[str, doc("OvnEip that provides the external address.")] = ""
     ip_type: Annotated[
-        str, doc("Kind of object that ipName means: vip, or ip (when empty).", enum=["", "ip", "vip"])
+        str, doc("Kind of object that ipName refers to: vip, or ip (when empty).", enum=["", "ip", "vip"])
     ] = ""
-    ip_name: Annotated[str, doc("Vip or IP object whose address is the internal one.")] = ""
+    ip_name: Annotated[str, doc("Vip or IP object that provides the internal address.")] = ""
     internal_port: Annotated[str, doc("Port on the internal address, 1 to 65535.")] = ""
     external_port: Annotated[str, doc("Port on the external address, 1 to 65535.")] = ""
     protocol: Annotated[str, doc("tcp or udp.")] = ""
@@ -150,10 +150,10 @@ class OvnDnatRuleSpec(Value, frozen=True, kw_only=True):
 
 
 class OvnDnatRuleStatus(Status, frozen=True, kw_only=True):
-    """The translation in force."""
+    """The observed state of the DNAT rule."""
 
-    conditions: Annotated[Conditions, doc("State of the rule, one entry for each aspect.")] = ()
-    vpc: Annotated[str, doc("Vpc whose router translates.")] = ""
+    conditions: Annotated[Conditions, doc("Conditions of the rule.")] = ()
+    vpc: Annotated[str, doc("Vpc whose router performs the NAT.")] = ""
     v4_eip: Annotated[str, doc("External IPv4 address.")] = ""
     v6_eip: Annotated[str, doc("External IPv6 address.")] = ""
     external_port: Annotated[str, doc("Port on the external address.")] = ""
@@ -161,8 +161,8 @@ class OvnDnatRuleStatus(Status, frozen=True, kw_only=True):
     v6_ip: Annotated[str, doc("Internal IPv6 address.")] = ""
     internal_port: Annotated[str, doc("Port on the internal address.")] = ""
     protocol: Annotated[str, doc("tcp or udp.")] = ""
-    ip_name: Annotated[str, doc("Vip or IP object whose address is the internal one.")] = ""
-    ready: Annotated[bool, doc("Whether the translation is in force.")] = False
+    ip_name: Annotated[str, doc("Vip or IP object that provides the internal address.")] = ""
+    ready: Annotated[bool, doc("Whether the NAT rule is in effect.")] = False
 
 
 class OvnDnatRule(Object, frozen=True, kw_only=True):

@@ -28,14 +28,14 @@ class StaticRoute(Value, frozen=True, kw_only=True, rename=names(next_hop_ip="ne
     policy: Annotated[
         str,
         doc(
-            "What the prefix is matched with: policyDst (destination, when empty) or policySrc (source).",
+            "Address to match: policyDst (destination, the default) or policySrc (source).",
             enum=["", "policyDst", "policySrc"],
         ),
     ] = ""
     cidr: Annotated[
         str,
         doc(
-            "Prefix that the route is for: a CIDR or a single address.",
+            "Prefix to match: a CIDR or a single address.",
             required=True,
             rules=(ADDRESS_OR_CIDR,),
             maxLength=ADDRESS_LENGTH,
@@ -44,7 +44,7 @@ class StaticRoute(Value, frozen=True, kw_only=True, rename=names(next_hop_ip="ne
     next_hop_ip: Annotated[
         str,
         doc(
-            "Address that matching traffic is sent to; several routes for one prefix share its traffic.",
+            "Next hop address. Several routes for the same prefix form an ECMP route.",
             required=True,
             rules=(ADDRESS,),
             maxLength=ADDRESS_LENGTH,
@@ -53,8 +53,8 @@ class StaticRoute(Value, frozen=True, kw_only=True, rename=names(next_hop_ip="ne
     ecmp_mode: Annotated[
         str,
         doc(
-            "ecmp_symmetric_reply: replies go back over the next hop that the request came from, as they do with every "
-            "bfdId; without bfdId it has no effect."
+            "Empty or ecmp_symmetric_reply. A route with bfdId always sends replies through the next hop that the "
+            "request came from. Without bfdId, this field has no effect."
         ),
     ] = ""
     bfd_id: Annotated[str, doc("UUID of the OVN BFD session that must be up for the route to be used.")] = ""
@@ -62,13 +62,13 @@ class StaticRoute(Value, frozen=True, kw_only=True, rename=names(next_hop_ip="ne
 
 
 class PolicyRoute(Value, frozen=True, kw_only=True, rename=names(next_hop_ip="nextHopIP")):
-    """One routing policy of the router, evaluated before its routes."""
+    """One routing policy of the router."""
 
     addresses: ClassVar[tuple[str, ...]] = ("next_hop_ip",)
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(
         rules=(
-            # Each one an address, which would cost too much to look at here.
+            # Validating each address would exceed the CEL cost limit.
             Rule(
                 f"!(has(self.action) && self.action == 'reroute') || {said('nextHopIP')}",
                 "reroute needs nextHopIP: addresses separated by commas",
@@ -80,8 +80,8 @@ class PolicyRoute(Value, frozen=True, kw_only=True, rename=names(next_hop_ip="ne
     priority: Annotated[
         int,
         doc(
-            "Rank among the policies, 0 to 32767; the highest matching one applies. The controller's own are between "
-            "29000 and 31000.",
+            "Priority from 0 to 32767. The matching policy with the highest priority applies. The controller uses "
+            "28900 to 31000, and 1 for source routes.",
             minimum=0,
             maximum=32767,
         ),
@@ -89,7 +89,7 @@ class PolicyRoute(Value, frozen=True, kw_only=True, rename=names(next_hop_ip="ne
     match: Annotated[str, doc("OVN match expression that selects the traffic.")] = ""
     action: Annotated[
         str,
-        doc("What is done with matching traffic: allow, drop or reroute.", enum=["allow", "drop", "reroute"]),
+        doc("Action for matching traffic: allow, drop or reroute.", enum=["allow", "drop", "reroute"]),
     ] = ""
     next_hop_ip: Annotated[str, doc("Next hops for reroute, separated by commas; ignored otherwise.")] = ""
 
@@ -117,7 +117,7 @@ class VpcPeering(Value, frozen=True, kw_only=True, rename=names(local_connect_ip
 
 
 class BfdPort(Value, frozen=True, kw_only=True):
-    """The router port that BFD sessions of egress and NAT gateways end on."""
+    """The router port that terminates the BFD sessions of egress and NAT gateways."""
 
     addresses: ClassVar[tuple[str, ...]] = ("ip",)
 
@@ -139,17 +139,15 @@ class BfdPort(Value, frozen=True, kw_only=True):
 
 
 class VpcSpec(Value, frozen=True, kw_only=True):
-    """What a VPC should be."""
+    """The desired state of a VPC."""
 
-    default_subnet: Annotated[
-        str, doc("Subnet for pods of the VPC's namespaces for which nothing more specific is said.")
-    ] = ""
+    default_subnet: Annotated[str, doc("Default subnet for pods in the VPC's namespaces.")] = ""
     namespaces: Annotated[
-        tuple[str, ...], doc("Namespaces bound to the VPC: their pods get addresses of its subnets.")
+        tuple[str, ...], doc("Namespaces bound to the VPC: their pods get addresses from its subnets.")
     ] = ()
     static_routes: Annotated[tuple[StaticRoute, ...], doc("Static routes of the router.", maxItems=MANY)] = ()
     policy_routes: Annotated[tuple[PolicyRoute, ...], doc("Routing policies of the router.")] = ()
-    vpc_peerings: Annotated[tuple[VpcPeering, ...], doc("Links to other VPCs.", maxItems=MANY)] = ()
+    vpc_peerings: Annotated[tuple[VpcPeering, ...], doc("Peerings with other VPCs.", maxItems=MANY)] = ()
     enable_external: Annotated[
         bool, doc("Attach the router to extraExternalSubnets, or to the default external subnet when there are none.")
     ] = False
@@ -163,15 +161,15 @@ class VpcSpec(Value, frozen=True, kw_only=True):
     enable_bfd: Annotated[
         bool,
         doc(
-            "BFD with the gateway of the default external subnet: the router's port there moves to another node when "
-            "its node loses the gateway. OVN asks the gateway as long as a static route names the session (bfdId)."
+            "Run BFD with the gateway of the default external subnet, and move the router's port to another node if "
+            "the session fails. OVN sends BFD packets only while a static route refers to the session (bfdId)."
         ),
     ] = False
     bfd_port: Annotated[BfdPort | None, doc("Router port for the BFD sessions of egress and NAT gateways.")] = None
 
 
 class BfdPortStatus(Status, frozen=True, kw_only=True):
-    """The BFD port as it is."""
+    """The observed state of the BFD port."""
 
     ip: Annotated[str, doc("Addresses of the port, separated by commas.")] = ""
     name: Annotated[str, doc("Name of the logical router port.")] = ""
@@ -179,9 +177,9 @@ class BfdPortStatus(Status, frozen=True, kw_only=True):
 
 
 class VpcStatus(Status, frozen=True, kw_only=True):
-    """What a VPC is."""
+    """The observed state of a VPC."""
 
-    conditions: Annotated[Conditions, doc("State of the VPC, one entry for each aspect.")] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the VPC.")] = ()
     standby: Annotated[bool, doc("Whether the router exists, so that subnets can be attached.")] = False
     default: Annotated[bool, doc("Whether this is the cluster's default VPC.")] = False
     default_logical_switch: Annotated[str, doc("Subnet that pods of the VPC get by default.")] = ""
@@ -193,12 +191,12 @@ class VpcStatus(Status, frozen=True, kw_only=True):
     udp_session_load_balancer: Annotated[str, doc("Load balancer for UDP services with session affinity.")] = ""
     sctp_session_load_balancer: Annotated[str, doc("Load balancer for SCTP services with session affinity.")] = ""
     subnets: Annotated[tuple[str, ...], doc("Subnets attached to the router.")] = ()
-    vpc_peerings: Annotated[tuple[str, ...], doc("VPCs that the router is linked to.")] = ()
+    vpc_peerings: Annotated[tuple[str, ...], doc("Peered VPCs.")] = ()
     enable_external: Annotated[bool, doc("Whether the router is attached to an external subnet.")] = False
     extra_external_subnets: Annotated[
-        tuple[str, ...], doc("Those of the spec's extraExternalSubnets that the router is attached to.")
+        tuple[str, ...], doc("Entries of spec.extraExternalSubnets that the router is attached to.")
     ] = ()
-    enable_bfd: Annotated[bool, doc("Whether BFD watches the default external next hops.")] = False
+    enable_bfd: Annotated[bool, doc("Whether BFD monitors the default external next hops.")] = False
     bfd_port: Annotated[BfdPortStatus, doc("The router port for BFD; empty when there is none.")] = BfdPortStatus()
 
 

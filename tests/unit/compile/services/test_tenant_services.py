@@ -224,10 +224,10 @@ RESERVED: Json = {
         ({}, "", ""),
         ({}, "198.51.100.30", ""),
         ({}, "198.51.100.7", "is in excludeIps of subnet public"),
-        ({}, "198.51.100.65", "ippool reserved, which is for other namespaces"),
-        ({"ip_pool": "reserved"}, "", "ippool reserved is for other namespaces"),
+        ({}, "198.51.100.65", "ippool reserved, which is reserved for other namespaces"),
+        ({"ip_pool": "reserved"}, "", "ippool reserved is reserved for other namespaces"),
         ({"service_external_ip_from_subnet": "theirs"}, "", "may not use subnet theirs"),
-        ({"service_external_ip_from_subnet": "join"}, "", "subnet join is for nodes"),
+        ({"service_external_ip_from_subnet": "join"}, "", "subnet join is reserved for nodes"),
     ],
 )
 def test_a_load_balancer_gets_only_an_address_for_its_namespace(notes: Json, wanted: str, message: str) -> None:

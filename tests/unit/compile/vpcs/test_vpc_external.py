@@ -135,7 +135,7 @@ def test_an_input_that_is_lost_leaves_the_port_as_it_is(lost: Json, words: str) 
         ({"enableExternal": True}, "OvnEip v1-external has no address"),
         ({"enableExternal": True, "extraExternalSubnets": ["gone"]}, "external subnet gone does not exist"),
         ({"enableBfd": True}, "enableBfd needs the router to be attached to external"),
-        ({"bfdPort": {"enabled": True, "ip": "10.255.255.1"}}, "no node that it selects has a chassis"),
+        ({"bfdPort": {"enabled": True, "ip": "10.255.255.1"}}, "none of the selected nodes has a chassis"),
     ],
 )
 def test_a_port_that_waits_keeps_nothing_else(spec: Json, words: str) -> None:
@@ -304,7 +304,7 @@ def test_bfd_port_on_selected_nodes() -> None:
 
 def test_bfd_port_without_a_chassis() -> None:
     cluster = ready(vpc("v1", bfdPort={"enabled": True, "ip": "10.255.255.255"}))
-    assert "bfdPort: no node that it selects has a chassis" in warnings(cluster, "v1")[0]
+    assert "bfdPort: none of the selected nodes has a chassis" in warnings(cluster, "v1")[0]
     assert "bfd@v1" not in keys(cluster, "Logical_Router_Port")
     cluster.apply(gateway("n-1", "192.168.0.11", "chassis-1")).run()
     assert warnings(cluster, "v1") == []

@@ -67,7 +67,7 @@ def test_a_route_with_a_bfd_session_waits_for_it() -> None:
     cluster = ready(vpc("v1", staticRoutes=[route]))
     assert keys(cluster, ROUTE, "v1") == set()
     assert warnings(cluster, "v1") == [
-        f"VpcIncomplete: no BFD session has the UUID {session}: the route to 0.0.0.0/0 waits"
+        f"VpcIncomplete: no BFD session has the UUID {session}: the route to 0.0.0.0/0 is not installed yet"
     ]
     assert cluster.memory.put("BFD", logical_port="v1-s1", dst_ip="10.17.0.9") == session
     cluster.run()
@@ -80,7 +80,7 @@ def test_a_route_with_a_bfd_session_waits_for_it() -> None:
     cluster.database.edit(lambda content: content["BFD"].clear())
     cluster.apply(vpc("v1", staticRoutes=[route], policyRoutes=[])).run()
     assert keys(cluster, ROUTE, "v1") == {("v1", "", "dst-ip", "0.0.0.0/0", "10.17.0.9")}, "what is there stays"
-    assert "waits" in warnings(cluster, "v1")[0]
+    assert "is not installed yet" in warnings(cluster, "v1")[0]
     cluster.apply(vpc("v1", staticRoutes=[])).run()
     assert keys(cluster, ROUTE, "v1") == set()
 
@@ -270,7 +270,7 @@ def test_peering() -> None:
     assert keys(cluster, "Logical_Router_Port") == {"vb-va", "ovn-cluster-join", "ovn-cluster-ovn-default"}
     assert not status(cluster, "va").get("vpcPeerings")
     (half,) = warnings(cluster, "vb")
-    assert "until VPC va names remoteVpc vb too" in half
+    assert "until VPC va also lists remoteVpc vb" in half
     assert cluster.row("Logical_Router", "va")["options"]["always_learn_from_arp_request"] == "false"
 
 

@@ -210,7 +210,7 @@ def test_every_transition_ends_where_a_fresh_start_does(router: str, choices: li
         hosted = hosts(cluster, router)
         cluster.apply(vpc(router, **choices[after])).run()
         found, (expected, wanted) = outcome(cluster, router), fresh[after]
-        if any(re.search("ValidateVpcFailed|bfdPort: no node|waits", text) for text in expected[0]):
+        if any(re.search("ValidateVpcFailed|bfdPort: none of|is not installed yet", text) for text in expected[0]):
             assert found[0] == expected[0], "what was there before stays, and it is said why"
             continue
         assert found == expected, (choices[before], choices[after])

@@ -12,13 +12,13 @@ from tests.support.scenarios.tenancy import VICTIM, cluster, listing, told, vip
 from tests.support.trace import OUTSIDE, UNPATCHED, Ovn, at, cluster_of, needs_ovn
 
 CHOICES = {
-    "join": ({"logical_switch": "join"}, "subnet join is for nodes"),
+    "join": ({"logical_switch": "join"}, "subnet join is reserved for nodes"),
     "another's": ({"logical_switch": "theirs"}, "may not use subnet theirs"),
     "private": ({"logical_switch": "vault"}, "may not use subnet vault"),
     "another VPC": ({"logical_switch": "far"}, "may not use subnet far"),
     "a pool there": ({"ip_pool": "pool"}, "may not use subnet theirs"),
-    "another's Vip": ({"vip": "victims"}, "vip victims is not for namespace mine"),
-    "nobody's Vip": ({"vip": "open"}, "vip open is not for namespace mine"),
+    "another's Vip": ({"vip": "victims"}, "namespace mine may not use vip victims"),
+    "nobody's Vip": ({"vip": "open"}, "namespace mine may not use vip open"),
     "a way out": ({"north_gateway": "10.30.0.9"}, "ovnbridge.io/network-admin=true"),
     "all packets": ({"layer2_forward": "true"}, "ovnbridge.io/network-admin=true"),
 }

@@ -94,7 +94,7 @@ POOL: Json = {
         ({"ip_address": "192.0.2.7"}, "", "192.0.2.7 is in excludeIps of subnet lan"),
         ({"ip_pool": "192.0.2.7,192.0.2.8"}, "", "192.0.2.7 is in excludeIps of subnet lan"),
         ({"ip_address": "192.0.2.7"}, "192.0.2.4/30", ""),
-        ({"ip_address": "192.0.2.65"}, "", "ippool reserved, which is for other namespaces"),
+        ({"ip_address": "192.0.2.65"}, "", "ippool reserved, which is reserved for other namespaces"),
     ],
 )
 def test_a_static_address_is_no_other_machines(notes: dict[str, str], granted: str, message: str) -> None:
