@@ -248,7 +248,9 @@ class TestLedger:
         accepted(review(at, "CREATE", self.lease()))
         accepted(review(at, "UPDATE", self.lease(nodeName="n-2"), self.lease()))
         for field, value in (("v4IpAddress", "10.20.0.7"), ("macAddress", "00:00:00:00:00:09"), ("podName", "z")):
-            refused(review(at, "UPDATE", self.lease(**{field: value}), self.lease()), f"spec.{field}", "cannot change")
+            refused(
+                review(at, "UPDATE", self.lease(**{field: value}), self.lease()), f"spec.{field}", "cannot be changed"
+            )
 
     @pytest.mark.parametrize(
         ("spec", "field", "word"),
