@@ -53,6 +53,11 @@ _OWN_INTERFACE: Final = "no user: the controller restores it, and it configures 
 _CONFIRMED: Final = "no user: the node agent compares it with the IP object"
 _RBAC: Final = "users with RBAC permission for the status; the roles `edit` and `admin` lack it"
 _OURS: Final = "ignored outside the controller's namespace"
+_WORKLOAD_HASHES: Final = (
+    (f"{_OVN}generate-hash", _RECORD, "Hash of the pod template", "anyone: the controller rewrites that template"),
+    ("ovnbridge.io/layout-hash", _RECORD, "Hash of what cannot be patched", "anyone: the controller recreates it"),
+)
+_WORKLOAD: Final = ("ovnbridge.io/workload", _RECORD, "The controller owns it", "anyone: the controller can delete it")
 
 
 def _of(kind: str, *rows: tuple[str, Use, str] | tuple[str, Use, str, str]) -> tuple[Entry, ...]:
@@ -160,11 +165,8 @@ ANNOTATIONS: Final = (
         (f"{_EACH}logical_switch", _IN, "In the pod template: a new subnet releases the kept address", _ANYONE),
         (f"{_OVN}ip_pool", _IN, "In the pod template: the same, for an IPPool's subnet", _ANYONE),
     ),
-    *_of(
-        "Deployment",
-        (f"{_OVN}generate-hash", _RECORD, "Hash of the pod template that the controller wrote",
-         "anyone: the controller replaces that Deployment"),
-    ),
+    *_of("Deployment", *_WORKLOAD_HASHES),
+    *_of("StatefulSet", *_WORKLOAD_HASHES),
     *_of(
         "Endpoints",
         (f"{_OVN}generate-hash", _RECORD, "Hash of an Endpoints object that the controller created for a rule",
@@ -265,9 +267,11 @@ LABELS: Final = (
     ),
     *_of(
         "Deployment",
-        (f"{_OVN}vpc-dns", _RECORD, "The controller created the Deployment",
+        _WORKLOAD,
+        (f"{_OVN}vpc-dns", _RECORD, "The Deployment belongs to a VpcDns, or an earlier version created it",
          "anyone: the controller can delete that Deployment"),
     ),
+    *_of("StatefulSet", _WORKLOAD),
     *_of(
         "Endpoints",
         ("endpointslice.kubernetes.io/skip-mirror", _MESSAGE, "Disables mirroring: the rule has its own slices",
@@ -354,7 +358,11 @@ FIELDS: Final = (
         "StatefulSet",
         ("spec.replicas spec.ordinals spec.template", _IN, "Which pods keep their addresses", _ANYONE),
     ),
-    *_of("Deployment", ("spec.replicas", _RECORD, "Of a Deployment that the controller created", _RESTORED)),
+    *_of(
+        "Deployment",
+        ("spec.replicas", _RECORD, "Of a Deployment that the controller created", _RESTORED),
+        ("spec.template", _RECORD, "Replaced when the controller's template changes", _ANYONE),
+    ),
     *_of("ConfigMap", ("data", _IN, "Settings of VpcDns and of OVN-IC", _OURS)),
     *_of(
         "VpcEgressGateway",

@@ -454,6 +454,7 @@ class DeploymentSpec(Struct, frozen=True, kw_only=True):
     """`spec` of a Deployment."""
 
     replicas: int = 1
+    template: PodTemplate = PodTemplate()
 
 
 class Deployment(Struct, frozen=True, kw_only=True):

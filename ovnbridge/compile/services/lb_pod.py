@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
-from ovnbridge.compile.deployment import deployment
+from ovnbridge.compile.deployment import is_owned, owner_reference, workload
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options, unknown
@@ -80,7 +80,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     }
     # Two pods cannot have one address: the old one goes first.
     made = f"{meta.namespace}/{PREFIX}{meta.name}"
-    yield from deployment(reader, made, template, labels, 1, strategy={"type": "Recreate"})
+    spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template, "strategy": {"type": "Recreate"}}
+    yield from workload(reader, Deployment, made, spec, owner=owner_reference(SERVICE, meta))
     if addresses := _addresses(reader, key, provider):
         ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in addresses)
         yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
@@ -135,7 +136,8 @@ def _rules(service: Service, view: SubnetView) -> Iterator[str]:
 def _left(reader: Reader, key: str) -> Iterator[Item]:
     """A Deployment whose Service is gone, or is served otherwise by now, goes."""
     namespace, _, name = key.partition("/")
-    if reader.get(Deployment, key) is None or not name.startswith(PREFIX) or unknown(reader, "Service"):
+    found = reader.get(Deployment, key)
+    if found is None or not (is_owned(found.metadata) and name.startswith(PREFIX)) or unknown(reader, "Service"):
         return
     service = reader.get(Service, f"{namespace}/{name.removeprefix(PREFIX)}")
     if service is None or not served_by_pod(reader, service):

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
-from ovnbridge.compile.deployment import LABEL, deployment
+from ovnbridge.compile.deployment import LABEL, owner_reference, workload
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.options import Options, options, unknown
 from ovnbridge.compile.subnets.view import subnet_view
@@ -50,7 +50,10 @@ def _dns(reader: Reader, name: str) -> Iterator[Item]:
     if active:
         key = f"{opts.namespace}/{PREFIX}{name}"
         template = _template(reader, dns, config, opts)
-        yield from deployment(reader, key, template, template["metadata"]["labels"], max(dns.spec.replicas, 1))
+        selector = {"matchLabels": template["metadata"]["labels"]}
+        spec = {"replicas": max(dns.spec.replicas, 1), "selector": selector, "template": template}
+        owner = owner_reference(VPC_DNS, dns.metadata)
+        yield from workload(reader, Deployment, key, spec, owner=owner, labels={LABEL: "true"})
         yield from _rule(f"{PREFIX}{name}", config["coredns-vip"], opts.namespace)
         servers = _ready(reader, f"{opts.namespace}/slr-{PREFIX}{name}")
         if not servers:

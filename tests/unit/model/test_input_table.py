@@ -57,9 +57,9 @@ def keys_in(source: str) -> Iterator[str]:
         if not (isinstance(found, ast.Call) and found.args and isinstance(first := found.args[0], ast.Constant)):
             continue
         called = ast.unparse(found.func)
-        if called == "annotation" or re.search(r"\bwish(es|ed)\.get$", called):
+        if called == "annotation" or re.search(r"\b(wishes|wished|requested|user_annotations)\.get$", called):
             yield f"ovn.kubernetes.io/{first.value!s}"
-        elif called.endswith((".annotation", ".label", "notes.get", "labels.get")):
+        elif called.endswith((".annotation", ".label", "notes.get", "annotations.get", "labels.get")):
             yield str(first.value)
 
 
@@ -70,7 +70,9 @@ def unlisted(source: str) -> set[str]:
 def test_every_key_in_the_source_is_listed() -> None:
     """Add a missing key to `model/inputs.py` with its rule, then run `make annotations`."""
     files = (path for path in Path(ovnbridge.__file__).parent.rglob("*.py") if path.name != "inputs.py")
-    sources = {path: text for path in files if re.search(r"\.io/|annotation|label|wish", text := path.read_text())}
+    sources = {
+        path: text for path in files if re.search(r"\.io/|annotation|label|wish|requested", text := path.read_text())
+    }
     assert {path.name: found for path, text in sources.items() if (found := unlisted(text))} == {}
 
 

@@ -46,6 +46,7 @@ def test_a_service_has_the_address_of_its_pod() -> None:
         "k8s.v1.cni.cncf.io/networks": "kube-system/macvlan",
         "macvlan.kube-system.kubernetes.io/logical_switch": "outside",
         "macvlan.kube-system.kubernetes.io/ip_address": "192.0.2.50",
+        "ovn.kubernetes.io/generate-hash": made["metadata"]["annotations"]["ovn.kubernetes.io/generate-hash"],
     }
     (container,) = template["spec"]["containers"]
     assert (container["name"], container["image"]) == ("lb-svc", "example/ovnbridge:1")

@@ -61,7 +61,8 @@ def test_a_server_is_ready_while_it_resolves() -> None:
     cluster = ready(*PLACE, config(), dns())
     made = cluster.api.objects[DEPLOYMENT]
     template = made["spec"]["template"]
-    assert made["metadata"]["labels"] == {"ovn.kubernetes.io/vpc-dns": "true"}
+    assert made["metadata"]["labels"] == {"ovn.kubernetes.io/vpc-dns": "true", "ovnbridge.io/workload": "true"}
+    assert [owner["kind"] for owner in made["metadata"]["ownerReferences"]] == ["VpcDns"]
     assert made["spec"]["replicas"] == 2
     assert template["spec"]["containers"][0]["image"] == "example/coredns:1"
     notes = template["metadata"]["annotations"]
@@ -89,6 +90,7 @@ def test_edits_and_deletion() -> None:
     cluster.apply(config(**{"coredns-image": "example/coredns:2"})).run()
     made = cluster.api.objects[DEPLOYMENT]
     assert made["spec"]["template"]["spec"]["containers"][0]["image"] == "example/coredns:2"
+    assert made["metadata"]["uid"] == before
     cluster.delete("VpcDns", "d").run()
     kinds = {kind for kind, key in cluster.api.objects if "vpc-dns-d" in key}
     assert kinds == set()
