@@ -1,8 +1,8 @@
-"""Parses OVN's match language: validates an expression and lists the address sets and port groups that it names.
+"""Parses OVN's match language into a syntax tree, and validates it.
 
-OVN's databases take any text as a match. Where ovn-controller cannot parse it, the rule does nothing, and only that
-program's log says so: an ACL that was to drop lets everything pass. So whoever takes matches from users asks `parse`
-first. The rules are those of ovn-sb(5), "Logical_Flow.match", as OVN applies them; tests compare with its own verdict.
+OVN's databases accept any text as a match. If ovn-controller cannot parse it, the rule has no effect and only
+ovn-controller's log reports that: a drop ACL then passes all traffic. Call `parse` on every match that a user supplies.
+The grammar is that of ovn-sb(5), "Logical_Flow.match"; tests compare the result with OVN's own parser.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -19,7 +19,7 @@ OWN_SETS: Final = frozenset({"svc_monitor_mac"})
 
 
 class MatchError(ValueError):
-    """An expression that OVN does not understand; `position` counts characters from 0."""
+    """An expression that OVN rejects. `position` is the zero-based index of a character."""
 
     def __init__(self, message: str, position: int) -> None:
         super().__init__(f"{message}, at character {position + 1}")
@@ -28,17 +28,70 @@ class MatchError(ValueError):
 
 
 class Match(msgspec.Struct, frozen=True):
-    """What an expression refers to: address sets (`$name`) and port groups (`@name`)."""
+    """The address sets (`$name`) and port groups (`@name`) that an expression refers to."""
 
     address_sets: tuple[str, ...] = ()
     port_groups: tuple[str, ...] = ()
 
 
+class Symbol(msgspec.Struct, frozen=True):
+    """A field or predicate, such as `tcp.dst` or `ip4`. `bits` is the inclusive range of `name[low..high]`."""
+
+    name: str
+    bits: tuple[int, int] | None = None
+
+
+class Constant(msgspec.Struct, frozen=True):
+    """A `number` or address with its mask, a quoted `text`, or the name of an address `set` or a port `group`."""
+
+    kind: str
+    text: str
+    """The constant as written, without its quotes, `$` or `@`."""
+    value: int = 0
+    mask: int = -1
+
+
+class Comparison(msgspec.Struct, frozen=True):
+    """`symbol relation constants`. `==` needs one equal constant; `!=` needs all to differ."""
+
+    symbol: Symbol
+    relation: str
+    constants: tuple[Constant, ...]
+
+
+class ChassisResident(msgspec.Struct, frozen=True):
+    """`is_chassis_resident("port")`."""
+
+    port: str
+
+
+class Not(msgspec.Struct, frozen=True):
+    """`!operand`."""
+
+    operand: Expression
+
+
+class And(msgspec.Struct, frozen=True):
+    """Operands joined by `&&`. A range, `x < field < y`, is the `And` of two comparisons."""
+
+    operands: tuple[Expression, ...]
+
+
+class Or(msgspec.Struct, frozen=True):
+    """Operands joined by `||`."""
+
+    operands: tuple[Expression, ...]
+
+
+Expression: TypeAlias = bool | Symbol | Comparison | ChassisResident | Not | And | Or
+"""A node of the syntax tree. The literals `0` and `1` are False and True."""
+
+
 class _Field(NamedTuple):
     bits: int
-    """0 for a text."""
+    """Width of the field; 0 for a string field."""
     level: str = ""
-    """`nominal`: a number that means something, to be tested for equality; `boolean`; "" for a quantity."""
+    """OVN's level of measurement: `nominal` (only equality can be tested), `boolean`, or "" for ordinal."""
     predicate: bool = False
 
 
@@ -93,7 +146,8 @@ _NOMINAL: Final = {
     "icmp6.frag_mtu": 32,
 }
 _PROTOCOLS: Final = (
-    "arp rarp ip ip4 ip6 icmp icmp4 icmp6 igmp mldv1 mldv2 nd nd_na nd_ns nd_ra nd_rs tcp udp sctp"  # as in `!tcp`
+    # OVN rejects their negation, as in `!tcp`.
+    "arp rarp ip ip4 ip6 icmp icmp4 icmp6 igmp mldv1 mldv2 nd nd_na nd_ns nd_ra nd_rs tcp udp sctp"
 )
 _BOOLEANS: Final = (
     "eth.bcast eth.mcastv6 ip.is_frag ip.later_frag ip.first_frag ip4.mcast ip4.src_mcast ip6.mcast ip6.mcast_rsvd"
@@ -107,7 +161,7 @@ _FLAGS: Final = (
 _FIELDS: Final[Mapping[str, _Field]] = dict(_fields())
 
 _DEEPEST: Final = 90
-"""Levels of parentheses; OVN takes 100, and adds its own."""
+"""Maximum nesting of parentheses. OVN allows 100 levels and adds some of its own."""
 _LONGEST: Final = 1 << 16
 _NAME: Final = r"[A-Za-z_.][A-Za-z0-9_.]*"
 _BLANK: Final = re.compile(r"(?:[ \t\r\n\f\v]|/\*.*?\*/)*", re.DOTALL)
@@ -123,36 +177,38 @@ _TURNED: Final = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 class _Token(NamedTuple):
     kind: str
-    """`text`, `number`, `name`, `set`, `group`, a sign, or `end`."""
+    """`text`, `number`, `name`, `set`, `group`, an operator or bracket, or `end`."""
     value: str
     position: int
     bits: int = 0
-    """Of a number: how wide it is."""
-    masked: bool = False
-    least_bit: bool = False
+    """Width of a number."""
+    number: int = 0
+    mask: int = -1
+    """-1 if the number has no mask."""
 
 
 class _Constants(NamedTuple):
     kind: str
-    """`number` or `text`; "" when only sets say what it is."""
+    """`number` or `text`."""
     values: tuple[_Token, ...]
     braces: bool
     position: int
 
 
 def parse(text: str) -> Match:
-    """What a match refers to. Raises MatchError."""
-    if len(text) > _LONGEST:
-        raise MatchError(f"the match is longer than {_LONGEST} characters", _LONGEST)
+    """Validate a match and return the names that it refers to. Raises MatchError."""
     parser = _Parser(text)
-    parser.expression(0)
-    if parser.token.kind != "end":
-        parser.fail("the end is expected")
+    parser.whole()
     return Match(tuple(dict.fromkeys(parser.sets)), tuple(dict.fromkeys(parser.groups)))
 
 
+def tree(text: str) -> Expression:
+    """Validate a match and return its syntax tree. Raises MatchError."""
+    return _Parser(text).whole()
+
+
 def names(text: str) -> Match:
-    """What a match refers to; nothing for one that cannot be parsed."""
+    """Return the names that a match refers to; none if it cannot be parsed."""
     try:
         return parse(text) if "$" in text or "@" in text else Match()
     except MatchError:
@@ -160,12 +216,12 @@ def names(text: str) -> Match:
 
 
 def group_of_set(name: str) -> str:
-    """The port group from which northd would generate an address set of this name, or ""."""
+    """Return the port group from which northd would generate an address set of this name, or ""."""
     return name[:-4] if name.endswith(("_ip4", "_ip6")) else ""
 
 
 def problem(text: str) -> str:
-    """What is wrong with a match, and where; "" when OVN understands it."""
+    """Return the syntax error of a match with its position, or "" if OVN accepts the match."""
     try:
         parse(text)
     except MatchError as error:
@@ -174,15 +230,17 @@ def problem(text: str) -> str:
 
 
 class _Parser:
-    """One pass from left to right, a method for each rule of the grammar; `token` is the next one."""
+    """A recursive-descent parser with one method for each grammar rule. `token` is the lookahead."""
 
     def __init__(self, text: str) -> None:
+        if len(text) > _LONGEST:
+            raise MatchError(f"the match is longer than {_LONGEST} characters", _LONGEST)
         self.sets: list[str] = []
         self.groups: list[str] = []
         self._text = text
         self._end = 0
         self._inverted = False
-        """Whether an odd number of `!` is around."""
+        """Whether an odd number of `!` encloses the current position."""
         self.token = self._read()
 
     # -- tokens
@@ -207,18 +265,17 @@ class _Parser:
     def _number(self, start: int) -> _Token:
         value, bits, form = self._integer(start)
         if not self._text.startswith("/", self._end):
-            return _Token("number", self._text[start : self._end], start, bits, least_bit=bool(value & 1))
+            return _Token("number", self._text[start : self._end], start, bits, value)
         mask, width, masked_as = self._integer(self._end + 1)
         size = {"IPv4": 32, "IPv6": 128}.get(form, 0)
         if masked_as == "decimal" and form != "decimal" and mask <= size:
             mask, width = ((1 << mask) - 1) << (size - mask), size
         elif masked_as != form:
             raise MatchError("value and mask are written in different forms", start)
-        value &= mask
-        return _Token("number", self._text[start : self._end], start, width, masked=True, least_bit=bool(value & 1))
+        return _Token("number", self._text[start : self._end], start, width, value & mask, mask)
 
     def _integer(self, start: int) -> tuple[int, int, str]:
-        """Value, width and form of a constant without its mask."""
+        """Read a constant without its mask. Returns its value, width and notation."""
         text, end, dotted = self._text, start, False
         while end < len(text) and (
             (text[end].isascii() and text[end].isalnum())
@@ -264,77 +321,86 @@ class _Parser:
 
     # -- the grammar
 
-    def expression(self, depth: int) -> None:
-        """Operands between `&&`, or between `||`."""
-        self._operand(depth)
+    def whole(self) -> Expression:
+        """Parse the entire text."""
+        found = self._expression(0)
+        if self.token.kind != "end":
+            self.fail("the end is expected")
+        return found
+
+    def _expression(self, depth: int) -> Expression:
+        """Parse operands joined by `&&`, or by `||`."""
+        operands = [self._operand(depth)]
         between = self.token.kind
         while between in ("&&", "||") and self._take(between):
-            self._operand(depth)
+            operands.append(self._operand(depth))
         if self.token.kind in ("&&", "||"):
             self.fail("&& and || need parentheses when used together")
+        return operands[0] if len(operands) == 1 else (And if between == "&&" else Or)(tuple(operands))
 
-    def _operand(self, depth: int) -> None:
+    def _operand(self, depth: int) -> Expression:
         if not self._take("!"):
-            self._primary(depth)
-            return
+            return self._primary(depth)[0]
         start, self._inverted = self.token, not self._inverted
-        if not self._primary(depth):
+        operand, invertible = self._primary(depth)
+        if not invertible:
             raise MatchError("what ! inverts must be in parentheses", start.position)
         self._inverted = not self._inverted
+        return Not(operand)
 
-    def _primary(self, depth: int) -> bool:
-        """One comparison, or an expression in parentheses; whether `!` may stand before it."""
+    def _primary(self, depth: int) -> tuple[Expression, bool]:
+        """Parse a comparison, a predicate or a parenthesised expression. Also returns whether `!` may precede it."""
         if self._take("("):
             if depth >= _DEEPEST:
                 self.fail("parentheses are nested too deeply")
-            self.expression(depth + 1)
+            found = self._expression(depth + 1)
             self._expect(")", "a closing parenthesis")
-            return True
+            return found, True
         if self.token.kind == "name":
-            return self._resident() if self.token.value == "is_chassis_resident" else self._of_field()
+            found = self._resident() if self.token.value == "is_chassis_resident" else self._of_field()
+            return found, not isinstance(found, Comparison)
         constants = self._constants()
         if self.token.kind not in _RELATIONS:
             only = constants.values[0] if len(constants.values) == 1 and not constants.braces else None
             if only is not None and only.value in ("0", "1"):
-                return True
+                return only.value == "1", True
             self.fail("a relation, as ==, is expected")
-        self._between(constants)
-        return False
+        return self._between(constants), False
 
-    def _resident(self) -> bool:
+    def _resident(self) -> Expression:
         self._next()
         self._expect("(", "an opening parenthesis")
-        self._expect("text", "the name of a port, in quotes,")
+        port = self._expect("text", "the name of a port, in quotes,")
         self._expect(")", "a closing parenthesis")
-        return True
+        return ChassisResident(port.value[1:-1])
 
-    def _of_field(self) -> bool:
-        """`field relation constants`, or a field of one bit alone."""
-        name, field, bits = self._field()
+    def _of_field(self) -> Expression:
+        """Parse `field relation constants`, or a one-bit field alone."""
+        name, field, symbol = self._field()
         if self.token.kind in _RELATIONS:
             relation = self._next().value
-            self._compare(name, field, relation, self._constants())
-            return False
+            return self._compare(name, symbol, relation, self._constants())
+        bits = field.bits if symbol.bits is None else symbol.bits[1] - symbol.bits[0] + 1
         if not bits or (bits != 1 and not self._inverted):
             self.fail(f"a relation, as ==, is expected after {name.value}")
         if field.predicate and field.level == "nominal" and self._inverted:
             raise MatchError(f"OVN cannot test that a packet is not {name.value}", name.position)
-        return True
+        return symbol
 
-    def _between(self, left: _Constants) -> None:
-        """`constants relation field`, or `x < field < y`."""
+    def _between(self, left: _Constants) -> Expression:
+        """Parse `constants relation field`, or `x < field < y`."""
         first = self._next().value
-        name, field, _ = self._field()
-        self._compare(name, field, _TURNED.get(first, first), left)
+        name, _, symbol = self._field()
+        lower = self._compare(name, symbol, _TURNED.get(first, first), left)
         if self.token.kind not in _RELATIONS:
-            return
+            return lower
         second = self._next()
         if first[0] != second.value[0] or first[0] in "=!":
             raise MatchError("a range has the form x < field < y, or x > field > y", second.position)
-        self._compare(name, field, second.value, self._constants())
+        return And((lower, self._compare(name, symbol, second.value, self._constants())))
 
-    def _field(self) -> tuple[_Token, _Field, int]:
-        """A field, or some of its bits; with the number of bits."""
+    def _field(self) -> tuple[_Token, _Field, Symbol]:
+        """Parse a field, optionally with a range of bits."""
         name = self.token
         field = _FIELDS.get(name.value) if name.kind == "name" else None
         if field is None:
@@ -342,7 +408,7 @@ class _Parser:
             raise MatchError(known, name.position)
         self._next()
         if not self._take("["):
-            return name, field, field.bits
+            return name, field, Symbol(name.value)
         low = high = self._bit()
         if self._take("ellipsis"):
             high = self._bit()
@@ -351,7 +417,7 @@ class _Parser:
             raise MatchError(f"{name.value} has no bits {low} to {high}", name.position)
         if field.level == "nominal" and (low, high) != (0, field.bits - 1):
             raise MatchError(f"{name.value} has no single bits", name.position)
-        return name, field, high - low + 1
+        return name, field, Symbol(name.value, (low, high))
 
     def _bit(self) -> int:
         token = self._expect("number", "the number of a bit")
@@ -360,7 +426,7 @@ class _Parser:
         return int(token.value)
 
     def _constants(self) -> _Constants:
-        """One constant, or several in braces."""
+        """Parse one constant, or a list in braces."""
         position = self.token.position
         if not self._take("{"):
             value = self._constant()
@@ -386,8 +452,9 @@ class _Parser:
             self.groups.append(value.value)
         return value
 
-    def _compare(self, name: _Token, field: _Field, relation: str, constants: _Constants) -> None:
-        """Whether such a comparison is possible."""
+    def _compare(self, name: _Token, symbol: Symbol, relation: str, constants: _Constants) -> Comparison:
+        """Return the comparison. Raises MatchError if OVN does not allow it."""
+        field = _FIELDS[symbol.name]
         if constants.kind and (constants.kind == "number") != bool(field.bits):
             wanted = "a number or address" if field.bits else "a name in quotes"
             raise MatchError(f"{name.value} is compared with {wanted}", constants.position)
@@ -395,16 +462,21 @@ class _Parser:
             if value.bits > field.bits:
                 raise MatchError(f"{value.value} is too large for {name.value}", value.position)
         ordered = relation not in ("==", "!=")
-        if ordered and (constants.braces or field.level or any(value.masked for value in constants.values)):
+        if ordered and (constants.braces or field.level or any(value.mask != -1 for value in constants.values)):
             raise MatchError(f"{name.value} can only be compared by == and != here", name.position)
         equal = (relation == "==") != self._inverted
         if field.predicate and field.level == "nominal":
-            if any(value.least_bit != equal for value in constants.values):
+            if any(bool(value.number & 1) != equal for value in constants.values):
                 raise MatchError(f"OVN cannot test that a packet is not {name.value}", name.position)
         elif field.level == "nominal" and not equal:
             raise MatchError(f"OVN cannot test that {name.value} is not some value", name.position)
+        return Comparison(symbol, relation, tuple(map(_constant_of, constants.values)))
+
+
+def _constant_of(token: _Token) -> Constant:
+    return Constant(token.kind, token.value[1:-1] if token.kind == "text" else token.value, token.number, token.mask)
 
 
 def _kind(value: _Token) -> str:
-    """Whether a constant is a `text` or a `number`."""
+    """Return the type of a constant: `text` or `number`."""
     return {"group": "text", "set": "number"}.get(value.kind, value.kind)

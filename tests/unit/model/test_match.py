@@ -170,6 +170,18 @@ def test_the_message_says_what_and_where(text: str, message: str) -> None:
     assert match.problem(text) == message
 
 
+def test_the_syntax_tree() -> None:
+    found = match.tree('!(1) || (outport == {"a", @g} && 80 <= tcp.dst < 90 && ip4.src != 10.1.2.3/8 && reg0[3])')
+    port, number = match.Symbol("tcp.dst"), lambda n: (match.Constant("number", str(n), n),)
+    operands = (
+        match.Comparison(match.Symbol("outport"), "==", (match.Constant("text", "a"), match.Constant("group", "g"))),
+        match.And((match.Comparison(port, ">=", number(80)), match.Comparison(port, "<", number(90)))),
+        match.Comparison(match.Symbol("ip4.src"), "!=", (match.Constant("number", "10.1.2.3/8", 10 << 24, 255 << 24),)),
+        match.Symbol("reg0", (3, 3)),
+    )
+    assert found == match.Or((match.Not(True), match.And(operands)))
+
+
 def test_what_a_match_refers_to() -> None:
     found = match.parse(
         'inport == @web.pods && (ip4.src == $_10net.ip4 || ip4.src == {$b, $b, 1}) && is_chassis_resident("p")'
