@@ -1,4 +1,4 @@
-"""The BGP speaker: what is announced (`announce`, pure), and FRR's bgpd that announces it (`frr`, `configuration`).
+"""The BGP speaker. `announce` computes the prefixes; `frr` and `configuration` make FRR's bgpd advertise them.
 
-Wired by `roles/speaker.py`.
+`roles/speaker.py` connects these parts.
 """

@@ -1,7 +1,7 @@
-"""What this speaker announces: a function of Subnets, Pods and their IP objects, Services and EIPs. Pure.
+"""Computes the prefixes to announce from Subnets, Pods and their IP objects, Services and EIPs.
 
-Units like those of `compile/`, for an engine of the speaker's own. Every unit adds the prefixes that it wants to one
-set, so that a prefix stays as long as anybody wants it. `frr` makes bgpd's networks equal to the set.
+The functions are units like those of `compile/`, run by the speaker's own engine. Each unit adds its prefixes to one
+set, so a prefix is announced while any unit desires it. `frr` reconciles bgpd's networks with that set.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ _LEASES: Final = Index("leases-of-holder", "IP", lambda ip: (f"{ip.spec.namespac
 
 
 class Speaker(msgspec.Struct, frozen=True, kw_only=True):
-    """Who announces: World table `Speaker`, key "".
+    """The speaker's identity and options, stored in the World table `Speaker` under the key "".
 
-    `gateway` is the VpcNatGateway whose EIPs are announced, and nothing else then.
+    If `gateway` names a VpcNatGateway, only that gateway's EIPs are announced.
     """
 
     node: str = ""
@@ -55,14 +55,14 @@ def _announced(*prefixes: str) -> Iterator[Item]:
 
 
 def _hosts(addresses: Iterable[str]) -> Iterator[str]:
-    """Addresses as prefixes of one host each."""
+    """Convert addresses to host prefixes (/32 or /128)."""
     for text in addresses:
         if address.host_family(text) is not None:
             yield str(ipaddress.ip_network(text))
 
 
 def subnet_policy(reader: Reader, name: str) -> str:
-    """CLUSTER, LOCAL or "", as a subnet's annotation says (memoised question)."""
+    """Return a subnet's announcement policy from its annotation: CLUSTER, LOCAL or "". This is a memoised query."""
     subnet = reader.get(Subnet, name)
     return POLICIES.get(subnet.metadata.annotation(BGP), "") if subnet is not None else ""
 
@@ -78,14 +78,14 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
-    """The addresses come from IP objects: the pod's annotations may ask for an address that was rejected."""
+    """Announce a pod's addresses from its IP objects. Its annotations may request an address that was rejected."""
     pod, speaker = reader.get(Pod, key), _speaker(reader)
     if pod is None or speaker.gateway or pod.spec.host_network or not pod.spec.node_name or not alive(pod):
         return
     own = pod.metadata.annotation(BGP)
     if own in POLICIES and not reader.query(published_grants, pod.metadata.namespace).may_announce():
         own = ""
-    holders = (key, f"{pod.metadata.namespace}/{machine}") if (machine := virtual_machine(pod)) else (key,)
+    holders = (key, f"{pod.metadata.namespace}/{vm}") if (vm := virtual_machine(pod)) else (key,)
     leases = (reader.get(IP, name) for holder in holders for name in reader.by(_LEASES.name, holder))
     for lease in (found.spec for found in leases if found is not None):
         policy = POLICIES.get(own, "") if own else reader.query(subnet_policy, lease.subnet)
@@ -133,7 +133,7 @@ FEATURE: Final = Feature(
 
 
 class Announcements:
-    """A World with an engine that keeps the announced set up to date."""
+    """Holds the speaker's World and engine, and keeps the set of prefixes up to date."""
 
     def __init__(self, speaker: Speaker) -> None:
         self.world = World(FEATURE.indexes)
@@ -141,7 +141,7 @@ class Announcements:
         self._engine = Engine(self.world, FEATURE.units)
 
     def prefixes(self) -> frozenset[str]:
-        """The announced set now."""
+        """Return the prefixes to announce."""
         self._engine.settle()
-        self._engine.desired.take_touched()  # nobody asks what has changed: it would be kept for ever
+        self._engine.desired.take_touched()  # nothing consumes the changed keys, so they would accumulate
         return frozenset(map(str, self._engine.desired.members(_TABLE, "").get("prefixes", ())))

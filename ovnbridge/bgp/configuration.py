@@ -1,4 +1,4 @@
-"""The speaker's settings as lines of FRR's configuration language. Pure."""
+"""Renders the speaker's settings as FRR configuration commands."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ovnbridge.model.address import host_family
 
 
 class Bfd(msgspec.Struct, frozen=True):
-    """Intervals in milliseconds, and how many packets may be missed."""
+    """BFD timers: the intervals in milliseconds, and the detection multiplier."""
 
     min_tx: int = 1000
     min_rx: int = 1000
@@ -18,7 +18,7 @@ class Bfd(msgspec.Struct, frozen=True):
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """Sessions of this speaker. Times are in seconds; `password` is that of TCP MD5 (RFC 2385)."""
+    """BGP session settings. Times are in seconds; `password` is the TCP MD5 key (RFC 2385)."""
 
     local_as: int
     neighbour_as: int
@@ -27,30 +27,33 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     password: str = ""
     hold_time: int = 90
     restart_time: int = 0
-    """For how long neighbours keep the routes while the speaker restarts (RFC 4724); 0 for not at all."""
+    """Graceful restart time (RFC 4724): how long neighbours keep the routes during a restart. 0 disables it."""
     deferral_time: int = 360
     passive: bool = False
     multihop: int = 1
     both_families: bool = False
-    """Routes of both families go to each neighbour (`--extended-nexthop`)."""
+    """Advertise IPv4 and IPv6 routes to every neighbour (`--extended-nexthop`)."""
     communities: tuple[str, ...] = ()
     bfd: Bfd | None = None
 
 
 class NextHop(msgspec.Struct, frozen=True):
-    """What a neighbour is told to send packets to, by family; "" for none."""
+    """The next hops advertised to a neighbour, by address family; "" for none."""
 
     v4: str = ""
     v6: str = ""
 
     @property
     def route_map(self) -> str:
-        """The name of its route map. Another next hop is another map: an edited one takes effect after 5 s only."""
+        """The name of the route map.
+
+        Each next hop has its own map, because FRR applies an edited map only after 5 s.
+        """
         return f"via-{self.v4 or 'none'}-{self.v6 or 'none'}"
 
 
 def general(settings: Settings) -> list[str]:
-    """What stands before prefixes and neighbours."""
+    """Return the global BGP configuration, which precedes prefixes and neighbours."""
     lines = [
         f"router bgp {settings.local_as}",
         f"bgp router-id {settings.router_id}",
@@ -70,7 +73,7 @@ def general(settings: Settings) -> list[str]:
 
 
 def networks(settings: Settings, have: Iterable[str], want: Iterable[str]) -> list[str]:
-    """What makes the announced prefixes `want` where they are `have`; nothing when they are equal."""
+    """Return the commands that change the announced prefixes from `have` to `want`."""
     before, after = frozenset(have), frozenset(want)
     changes = [*(f"no network {p}" for p in sorted(before - after)), *(f"network {p}" for p in sorted(after - before))]
     lines: list[str] = []
@@ -82,7 +85,7 @@ def networks(settings: Settings, have: Iterable[str], want: Iterable[str]) -> li
 
 
 def neighbour(settings: Settings, peer: str) -> list[str]:
-    """A session, without its next hop."""
+    """Return the commands that configure a neighbour, without its next hop."""
     about = [f"remote-as {settings.neighbour_as}", "timers connect 3", "advertisement-interval 0"]
     if settings.password:
         about.append(f"password {settings.password}")
@@ -108,7 +111,7 @@ def _bfd(timers: Bfd) -> str:
 
 
 def next_hops(settings: Settings, hops: Mapping[str, NextHop], before: Mapping[str, NextHop]) -> Iterator[str]:
-    """What tells neighbours their next hops where they were `before`. `hops` are by neighbour."""
+    """Yield the commands that change the next hops from `before` to `hops`. Both are keyed by neighbour."""
     changed = {peer: hop for peer, hop in hops.items() if before.get(peer) != hop}
     for hop in dict.fromkeys(changed.values()):
         yield from (f"route-map {hop.route_map} permit 10", *_sets(settings, hop))

@@ -1,7 +1,7 @@
-"""FRR's daemons as children of the speaker, and bgpd's own command socket.
+"""Runs FRR's daemons as child processes of the speaker, and configures them through their VTY sockets.
 
-`Engine.run` keeps them running and makes bgpd announce what it is told. Prefixes are in before the neighbours: a peer
-that kept the routes of a speaker that restarts drops what it is not told again at once.
+`Engine.run` configures prefixes before neighbours. After a graceful restart, a peer drops each retained route that is
+missing from the first advertisement.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from ovnbridge.settings import Unusable
 log = logger(__name__)
 
 PROGRAMS: Final = "/usr/lib/frr"
-"""Where Debian has FRR's daemons."""
+"""The directory of FRR's daemons on Debian."""
 _USER: Final = "frr"
-"""Whom its daemons become when they have started."""
+"""The user that the daemons switch to after start-up."""
 _ANSWER_SECONDS: Final = 30.0
 _START_SECONDS: Final = 10.0
 _END_SECONDS: Final = 3.0
@@ -35,11 +35,11 @@ _LIMIT: Final = 1 << 26
 
 
 class VtyError(Exception):
-    """A daemon refused a line, or does not answer."""
+    """A daemon rejected a command or did not respond."""
 
 
 class Vty:
-    """A session with a daemon of FRR: lines in, text out."""
+    """A VTY session with an FRR daemon."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -48,32 +48,32 @@ class Vty:
 
     @classmethod
     async def open(cls, path: Path) -> Vty:
-        """Connect, and become the one who may configure. Raises OSError, VtyError."""
+        """Connect and enter privileged mode. Raises OSError, VtyError."""
         vty = cls(*await asyncio.open_unix_connection(path, limit=_LIMIT))
         await vty.show("enable")
         return vty
 
     async def show(self, line: str) -> str:
-        """The answer to one command. Raises VtyError."""
+        """Run one command and return its output. Raises VtyError."""
         async with self._lock:
-            return await self._ask(line)
+            return await self._execute(line)
 
     async def configure(self, lines: Iterable[str]) -> None:
-        """Lines of configuration, all of which are tried. Raises VtyError that names those that were refused."""
-        refused = []
+        """Apply configuration commands, continuing after errors. Raises a VtyError that lists the rejected ones."""
+        rejected = []
         async with self._lock:
-            await self._ask("configure terminal")
+            await self._execute("configure terminal")
             for line in lines:
                 try:
-                    await self._ask(line)
+                    await self._execute(line)
                 except VtyError as error:
-                    refused.append(str(error))
-            await self._ask("end")
-        if refused:
-            raise VtyError("; ".join(refused))
+                    rejected.append(str(error))
+            await self._execute("end")
+        if rejected:
+            raise VtyError("; ".join(rejected))
 
-    async def _ask(self, line: str) -> str:
-        """An answer is text, three NULs and a status, 0 for good."""
+    async def _execute(self, line: str) -> str:
+        """Send a command and read its response: text, three NUL bytes, and a status byte that is 0 on success."""
         try:
             async with asyncio.timeout(_ANSWER_SECONDS):
                 self._writer.write(line.encode() + b"\0")
@@ -83,7 +83,7 @@ class Vty:
         except (OSError, EOFError, TimeoutError, asyncio.LimitOverrunError) as error:
             raise VtyError(f"no answer to {_without_secrets(line)!r}: {error!r}") from error
         if status:
-            raise VtyError(f"{_without_secrets(line)!r} was refused: {text.strip()}")
+            raise VtyError(f"{_without_secrets(line)!r} was rejected: {text.strip()}")
         return text
 
     def close(self) -> None:
@@ -118,29 +118,29 @@ class Engine:
     async def run(
         self, wanted: Callable[[], frozenset[str]], hops: Callable[[], Mapping[str, NextHop]], changed: asyncio.Event
     ) -> None:
-        """Announce until cancelled. `changed` says that something may be different; next hops are looked at every 5 s.
+        """Announce the desired prefixes until cancelled. Reconciles when `changed` is set, and at least every 5 s.
 
-        Raises Unusable when FRR is not installed, VtyError or OSError when it does not work; it may be run again then.
+        Raises Unusable if FRR is not installed, and VtyError or OSError if it fails. It may then be called again.
         """
         try:
             await self._start()
             assert self._bgpd is not None
             await self._bgpd.configure(configuration.general(self._settings))
-            await self._compare(wanted())
+            await self._reconcile_prefixes(wanted())
             for peer in self._settings.neighbours:
                 await self._bgpd.configure(configuration.neighbour(self._settings, peer))
             while True:
                 changed.clear()
-                await self._compare(wanted())
-                await self._tell_next_hops(dict(hops()))
+                await self._reconcile_prefixes(wanted())
+                await self._set_next_hops(dict(hops()))
                 if self._settings.bfd is not None:
                     await self._restart_idle_sessions()
                 await self._pause(changed)
         finally:
             await self._stop()
 
-    async def _compare(self, wanted: frozenset[str]) -> None:
-        """Make the announced prefixes equal to `wanted`. What bgpd is told is asked of it, not remembered."""
+    async def _reconcile_prefixes(self, wanted: frozenset[str]) -> None:
+        """Reconcile the announced prefixes with `wanted`. The current ones are read from bgpd each time."""
         assert self._bgpd is not None
         text = await self._bgpd.show("show running-config")
         have = {line.split()[1] for line in text.splitlines() if line.startswith("  network ")}
@@ -148,7 +148,7 @@ class Engine:
             await self._bgpd.configure(lines)
             log.info("announcements changed", added=len(wanted - have), removed=len(have - wanted), total=len(wanted))
 
-    async def _tell_next_hops(self, hops: dict[str, NextHop]) -> None:
+    async def _set_next_hops(self, hops: dict[str, NextHop]) -> None:
         assert self._bgpd is not None
         if lines := list(configuration.next_hops(self._settings, hops, self._hops)):
             await self._bgpd.configure(lines)
@@ -180,7 +180,7 @@ class Engine:
                 self._without_bfd[peer] = now
 
     async def _pause(self, changed: asyncio.Event) -> None:
-        """Wait for a change, for 5 s at most, or for the end of a child, which raises VtyError."""
+        """Wait up to 5 s for a change. Raises VtyError if a child process exits."""
         waiting = asyncio.create_task(changed.wait())
         ends = {asyncio.create_task(child.wait(), name=name) for name, child in self._children.items()}
         try:
@@ -189,28 +189,28 @@ class Engine:
             for task in (waiting, *ends):
                 task.cancel()
         if ended := [task.get_name() for task in done & ends]:
-            raise VtyError(f"{', '.join(ended)} ended")
+            raise VtyError(f"{', '.join(ended)} exited")
 
-    # -- what it says ------------------------------------------------------------------------------------------------
+    # -- session state
 
     async def sessions(self) -> dict[str, Any]:
-        """Neighbours as bgpd shows them (`show bgp neighbors json`); empty while it does not run."""
+        """Return the output of `show bgp neighbors json`, which is empty while bgpd is not running."""
         found: dict[str, Any] = await _shown(self._bgpd, "show bgp neighbors json")
         return found
 
     async def bfd_peers(self) -> list[dict[str, Any]]:
-        """BFD sessions with their counters."""
+        """Return the BFD sessions with their counters."""
         peers: Any = await _shown(self._bfdd, "show bfd peers json") or []
         counters: Any = await _shown(self._bfdd, "show bfd peers counters json") or []
         known = {entry.get("peer"): entry for entry in counters}
         return [{**known.get(entry.get("peer"), {}), **entry} for entry in peers]
 
-    # -- processes ---------------------------------------------------------------------------------------------------
+    # -- processes
 
     async def _start(self) -> None:
         settings, directory = self._settings, self._directory
         if not (self._programs / "bgpd").exists():
-            raise Unusable(f"FRR's bgpd is not in {self._programs}: install the package frr, or name it in --frr-dir")
+            raise Unusable(f"FRR's bgpd is not in {self._programs}: install the package frr, or set --frr-dir")
         shutil.rmtree(directory, ignore_errors=True)
         directory.mkdir(parents=True, mode=0o700)
         shutil.chown(directory, _USER, _USER)
@@ -233,7 +233,7 @@ class Engine:
             *("--vty_socket", str(directory), "-i", str(directory / f"{name}.pid"), "-z", str(directory / "zserv.api")),
             *arguments,
             stdin=asyncio.subprocess.DEVNULL,
-            process_group=0,  # the speaker ends them in its own order
+            process_group=0,  # the speaker stops the daemons in a fixed order
         )
 
     async def _connected(self, name: str) -> Vty:
@@ -243,13 +243,13 @@ class Engine:
                 return await Vty.open(self._directory / f"{name}.vty")
             except (OSError, VtyError) as error:
                 if self._children[name].returncode is not None:
-                    raise VtyError(f"{name} ended with status {self._children[name].returncode}") from error
+                    raise VtyError(f"{name} exited with status {self._children[name].returncode}") from error
                 if asyncio.get_running_loop().time() > deadline:
                     raise VtyError(f"{name} does not answer: {error}") from error
                 await asyncio.sleep(0.02)
 
     async def _stop(self) -> None:
-        """End the children, bgpd first: with graceful restart it leaves the routes with the neighbours."""
+        """Stop the daemons, bgpd first, so that with graceful restart the neighbours keep its routes."""
         for vty in (self._bgpd, self._bfdd):
             if vty is not None:
                 vty.close()

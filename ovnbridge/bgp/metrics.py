@@ -24,7 +24,7 @@ _Sample = tuple[Sequence[str], float]
 
 
 async def publish(metrics: Metrics, engine: Engine, node: str) -> None:
-    """Put all of them on the page, in place of those of the last time."""
+    """Replace the speaker's metrics with the current values from FRR."""
     sessions = await engine.sessions()
     peers = {address: peer for address, peer in sessions.items() if isinstance(peer, dict)}
 
@@ -36,7 +36,7 @@ async def publish(metrics: Metrics, engine: Engine, node: str) -> None:
         ("up", "Whether the session is established", lambda peer: peer.get("bgpState") == "Established"),
         ("session_state", "State of the session, from 1 idle to 6 established", _state),
         ("flap_count", "Sessions lost", lambda peer: peer.get("connectionsDropped", 0)),
-        ("out_queue", "Messages that wait to be sent", lambda peer: peer.get("messageStats", {}).get("depthOutq", 0)),
+        ("out_queue", "Messages queued for sending", lambda peer: peer.get("messageStats", {}).get("depthOutq", 0)),
     ):
         await metrics.family(f"{_PREFIX}_bgp_peer_{name}", doc, _PEER, each(value))
     for direction, end in (("received", "Recv"), ("sent", "Sent")):
@@ -69,7 +69,7 @@ async def _bfd(metrics: Metrics, peers: Sequence[Mapping[str, Any]], node: str) 
     ):
         samples = [((node, str(peer.get("peer"))), float(value(peer))) for peer in peers]
         await metrics.family(f"{_PREFIX}_bfd_peer_{name}", doc, ("node", "peer"), samples)
-    # bfdd counts by session only; what it drops it does not count.
+    # bfdd counts only per session, and does not count dropped packets.
     received = sum(float(peer.get("control-packet-input", 0)) for peer in peers)
     name = f"{_PREFIX}_bfd_server_received_packets"
     await metrics.family(name, "Control packets received from all neighbours", ("node",), [((node,), received)])

@@ -10,7 +10,7 @@ from ovnbridge.model.address import host_family
 
 
 def source_to(peer: str) -> str:
-    """This host's address on its way to a peer, "" while there is no way. Sends nothing."""
+    """Return this host's source address for a peer, or "" if there is no route. Sends no packet."""
     family = socket.AF_INET6 if host_family(peer) == 6 else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as sock:
         try:
@@ -21,7 +21,7 @@ def source_to(peer: str) -> str:
 
 
 class NextHops:
-    """Next hops by neighbour. In place of the speaker's own `pod_ips` a node's address of that family is told."""
+    """Computes the next hop for each neighbour. A source address in `pod_ips` is replaced by the node's address."""
 
     def __init__(
         self, peers: Sequence[str], *, pod_ips: Sequence[str], node_ips: Sequence[str], allowed: Sequence[str] = ()
@@ -33,18 +33,18 @@ class NextHops:
         self._allowed = frozenset(allowed)
 
     def problems(self) -> list[str]:
-        """Neighbours that the host reaches from an address that is not allowed (`--allowed-source-addresses`)."""
+        """Return an error for each neighbour whose source address is not in `--allowed-source-addresses`."""
         if not self._allowed:
             return []
         sources = {peer: source_to(peer) for peer in self._peers}
         return [
-            f"the way to neighbour {peer} begins at {source or 'no address'}, which is none of the allowed sources"
+            f"the route to neighbour {peer} uses source {source or 'none'}, which is not an allowed source address"
             for peer, source in sources.items()
             if source not in self._allowed
         ]
 
     def __call__(self) -> dict[str, NextHop]:
-        """Next hops now; a neighbour without a way to it keeps out until there is one."""
+        """Return the current next hops. A neighbour without a route is omitted."""
         found = {}
         for peer in self._peers:
             source = source_to(peer)

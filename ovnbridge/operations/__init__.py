@@ -1,5 +1,5 @@
-"""Commands for people: `plan` (what would be written), `explain` (why is this row here).
+"""The operator commands: `plan`, `explain`, `status`, `doctor`, `trace`, `policy`, `sysdump` and `uninstall`.
 
-They build the controller's state once (`controller/state.py`), from a live cluster or from files, run it dry, and
-print. Nothing here writes anywhere.
+Most of them load the controller's state (`controller/state.py`) once, from a live cluster or from files, and report on
+a dry run. Only `uninstall` writes to the cluster.
 """

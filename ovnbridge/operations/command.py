@@ -1,4 +1,4 @@
-"""The commands for people: `plan`, `explain`, `status`, `trace`, and those that other modules bring."""
+"""Registers the operator commands, and implements `plan`, `explain`, `status` and `trace`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_fi
 from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems, flags_of
 from ovnbridge.settings import FLAGS_VARIABLE, KLOG_FLAGS, parse
 
-_AGAIN_SECONDS = 2.0
+_RETRY_SECONDS = 2.0
 _CLUSTER_POLICIES = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
 
 
@@ -58,30 +58,30 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     plan.set_defaults(run=_runner(_plan))
     explain = subparsers.add_parser(
         "explain",
-        help="why a row is there (TABLE NAME), or what comes of an object (KIND [NAMESPACE/]NAME)",
+        help="show why a row exists (TABLE NAME), or the rows that an object produces (KIND [NAMESPACE/]NAME)",
         description=FLAGS_TOO,
     )
     explain.add_argument("what", metavar="TABLE|KIND")
     explain.add_argument(
-        "name", metavar="NAME", help="a row's natural key or parts of it, with | between; an object's name"
+        "name", metavar="NAME", help="an object's name, or a row's natural key or parts of it, separated by |"
     )
     _add_inputs(explain)
     node_report.add_arguments(explain)
     explain.set_defaults(run=_runner(_explain))
-    seen = subparsers.add_parser(
+    health = subparsers.add_parser(
         "status",
-        help="one screen: what runs, what does not and why, addresses left; exit status 2 for trouble",
+        help="summarise component health and free addresses; exit status 2 if anything needs attention",
     )
-    _add_inputs(seen)
-    seen.add_argument(
+    _add_inputs(health)
+    health.add_argument(
         "--wait", type=float, default=0, metavar="SECONDS", help="repeat the check until it finds no problem"
     )
-    seen.add_argument("-n", "--namespace", default="kube-system", help="where ovnbridge is installed")
-    doctor.add_agent_port(seen)
-    seen.set_defaults(run=_runner(_status))
+    health.add_argument("-n", "--namespace", default="kube-system", help="namespace in which ovnbridge is installed")
+    doctor.add_agent_port(health)
+    health.set_defaults(run=_runner(_status))
     path = subparsers.add_parser(
         "trace",
-        help="where a packet goes, hop by hop, and what stops it; exit status 2 when it does not arrive",
+        help="trace a packet hop by hop; exit status 2 if it is not delivered",
         description=FLAGS_TOO,
     )
     trace_command.add_arguments(path)
@@ -97,47 +97,49 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
 
 def _add_inputs(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--from-dir", type=Path, help="read manifests or a dump: a directory, one file, or a sysdump")
-    parser.add_argument("--nb", help="NB database: with --from-dir a file (or its JSON dump), else remotes")
-    parser.add_argument("--sb", default="", help="SB database: with --from-dir a file (or its JSON dump), else remotes")
-    parser.add_argument("--kubeconfig", default="", help="cluster to read when there is no --from-dir")
+    parser.add_argument("--nb", help="OVN NB remotes; with --from-dir, a database file or its JSON dump")
+    parser.add_argument("--sb", default="", help="OVN SB remotes; with --from-dir, a database file or its JSON dump")
+    parser.add_argument("--kubeconfig", default="", help="kubeconfig of the cluster; not used with --from-dir")
     output.add_option(parser)
 
     def error(message: str) -> NoReturn:
         parser.print_usage(sys.stderr)
-        parser.exit(FAILED, f"{parser.prog}: error: {message}\n")  # argparse's status 2 would say "not empty"
+        parser.exit(FAILED, f"{parser.prog}: error: {message}\n")  # argparse's status 2 would mean a negative result
 
     parser.error = error  # type: ignore[method-assign]
 
 
 def _runner(command: Command) -> Callable[[argparse.Namespace], int]:
     def run(values: argparse.Namespace) -> int:
-        configure(verbosity=-2)  # what cannot be read is told by the command itself
+        configure(verbosity=-2)  # the command itself reports unreadable inputs
         try:
             with archive.opened(values):
                 return output.show(asyncio.run(command(values)), values.output)
         except InputError as error:
             remark(str(error))
             return FAILED
-        except SystemExit as error:  # a flag's bad value: status 2 would say "not empty"
+        except SystemExit as error:  # an invalid flag value; status 2 would mean a negative result
             return FAILED if error.code else 0
 
     return run
 
 
 def _given(values: argparse.Namespace) -> list[str]:
-    """The controller's flags: those of the environment, else of the controller whose container this is, and what is
-    given here. Raises InputError."""
+    """Return the controller's flags, followed by those on the command line. Raises InputError.
+
+    They come from the environment or, if it has none, from the controller process of this container.
+    """
     try:
-        around = shlex.split(os.environ.get(FLAGS_VARIABLE, ""))
+        inherited = shlex.split(os.environ.get(FLAGS_VARIABLE, ""))
     except ValueError as error:
         raise InputError(f"{FLAGS_VARIABLE}: {error}") from error
-    if not around and getattr(values, "from_dir", None) is None:
-        around = _beside()
-    return [*around, *values.rest]
+    if not inherited and getattr(values, "from_dir", None) is None:
+        inherited = _beside()
+    return [*inherited, *values.rest]
 
 
 def _beside(path: Path = Path("/proc/1/cmdline")) -> list[str]:
-    """Flags of the container's first process, if that is the controller: `kubectl ko` runs commands there."""
+    """Return the flags of the container's first process if it is the controller. `kubectl ko` runs commands there."""
     try:
         return flags_of(path.read_text(errors="replace").split("\0")[:-1])
     except OSError:
@@ -145,7 +147,7 @@ def _beside(path: Path = Path("/proc/1/cmdline")) -> list[str]:
 
 
 def _sources(values: argparse.Namespace) -> sysdump.Sources:
-    """Where `sysdump` finds what it packs. Raises InputError."""
+    """Return the database remotes and flags for `sysdump`. Raises InputError."""
     settings = _settings(values)
     return sysdump.Sources(
         nb=northbound_remotes(values.nb or settings.ovn_nb_addr),
@@ -156,7 +158,7 @@ def _sources(values: argparse.Namespace) -> sysdump.Sources:
 
 
 def _settings(values: argparse.Namespace) -> argparse.Namespace:
-    """The controller's flags as values. Raises InputError."""
+    """Parse and validate the controller's flags. Raises InputError."""
     settings, rest = parse((*FLAGS, *KLOG_FLAGS), _given(values), prog=f"ovnbridge {values.command}")
     if rest:
         raise InputError(f"unknown arguments: {' '.join(rest)}")
@@ -174,7 +176,7 @@ async def _state(
         namespace = getattr(values, "namespace", "") or "default"
         state, notes = await from_files(values.from_dir, nb, sb, sb_columns, namespace=namespace)
         if nb is None and nb_needed:
-            remark("not examined: OVN NB, which is taken to be empty (give --nb FILE)")
+            remark("not examined: OVN NB, which is assumed to be empty (give --nb FILE)")
     else:
         state, notes = await from_cluster(
             values.kubeconfig,
@@ -193,10 +195,10 @@ async def _state(
 
 
 async def _compiled(values: argparse.Namespace) -> ControllerState:
-    """The state for questions about what the controller wants; no NB database is needed."""
+    """Return the state after a dry run, for queries about desired rows. No NB database is needed."""
     state, notes, settings = await _state(values, nb_needed=False)
     if notes.problems and notes.manifests:
-        raise InputError("no verdict without the objects that cannot be read: correct them")
+        raise InputError("cannot evaluate policies until the unreadable objects are corrected")
     for kind in () if settings.enable_anp else _CLUSTER_POLICIES:
         if count := state.world.size(kind):
             remark(f"ignored: {count} {kind}: the controller enforces them only with --enable-anp")
@@ -206,8 +208,8 @@ async def _compiled(values: argparse.Namespace) -> ControllerState:
 
 async def _node_rows(values: argparse.Namespace) -> list[node_report.NodeRow]:
     if values.from_dir is not None:
-        raise InputError("--node asks a running agent, and cannot read files")
-    _settings(values)  # refuses unknown arguments
+        raise InputError("--node queries a running agent and cannot be used with --from-dir")
+    _settings(values)  # rejects unknown arguments
     return await node_report.node_rows(values.agent_port, values.node)
 
 
@@ -239,39 +241,39 @@ async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
     await dry_run(state, compile_options(settings))
     kind, table = find_kind(values.what), find_table(values.what)
     if notes.unseen and of_southbound(table, kind):
-        said = not_examined(notes.unseen)
+        message = not_examined(notes.unseen)
         if table is not None:
-            raise InputError(said)
-        remark(said)
+            raise InputError(message)
+        remark(message)
     if table is not None:
         return [explain_row(state, row) for row in rows_named(state, table, values.name)]
     if kind is not None:
         return [explain_object(state, kind, object_key(state, kind, values.name))]
     if state.unread_table(values.what) is None and (table := node_report.node_table(values.what)):
-        raise InputError(f"{table} is a table of nodes: add --node NAME")
+        raise InputError(f"{table} is a node table: add --node NAME")
     raise unknown(state, values.what)
 
 
 async def _status(values: argparse.Namespace) -> Result[Any]:
     if values.from_dir is not None:
-        raise InputError("status is about a running cluster; `ovnbridge doctor` reads files")
+        raise InputError("status needs a running cluster; use `ovnbridge doctor` for files")
     deadline = asyncio.get_running_loop().time() + values.wait
     while True:
         facts, _, findings = await doctor.look(values, _state)
         connection = await open_connection(values.kubeconfig)
         try:
-            daemons, happened = await status.read(connection, values.namespace)
+            daemons, warnings = await status.read(connection, values.namespace)
         finally:
             await connection.close()
-        found = status.summary(facts, daemons, happened, findings)
+        found = status.summary(facts, daemons, warnings, findings)
         if found.well or asyncio.get_running_loop().time() >= deadline:
             return Result(found, status.lines, 0 if found.well else NEGATIVE)
-        await asyncio.sleep(_AGAIN_SECONDS)
+        await asyncio.sleep(_RETRY_SECONDS)
 
 
 async def _trace(values: argparse.Namespace) -> Result[Any]:
     if values.from_dir is not None:
-        raise InputError("trace asks a running OVN SB; for objects in files there is `ovnbridge policy`")
+        raise InputError("trace needs a running OVN SB; use `ovnbridge policy` for files")
     # argparse leaves over the words that follow an option.
     words = list(itertools.takewhile(lambda word: not word.startswith("-"), values.rest))
     values.rest = values.rest[len(words) :]
@@ -288,12 +290,12 @@ def _explanations(found: Sequence[Mapping[str, Any]]) -> Iterator[str]:
 
 
 def _text(entry: Mapping[str, Any], indent: str = "") -> list[str]:
-    """An explanation for people; entries of a list begin with a dash."""
+    """Format an explanation as indented lines. List entries begin with a dash."""
     lines = []
     for name, value in entry.items():
         if name == "key" and isinstance(value, list | tuple):
             value = key_text(value)
-        elif name == "rules" and isinstance(value, str):  # of a chain
+        elif name == "rules" and isinstance(value, str):  # the rules of an nftables chain
             value = value.splitlines()
         if not value and value is not False and value != 0:
             lines.append(f"{indent}{name}: none")

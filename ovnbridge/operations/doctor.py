@@ -1,8 +1,8 @@
-"""The command `doctor`: what is inconsistent, between what, and what the engine will do about it.
+"""`ovnbridge doctor`: reports inconsistencies, and what the controller or the operator must do about each.
 
-It reads the same inputs as `plan`, and OVN SB, the databases' raft state and the local node when it may. It never
-writes: `--fix` asks the controller that leads to compare everything once more (`POST /self-check`), because there must
-be one writer only, and what the doctor would write the controller writes anyway.
+It reads the inputs of `plan` and, where possible, OVN SB, the Raft state of the databases and the local node. It never
+writes, because the controller must be the only writer. `--fix` requests a full comparison from the leading controller
+(`POST /self-check`).
 """
 
 from __future__ import annotations
@@ -66,20 +66,21 @@ def add_command(
     runner: Runner,
     read: Read,
 ) -> None:
-    """Add `doctor`; `read` gives the controller's state for the inputs that `add_inputs` declares, with the
-    columns of SB that it is asked for."""
+    """Add `doctor`. `read` loads the controller's state, with the given SB columns, from the inputs of `add_inputs`."""
     parser = subparsers.add_parser(
         "doctor",
-        help="what is inconsistent, and what the engine will do about it; exit status 2 when there is anything",
+        help="report inconsistencies and how to fix them; exit status 2 if there are errors or warnings",
         description=FLAGS_TOO,
     )
     add_inputs(parser)
     parser.add_argument("--node", nargs="?", const=socket.gethostname().lower(), default="", metavar="NAME",
-                        help="also check this host, which is the node NAME (default: its host name)")  # fmt: skip
+                        help="also check this host, as node NAME (default: its host name)")  # fmt: skip
     parser.add_argument("--ovs", default="unix:/run/openvswitch/db.sock", help="database of the local Open vSwitch")
     add_agent_port(parser)
     parser.add_argument("--fix", action="store_true", help="make the leading controller run its self-check")
-    parser.add_argument("--controller", default="", metavar="URL", help="where that is; found by its lease when absent")
+    parser.add_argument(
+        "--controller", default="", metavar="URL", help="the leading controller (default: its Lease holder)"
+    )
 
     async def run(values: argparse.Namespace) -> Result[Any]:
         return await _doctor(values, read)
@@ -89,12 +90,12 @@ def add_command(
 
 def add_agent_port(parser: argparse.ArgumentParser) -> None:
     """Add `--agent-port`, which `look` reads."""
-    about = "port of the nodes' agents, if their pods name none; 0: ask no agent and no pinger"
+    about = "port of node agents whose pods specify none; 0 skips all agents and pingers"
     parser.add_argument("--agent-port", type=int, default=AGENT_PORT, help=about)
 
 
 async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, list[Finding]]:
-    """The cluster's facts, and what is wrong with them."""
+    """Take a snapshot of the cluster and run the cluster-wide checks on it."""
     state, notes, settings = await read(values, _SB_COLUMNS)
     southbound = southbound_of(state.southbound.database.rows) if state.southbound is not None else None
     servers = [] if values.from_dir is not None else await _servers(values, settings)
@@ -113,23 +114,23 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
 async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
     if values.fix and values.from_dir is not None:
         raise InputError("--fix needs a running cluster")
-    asked = await fix(values) if values.fix else {}
+    repairs = await fix(values) if values.fix else {}
     facts, notes, findings = await look(values, read)
     if values.node:
         node = facts.all("Node").get(values.node)
         if node is None:
             known = ", ".join(sorted(facts.all("Node"))) or "none"
-            raise InputError(f"this machine is no node called {values.node!r}: give --node NAME (nodes: {known})")
+            raise InputError(f"there is no node called {values.node!r}: give --node NAME (nodes: {known})")
         from ovnbridge.operations.checks.node_facts import collect  # pyroute2 takes a third of a second to import
 
         here = doctor_node.examine(facts, await collect(facts, node, values.ovs, values.agent_port))
-        # The agent has told some of it already, in fewer words.
-        told = {(finding.check, (f"Node {values.node}",)) for finding in here}
-        findings = [finding for finding in findings if (finding.check, finding.objects) not in told] + here
+        # The local findings replace the shorter ones that the agent reported.
+        local = {(finding.check, (f"Node {values.node}",)) for finding in here}
+        findings = [finding for finding in findings if (finding.check, finding.objects) not in local] + here
     findings.sort(key=lambda finding: _SEVERITIES.index(finding.severity))
-    document = report(findings, southbound=facts.southbound is not None, node=values.node, fix=asked)
+    document = report(findings, southbound=facts.southbound is not None, node=values.node, fix=repairs)
     status = NEGATIVE if any(finding.severity != "note" for finding in findings) else 0
-    return Result(document, lambda _: text(findings, unseen=notes.unseen, fix=asked).split("\n"), status)
+    return Result(document, lambda _: text(findings, unseen=notes.unseen, fix=repairs).split("\n"), status)
 
 
 def _unreadable(problem: Malformed) -> Finding:
@@ -138,7 +139,7 @@ def _unreadable(problem: Malformed) -> Finding:
         "error",
         (problem.subject,),
         problem.message,
-        f"correct it (`kubectl edit {problem.subject}`); until then the engine keeps what it had",
+        f"correct it (`kubectl edit {problem.subject}`); until then the controller keeps its previous configuration",
     )
 
 
@@ -149,9 +150,9 @@ async def gather(
     southbound: Southbound | None = None,
     servers: Sequence[DatabaseState] = (),
 ) -> Facts:
-    """The facts about a state that has been read; runs it dry."""
+    """Run a loaded state dry, and return the snapshot that the checks examine."""
     options = compile_options(settings)
-    # The dry run adds what would be created: look first.
+    # Copy the objects first: the dry run adds those that it would create.
     kinds = [kind.resource.kind for kind in FEATURES.kinds]
     objects = {kind: {key: state.world.get(kind, key) for key in state.world.keys(kind)} for kind in kinds}
     run = await dry_run(state, options)
@@ -171,7 +172,7 @@ async def gather(
         usage={name: value for name, value in usage.items() if value is not None},
         southbound=southbound,
         databases=tuple(servers),
-        warnings={named: told for named in desired.object_keys() if (told := _warnings(state, *named))},
+        warnings={named: found for named in desired.object_keys() if (found := _warnings(state, *named))},
         unread=notes.unread,
         entries=tuple(foreign_entries(state)),
         obstacles=tuple(obstacles.of_objects(state)),
@@ -181,8 +182,10 @@ async def gather(
 
 
 def planned(state: ControllerState, run: DryRun) -> tuple[Planned, ...]:
-    """What a dry run would write, each row and object once with each verb. What a takeover corrects once is no fault:
-    `plan` tells of it."""
+    """Return the writes of a dry run, one for each verb and row or object.
+
+    One-time takeover corrections are left out. They are not defects, and `plan` lists them.
+    """
     first = corrections.taken_over(state)
     found: dict[tuple[str, str, str], list[str]] = {}
     for (table, key), change in run.changes:
@@ -211,7 +214,7 @@ def _warnings(state: ControllerState, kind: str, key: str) -> tuple[str, ...]:
 
 
 def report(findings: Sequence[Finding], *, southbound: bool, node: str, fix: Mapping[str, Any]) -> dict[str, Any]:
-    """The findings for machines."""
+    """Return the findings as a JSON document."""
     counts = Counter(finding.severity for finding in findings)
     return {
         "findings": [msgspec.to_builtins(finding) for finding in findings],
@@ -222,7 +225,7 @@ def report(findings: Sequence[Finding], *, southbound: bool, node: str, fix: Map
 
 
 def text(findings: Sequence[Finding], *, unseen: str, fix: Mapping[str, Any]) -> str:
-    """The findings for people. `unseen`: why OVN SB was not examined."""
+    """Format the findings as text. `unseen` is the reason why OVN SB was not examined, or ""."""
     lines = [_fixed(fix)] if fix else []
     lines += [finding.text() for finding in findings if finding.severity != "note"]
     for finding in findings:
@@ -236,9 +239,9 @@ def text(findings: Sequence[Finding], *, unseen: str, fix: Mapping[str, Any]) ->
 
 
 def _fixed(fix: Mapping[str, Any]) -> str:
-    """What a self-check has put right."""
+    """Summarise the repairs of a self-check in one line."""
     repaired = sum(fix["drift"].values()) + sum(fix["differences"].values())
-    done = f"{repaired} put right" if repaired else "nothing to put right"
+    done = f"{repaired} repaired" if repaired else "nothing to repair"
     return f"{fix['controller']} compared {_counted(fix['rows'], 'row')}: {done}"
 
 
@@ -250,7 +253,7 @@ def _counted(number: int, noun: str) -> str:
 
 
 async def _servers(values: argparse.Namespace, settings: argparse.Namespace) -> list[DatabaseState]:
-    """The servers of both databases."""
+    """Query the state of each NB and SB server."""
     tls = tls_files(settings)
     return await asyncio.gather(
         *(_server("OVN_Northbound", remote, tls) for remote in northbound_remotes(values.nb or settings.ovn_nb_addr)),
@@ -259,7 +262,7 @@ async def _servers(values: argparse.Namespace, settings: argparse.Namespace) -> 
 
 
 def southbound_of(rows: Mapping[str, Mapping[str, Mapping[str, Any]]]) -> Southbound:
-    """Chassis and bindings of replicated SB rows."""
+    """Extract the chassis and port bindings from replicated SB rows."""
     names = {uuid: row["name"] for uuid, row in rows["Chassis"].items()}
     bindings = {
         row["logical_port"]: Binding(names.get(row["chassis"] or "", ""), bool(row.get("up")))
@@ -275,7 +278,7 @@ def southbound_of(rows: Mapping[str, Mapping[str, Mapping[str, Any]]]) -> Southb
 
 
 async def _server(name: str, remote: str, tls: TlsFiles | None = None) -> DatabaseState:
-    """How one server sees itself: the `_Server` database, which also a server without a leader serves."""
+    """Read a server's state from its `_Server` database, which is available even without a Raft leader."""
     columns = {"Database": ("name", "model", "connected", "leader")}
     database = Database(name="_Server", remotes=[remote], columns=columns, leader_only=False, tls=tls)
     try:
@@ -293,25 +296,27 @@ async def _server(name: str, remote: str, tls: TlsFiles | None = None) -> Databa
 
 
 async def fix(values: argparse.Namespace) -> dict[str, Any]:
-    """Ask the controller that leads to compare everything; it answers when that is written. Raises InputError."""
+    """Request a self-check from the leading controller and wait until its repairs are written. Raises InputError."""
     url = values.controller or await _leader(values.kubeconfig)
     if not url.startswith(("http://", "https://")):
         raise InputError(f"--controller {url}: give http://HOST:PORT")
     timeout = aiohttp.ClientTimeout(total=SECONDS)
     try:
         async with aiohttp.ClientSession(timeout=timeout) as session, session.post(f"{url}/self-check") as reply:
-            said = await reply.text()
+            body = await reply.text()
     except (aiohttp.ClientError, TimeoutError) as error:
-        hint = "" if values.controller else "; run this on the leading controller's machine, or give --controller"
+        hint = "" if values.controller else "; run this on the leading controller's host, or give --controller"
         raise InputError(f"{url}: {error or 'no answer'}{hint}") from error
     if reply.status != 200:
-        raise InputError(f"{url}/self-check: {reply.status} {said.strip()}")
-    return {"controller": url, **orjson.loads(said)}
+        raise InputError(f"{url}/self-check: {reply.status} {body.strip()}")
+    return {"controller": url, **orjson.loads(body)}
 
 
 async def _leader(kubeconfig: str) -> str:
-    """Where the controller that leads serves: the pod that the lease `kube-ovn-controller` names, or this machine when
-    that is no pod (a controller that was started by hand, or a lab's)."""
+    """Return the URL of the pod that holds the Lease `kube-ovn-controller`.
+
+    If the holder is not a pod (a controller started by hand or by the lab), the URL is on localhost.
+    """
     connection = await open_connection(kubeconfig)
     holder = ""
     try:
@@ -321,11 +326,11 @@ async def _leader(kubeconfig: str) -> str:
     except ApiError as error:
         if holder and error.status == 404:
             return f"http://127.0.0.1:{_CONTROLLER_PORT}"
-        said = error.message if error.unreachable else error
-        raise InputError(f"the controller that leads cannot be found ({said}); give --controller URL") from error
+        reason = error.message if error.unreachable else error
+        raise InputError(f"cannot find the leading controller ({reason}); give --controller URL") from error
     finally:
         await connection.close()
     host = (pod.get("status") or {}).get("podIP", "")
     if not host:
-        raise InputError("no controller leads; start one, or give --controller URL")
+        raise InputError("no controller is the leader; start one, or give --controller URL")
     return f"http://[{host}]:{_CONTROLLER_PORT}" if ":" in host else f"http://{host}:{_CONTROLLER_PORT}"

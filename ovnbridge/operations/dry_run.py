@@ -1,8 +1,8 @@
-"""A dry run: pump the controller's state until nothing new is wanted, as if every creation and deletion succeeded.
+"""Reconciles the controller's state in memory until it is stable, assuming that every creation and deletion succeeds.
 
-What would be created or deleted is fed back into the World, since rows depend on it; the result is everything by which
-the state it was given differs from the one that a controller would leave. What a controller does on the way there and
-undoes again (a port that is gone while its lease is made anew, say) is not in it.
+Created and deleted objects are fed back into the World, because rows depend on them. The result is the difference
+between the given state and the final one. It omits intermediate changes, such as a port that is absent while its IP
+object is recreated.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _ROUNDS: Final = 20
 
 
 class _Rows:
-    """A row sink that only remembers."""
+    """A row sink that records the changed keys and writes nothing."""
 
     def __init__(self) -> None:
         self.keys: dict[RowKey, None] = {}
@@ -45,7 +45,7 @@ class _Rows:
 
 
 class _Objects:
-    """An object sink that only remembers."""
+    """An object sink that records the changed keys and writes nothing."""
 
     def __init__(self) -> None:
         self.keys: dict[ObjectKey, None] = {}
@@ -55,21 +55,21 @@ class _Objects:
 
 
 class DryRun(msgspec.Struct):
-    """What would be written."""
+    """The row changes and Kubernetes writes that the controller would make."""
 
     changes: list[tuple[RowKey, Change]]
     writes: list[tuple[ObjectKey, Write]]
 
 
 async def dry_run(state: ControllerState, options: Options) -> DryRun:
-    """Run the state to its end without writing anything."""
+    """Reconcile the state until it is stable, and return the pending writes."""
     rows, objects = _Rows(), _Objects()
     await state.start(options)
     state.reactor.attach(rows=rows, objects=objects, actual_rows=state.owned_rows)
     done: dict[ObjectKey, list[Write]] = {}
     for _ in range(_ROUNDS):
         state.reactor.settle()
-        if not _carry_out(state, objects, done):
+        if not _simulate_writes(state, objects, done):
             break
     changes = [(row, change) for row in sorted(rows.keys, key=str) for change in state.diff(*row)]
     writes = [(key, write) for key, carried_out in done.items() for write in carried_out]
@@ -88,7 +88,7 @@ def _writes(state: ControllerState, kind: str, key: str) -> tuple[Write, ...]:
         unwanted=_unwanted(state, kind, key),
         now=_NEVER,
         own_finalizers=FINALIZERS,
-        add_generations=False,  # Kube-OVN's conditions lack them, and a takeover is not a change for that
+        add_generations=False,  # Kube-OVN's conditions lack observedGeneration; that is no takeover change
     )
 
 
@@ -97,8 +97,8 @@ def _unwanted(state: ControllerState, kind: str, key: str) -> bool:
     return actual is not None and state.reactor.owned(kind, key, actual)
 
 
-def _carry_out(state: ControllerState, objects: _Objects, done: dict[ObjectKey, list[Write]]) -> bool:
-    """Make in the World what would be created, and take out what would be deleted. Returns whether there was any."""
+def _simulate_writes(state: ControllerState, objects: _Objects, done: dict[ObjectKey, list[Write]]) -> bool:
+    """Apply the pending creations and deletions to the World. Returns whether there were any."""
     any_new = False
     for kind, key in list(objects.keys):
         actual, writes, before = state.world.get(kind, key), _writes(state, kind, key), done.get((kind, key), [])

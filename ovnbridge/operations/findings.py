@@ -1,4 +1,4 @@
-"""What the doctor looks at, and what it reports: plain values, so that every check is a pure function."""
+"""The inputs and results of the doctor's checks. They are plain values, so that each check is a pure function."""
 
 from __future__ import annotations
 
@@ -70,13 +70,15 @@ Check = Literal[
     "unbound-port",
     "unreadable-object",
 ]
-"""The stable names of all findings. `docs/doctor.md` says what each means."""
+"""The stable names of all findings. `docs/doctor.md` describes each."""
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """One inconsistency. `check` is its stable name; `objects` are what is involved, as `Kind key` or `Table key`;
-    `action` says what the engine will do about it, or what a person is to do. `about` is the one of `objects` that the
-    engine will write, "" when it writes none. A note is nothing to act upon and leaves the exit status alone."""
+    """One inconsistency. `check` is its stable name, and `objects` lists what is involved as `Kind key` or `Table key`.
+
+    `action` describes what the controller or the operator must do. `about` is the entry of `objects` that the
+    controller will write, or "". A finding of severity `note` needs no action and does not affect the exit status.
+    """
 
     check: Check
     severity: Severity
@@ -86,13 +88,15 @@ class Finding(msgspec.Struct, frozen=True):
     about: str = ""
 
     def text(self) -> str:
-        """One line for people."""
+        """Format the finding as one line."""
         return f"{self.severity}: {self.check}: {', '.join(self.objects)}: {self.message} ({self.action})"
 
 
 class Planned(msgspec.Struct, frozen=True):
-    """One thing that the engine would write. `where` is a table or a kind; `verb` insert, update, mutate, delete
-    for rows, create, patch, delete for objects; `detail` says in words what differs."""
+    """One pending write. `where` is a table or a kind, and `detail` describes the difference.
+
+    `verb` is insert, update, mutate or delete for a row, and create, patch or delete for an object.
+    """
 
     verb: str
     where: str
@@ -108,7 +112,7 @@ class Binding(msgspec.Struct, frozen=True):
 
 
 class Southbound(msgspec.Struct, frozen=True):
-    """What the doctor reads of OVN SB: host names by chassis name, bindings by logical port."""
+    """The part of OVN SB that the doctor reads: host names by chassis name, and bindings by logical port."""
 
     chassis: Mapping[str, str] = {}
     bindings: Mapping[str, Binding] = {}
@@ -119,7 +123,10 @@ class Southbound(msgspec.Struct, frozen=True):
 
 
 class Observer(msgspec.Struct, frozen=True):
-    """A node's agent or pinger, and its answer. `unknown` says why there is none, unless the port `refused`."""
+    """A node's agent or pinger, and its observations.
+
+    If it did not answer, `refused` marks a refused connection and `unknown` holds any other reason.
+    """
 
     role: Literal["agent", "pinger"]
     node: str
@@ -139,11 +146,11 @@ class DatabaseState(msgspec.Struct, frozen=True):
     connected: bool = True
     leader: bool = True
     reason: str = ""
-    """Why it cannot be reached."""
+    """Why the server is unreachable."""
 
 
 class Entries(msgspec.Struct, frozen=True):
-    """Entries of a map in a row of ours that nobody here asks for, and which stay."""
+    """Entries in a map column of an owned row that no unit desires and that the controller preserves."""
 
     table: str
     key: Key
@@ -152,12 +159,15 @@ class Entries(msgspec.Struct, frozen=True):
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything the cluster-wide checks look at.
+    """The snapshot that the cluster-wide checks examine.
 
-    `objects`: kind → World key → value, as they are now. `rows`: NB table → natural key → columns. `wanted`: rows that
-    somebody desires. `held`: rows kept for an object that cannot be compiled. `planned`: what the engine would write.
-    `warnings`: (kind, World key) → what the engine has against the object, as `Reason: message`. `unread`: NB tables
-    that the controller never looks at, with their rows.
+    - `objects`: kind → World key → current value.
+    - `rows`: NB table → natural key → columns.
+    - `wanted`: the desired rows.
+    - `held`: rows preserved for an object that cannot be compiled.
+    - `planned`: the controller's pending writes.
+    - `warnings`: (kind, World key) → the object's Warning events, as `Reason: message`.
+    - `unread`: row counts of the NB tables that the controller does not monitor.
     """
 
     options: Options = Options()
@@ -177,32 +187,38 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """The switch of each port, by the port's UUID."""
     observers: tuple[Observer, ...] = ()
     pod_warnings: Mapping[str, str] = {}
-    """By pod, the latest event that says why it has no network."""
+    """For each pod, the latest event about its missing network."""
     conflicts: tuple[Conflict, ...] = ()
 
     def all(self, kind: str) -> Mapping[str, Any]:
-        """Objects of one kind by key."""
+        """Return the objects of one kind, by key."""
         return self.objects.get(kind, {})
 
     def ports(self) -> Mapping[Key, Mapping[str, Any]]:
-        """Logical switch ports."""
+        """Return the logical switch ports, by name."""
         return self.rows.get("Logical_Switch_Port", {})
 
     def remedied(
         self, check: Check, severity: Severity, objects: tuple[str, ...], message: str, about: tuple[str, str]
     ) -> Finding:
-        """A finding with what the engine will do about one row or object (where, key); nothing means that it has a
-        reason, which `explain` tells."""
+        """Return a finding whose action is the controller's pending write to `about`, a (table or kind, key).
+
+        If no write is pending, the action refers the user to `ovnbridge explain`.
+        """
         verbs = {planned.verb for planned in self.planned if (planned.where, planned.key) == about}
-        action = f"{WILL} {_doing(verbs)} it" if verbs else f"`ovnbridge explain {shlex.join(about)}` says why it stays"
+        action = (
+            f"{WILL} {_verb(verbs)} it"
+            if verbs
+            else f"`ovnbridge explain {shlex.join(about)}` shows why it is unchanged"
+        )
         return Finding(check, severity, objects, message, action, " ".join(about) if verbs else "")
 
 
-WILL = "the engine will"
-CORRECT = "correct what it names; the engine then goes on by itself"
+WILL = "the controller will"
+CORRECT = "correct the object; the controller then reconciles it"
 
 
-def _doing(verbs: Set[str]) -> str:
+def _verb(verbs: Set[str]) -> str:
     if "delete" in verbs:
-        return "make anew" if verbs & {"insert", "create"} else "delete"
+        return "recreate" if verbs & {"insert", "create"} else "delete"
     return "add" if "insert" in verbs else "create" if "create" in verbs else "change"

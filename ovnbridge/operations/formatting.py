@@ -1,4 +1,4 @@
-"""Keys, values and changes in words, for people and for JSON: the vocabulary of `plan`, `explain` and `doctor`."""
+"""Formats keys, values and changes for the text and JSON output of `plan`, `explain` and `doctor`."""
 
 from __future__ import annotations
 
@@ -17,54 +17,54 @@ from ovnbridge.model.text import printable
 
 _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _FAILS: Final = {"Ready": "False", "Validated": "False", "Error": "True", "NetworkUnavailable": "True"}
-"""The status with which a condition says that something does not work."""
+"""For each condition type, the status that indicates a failure."""
 _LONGEST: Final = 160
-"""Characters of a value in a line for people; JSON has all."""
+"""Maximum length of a value in text output. JSON is not truncated."""
 
 
 def as_json(value: Any) -> bytes:
-    """What `--output json` prints. Counts of IPv6 subnets do not fit 64 bits."""
+    """Encode a value for `--output json`. Address counts of IPv6 subnets may exceed 64 bits."""
     return msgspec.json.format(msgspec.json.encode(value), indent=2) + b"\n"
 
 
 def as_text(lines: Iterable[str]) -> str:
-    """What is printed for people. What tenants wrote into names and annotations stays within its line."""
+    """Join lines of output. Control characters are escaped, so that a tenant's text cannot add a line."""
     return "\n".join(map(printable, lines))
 
 
 def key_text(key: Key | Sequence[Any]) -> str:
-    """A natural key in one line."""
+    """Format a natural key as one line."""
     return key if isinstance(key, str) else " | ".join(str(part) for part in key)
 
 
 def not_examined(why: str) -> str:
-    """That OVN SB is not examined, in one line."""
+    """Return the line that reports why OVN SB was not examined."""
     return f"not examined: OVN SB ({why})"
 
 
 def complaints(value: Any) -> dict[str, list[str]]:
-    """What an object's conditions say against it, as `Reason: message`, and which of them do."""
-    by_words: dict[str, list[str]] = {}
+    """Return an object's failing conditions, grouped by `Reason: message`."""
+    by_reason: dict[str, list[str]] = {}
     for condition in getattr(getattr(value, "status", None), "conditions", None) or ():
         if condition.status == _FAILS.get(condition.type):
-            said = (getattr(condition, "reason", ""), getattr(condition, "message", ""))
-            by_words.setdefault(": ".join(filter(None, said)), []).append(f"{condition.type} is {condition.status}")
-    return by_words
+            parts = (getattr(condition, "reason", ""), getattr(condition, "message", ""))
+            by_reason.setdefault(": ".join(filter(None, parts)), []).append(f"{condition.type} is {condition.status}")
+    return by_reason
 
 
 def failing(value: Any) -> Iterator[str]:
-    """The same in one line for each reason."""
+    """Yield one line for each reason among an object's failing conditions."""
     for words, conditions in complaints(value).items():
         yield ", ".join([*conditions, words] if words else conditions)
 
 
 def unit_text(unit: UnitKey) -> str:
-    """A unit in one line."""
+    """Format a unit's name and key as one line."""
     return f"{unit.unit} {unit.key}".rstrip()
 
 
 def plain(value: Any) -> Any:
-    """A column value or item part as JSON types, in a stable order."""
+    """Convert a column value or a part of an item to JSON types, in a stable order."""
     if isinstance(value, Ref):
         return f"{value.table}:{key_text(value.key)}"
     if isinstance(value, frozenset | set):
@@ -77,7 +77,7 @@ def plain(value: Any) -> Any:
 
 
 def named(state: ControllerState, value: Any) -> Any:
-    """An existing value with rows instead of their UUIDs."""
+    """Replace the row UUIDs in a column value with references by natural key."""
     if isinstance(value, Mapping):
         return {name: named(state, entry) for name, entry in value.items()}
     if isinstance(value, Set):
@@ -89,7 +89,7 @@ def named(state: ControllerState, value: Any) -> Any:
 
 
 def change_text(state: ControllerState, change: Change) -> str:
-    """What differs in an existing row, in words; "" for rows that come or go."""
+    """Describe the change to an existing row. Returns "" for an insert or a delete."""
     if isinstance(change, Update):
         before = named(state, change.before)
         return "; ".join(f"{name}: {_short(before.get(name))} → {_short(v)}" for name, v in change.columns.items())
@@ -100,7 +100,7 @@ def change_text(state: ControllerState, change: Change) -> str:
 
 
 def write_text(state: ControllerState, kind: str, key: str, write: Write) -> str:
-    """What a write changes in an object, in words: each field or annotation with its value before and after."""
+    """Describe a write to an object: each changed field or annotation, with its old and new value."""
     if write.verb == "delete":
         return ""
     body = {name: value for name, value in write.body.items() if name not in ("apiVersion", "kind")}
@@ -116,7 +116,7 @@ def write_text(state: ControllerState, kind: str, key: str, write: Write) -> str
 
 
 def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    """The values in a JSON object that are no objects, with their paths; names with dots in brackets."""
+    """Yield the path and value of each leaf of a JSON object. Names with dots or slashes are in brackets."""
     if not isinstance(value, Mapping) or not value:
         yield path, value
         return
@@ -126,7 +126,7 @@ def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
 
 
 def _short(value: Any) -> str:
-    """A value in one line of limited length."""
+    """Format a value as one line of limited length."""
     found = plain(value)
     if isinstance(found, list):
         return _shortened(f"[{', '.join(map(str, found))}]")

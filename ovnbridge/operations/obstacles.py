@@ -56,7 +56,7 @@ def of_flags(settings: argparse.Namespace) -> Iterator[Obstacle]:
 
 
 def lines(obstacles: Iterable[Obstacle]) -> Iterator[str]:
-    """Yield the section of `plan`'s text; nothing if there is no obstacle."""
+    """Yield the section of `plan`'s text that lists unsupported settings, if there are any."""
     for number, found in enumerate(obstacles):
         if number == 0:
             yield "obstacles to a takeover (settings without their full effect):"

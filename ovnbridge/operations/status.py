@@ -1,7 +1,7 @@
-"""`ovnbridge status`: one screen for the person called at night.
+"""`ovnbridge status`: a one-screen summary of the network's health.
 
-What runs, what is not ready and why, addresses left, what changed last, what the databases lack. It reads what `doctor`
-reads; `summary` and `lines` are pure. Exit status 0 when all is well, 2 when something needs attention.
+It shows component readiness, free addresses, the doctor's findings and recent warnings. It reads the same inputs as
+`doctor`; `summary` and `lines` are pure. The exit status is 2 if anything needs attention.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ PARTS: Final = {
     "kube-ovn-pinger": "probers",
     "kube-ovn-monitor": "monitor",
 }
-"""Label `app` of what an installation runs, and what people call it."""
+"""The display name of each component, by its `app` label."""
 _NECESSARY: Final = frozenset({"kube-ovn-controller", "kube-ovn-cni", "ovn-central", "ovs"})
 _SHOWN_NOTES: Final = ("not-observed", "probe-failed")
 _EVENTS: Final = 5
@@ -42,7 +42,7 @@ _NEARLY_FULL: Final = 0.9
 
 
 class Daemon(msgspec.Struct, frozen=True):
-    """One pod of an installation, and what keeps it from being ready."""
+    """One pod of the installation. `problem` is the reason why it is not ready, or ""."""
 
     part: str
     pod: str
@@ -51,7 +51,7 @@ class Daemon(msgspec.Struct, frozen=True):
 
 
 class Happened(msgspec.Struct, frozen=True):
-    """A warning that an object carries."""
+    """A Warning event."""
 
     time: str
     about: str
@@ -59,7 +59,7 @@ class Happened(msgspec.Struct, frozen=True):
 
 
 class Count(msgspec.Struct, frozen=True):
-    """How many of some things work, and the names of the others."""
+    """The number of healthy items, the total, and the names of the unhealthy ones."""
 
     good: int
     total: int
@@ -67,7 +67,7 @@ class Count(msgspec.Struct, frozen=True):
 
 
 class Addresses(msgspec.Struct, frozen=True, rename="camel"):
-    """A subnet's addresses; a family that it lacks has None."""
+    """Address usage of a subnet. The free count is None for a family that the subnet lacks."""
 
     used: int
     free_v4: int | None
@@ -75,7 +75,7 @@ class Addresses(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True):
-    """The result. `daemons` and `findings` are what needs attention; `southbound` says whether OVN SB was read."""
+    """The result of `status`. `daemons` and `findings` need attention; `southbound` is true if OVN SB was read."""
 
     well: bool
     parts: dict[str, Count]
@@ -92,7 +92,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def daemon(pod: Mapping[str, Any]) -> Daemon:
-    """What a pod says of itself."""
+    """Read a component's readiness from its pod."""
     status = pod.get("status", {})
     waiting = [
         f"{state.get('reason', 'waiting')} {state.get('message', '')}".strip()
@@ -105,7 +105,7 @@ def daemon(pod: Mapping[str, Any]) -> Daemon:
 
 
 async def read(connection: Connection, namespace: str) -> tuple[list[Daemon], list[Happened]]:
-    """The installation's pods, and the latest warnings about networks. Raises InputError."""
+    """Fetch the installation's pods and its latest Warning events. Raises InputError."""
     selector = {"labelSelector": f"app in ({','.join(PARTS)})"}
     warnings = {"fieldSelector": "type=Warning", "limit": "500"}
     try:
@@ -119,9 +119,9 @@ async def read(connection: Connection, namespace: str) -> tuple[list[Daemon], li
 
 
 def _latest(events: Iterable[Mapping[str, Any]]) -> Iterator[Happened]:
-    """The last warnings of this installation, the newest first."""
-    ours = [event for event in events if "ovn" in _component(event)]
-    for event in sorted(ours, key=_time, reverse=True)[:_EVENTS]:
+    """Yield the latest warnings that the network's components emitted, newest first."""
+    emitted = [event for event in events if "ovn" in _component(event)]
+    for event in sorted(emitted, key=_time, reverse=True)[:_EVENTS]:
         about = event["involvedObject"]
         name = "/".join(filter(None, (about.get("namespace"), about.get("name"))))
         text = f"{event.get('reason')}: {event.get('message', '')}"
@@ -139,11 +139,11 @@ def _time(event: Mapping[str, Any]) -> str:
 def summary(
     facts: Facts, daemons: Sequence[Daemon], happened: Sequence[Happened], findings: Sequence[Finding]
 ) -> Status:
-    """What the screen shows."""
+    """Combine the snapshot, pods, events and findings into a `Status`."""
     wrong = (*_missing(daemons), *(d for d in daemons if d.problem))
-    told = tuple(finding for finding in findings if finding.severity != "note")
+    actionable = tuple(finding for finding in findings if finding.severity != "note")
     return Status(
-        well=not wrong and not told,
+        well=not wrong and not actionable,
         parts={name: _count({d.pod: not d.problem for d in daemons if d.part == part}) for part, name in PARTS.items()
                if any(d.part == part for d in daemons)},
         nodes=_count({name: _ready(node) for name, node in facts.all("Node").items()}),
@@ -152,7 +152,7 @@ def summary(
         pods=_count(dict(_pods(facts))),
         subnets={name: _addresses(usage) for name, usage in sorted(facts.usage.items())},
         daemons=wrong,
-        findings=told,
+        findings=actionable,
         notes=tuple(finding for finding in findings if finding.check in _SHOWN_NOTES and finding.severity == "note"),
         warnings=tuple(happened),
         southbound=facts.southbound is not None,
@@ -160,7 +160,7 @@ def summary(
 
 
 def lines(status: Status) -> Iterator[str]:
-    """The screen."""
+    """Format the status as lines of text."""
     count = len(status.daemons) + len(status.findings)
     yield (
         "all is well" if status.well else "1 thing needs attention" if count == 1 else f"{count} things need attention"
@@ -170,7 +170,7 @@ def lines(status: Status) -> Iterator[str]:
         yield f"{name:<14} {part.good} of {part.total} ready"
     for name, found, what in (
         ("nodes", status.nodes, "ready"),
-        ("chassis", status.chassis, "are seen to work"),
+        ("chassis", status.chassis, "are working"),
         ("probes", status.probes, "nodes reach the API server, all nodes and all pingers"),
         ("pods", status.pods, "have their network"),
     ):
@@ -196,13 +196,13 @@ def lines(status: Status) -> Iterator[str]:
 def screen(
     facts: Facts, daemons: Sequence[Daemon], happened: Sequence[Happened], findings: Sequence[Finding]
 ) -> tuple[list[str], bool]:
-    """The lines, and whether all is well."""
+    """Return the lines of text, and whether the network is healthy."""
     status = summary(facts, daemons, happened, findings)
     return list(lines(status)), status.well
 
 
 def _missing(daemons: Iterable[Daemon]) -> Iterator[Daemon]:
-    """Parts without which nothing works and of which there is no pod; none in a lab, where all are processes."""
+    """Yield the required components that have no pod. A lab runs all of them as processes, and yields none."""
     there = {d.part for d in daemons}
     if there:
         yield from (Daemon(part, "", "", "no pod exists") for part in PARTS if part in _NECESSARY - there)
@@ -217,10 +217,10 @@ def _ready(node: Node) -> bool:
 
 
 def _observed(facts: Facts, role: str, subjects: Sequence[str]) -> Count:
-    """The nodes whose agent or pinger answers, and has nothing to say against these subjects."""
+    """Count the nodes whose agent or pinger answers and reports no problem with these subjects."""
     return _count(
         {
-            one.node: not (one.refused or one.unknown or any(said.subject in subjects for said in one.observations))
+            one.node: not (one.refused or one.unknown or any(entry.subject in subjects for entry in one.observations))
             for one in facts.observers
             if one.role == role
         }
@@ -228,7 +228,7 @@ def _observed(facts: Facts, role: str, subjects: Sequence[str]) -> Count:
 
 
 def _pods(facts: Facts) -> Iterator[tuple[str, bool]]:
-    """For each scheduled pod, whether the kubelet reports its address and OVN reports its port as up."""
+    """Yield each scheduled pod, and whether the kubelet reports its address and OVN reports its port as up."""
     for key, pod in connected(facts):
         if pod.spec.node_name and not pod.metadata.deleting:
             name = lease_name(facts, pod)

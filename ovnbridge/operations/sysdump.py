@@ -1,7 +1,8 @@
-"""`ovnbridge sysdump`: one archive for somebody who helps and cannot reach the cluster.
+"""`ovnbridge sysdump`: writes an archive for diagnosing a cluster without access to it.
 
-Each part is gathered by itself: one that is missing or forbidden is named in the archive, and the others are there all
-the same. `archive.py` says what may go in; `plan`, `explain`, `doctor` and `policy` read it with `--from-dir`.
+Each part is collected independently. A part that is missing or forbidden is listed in the archive and does not stop the
+others. `sources/archive.py` defines what may be included. `plan`, `explain`, `doctor` and `policy` read the archive
+with `--from-dir`.
 """
 
 from __future__ import annotations
@@ -35,19 +36,19 @@ from ovnbridge.ovsdb.transport import TlsFiles
 
 _PAGE: Final = 500
 _SECONDS: Final = 120.0
-"""Time for one program or request."""
+"""Timeout for one program or request."""
 _LOG_BYTES: Final = 20_000_000
 
 
 class Packed(msgspec.Struct, frozen=True):
-    """The result: the archive's file, and what could not be put into it."""
+    """The result of `sysdump`: the archive's path, and the parts that could not be collected."""
 
     file: str
     missing: list[str]
 
 
 class Sources(msgspec.Struct, frozen=True):
-    """Where a cluster is read, as the controller's flags and the command line say."""
+    """The database remotes, TLS files and controller flags of the cluster."""
 
     nb: tuple[str, ...]
     sb: tuple[str, ...]
@@ -71,9 +72,9 @@ def add_command(
     )
     parser.add_argument("--nb", default="", help="remotes of the NB database")
     parser.add_argument("--sb", default="", help="remotes of the SB database")
-    parser.add_argument("--kubeconfig", default="", help="cluster to read")
-    parser.add_argument("-n", "--namespace", default="kube-system", help="where ovnbridge is installed")
-    parser.add_argument("--lines", type=int, default=5000, help="last lines of each log")
+    parser.add_argument("--kubeconfig", default="", help="kubeconfig of the cluster")
+    parser.add_argument("-n", "--namespace", default="kube-system", help="namespace in which ovnbridge is installed")
+    parser.add_argument("--lines", type=int, default=5000, help="number of lines to keep of each log")
     add_option(parser)
 
     async def run(values: argparse.Namespace) -> Result[Packed]:
@@ -95,7 +96,7 @@ def add_command(
 
 
 def _pack(place: Path, name: str, target: str) -> None:
-    """Written beside the target first: an archive that exists is whole."""
+    """Write the archive to a temporary file and rename it, so that the target is never incomplete."""
     if target == "-":
         with tarfile.open(fileobj=sys.stdout.buffer, mode="w|gz") as packed:
             packed.add(place, name)
@@ -110,25 +111,25 @@ def _pack(place: Path, name: str, target: str) -> None:
 
 
 class _Collector:
-    """Writes the parts to a directory, and keeps what could not be had."""
+    """Writes the parts of the archive to a directory, and records those that fail."""
 
     def __init__(self, place: Path, values: argparse.Namespace, sources: Sources) -> None:
         self._place, self._values, self._sources = place, values, sources
         self._missing: list[str] = []
 
     async def everything(self) -> list[str]:
-        """Fill the directory. Returns what is missing, and why."""
+        """Collect all parts. Returns the missing ones, each with its reason."""
         self._write(FLAGS, shlex.join(self._sources.flags).encode() + b"\n")
         (self._place / OBJECTS).mkdir()
-        # Objects and databases first and together: the closer their moments, the less `plan` finds between them.
+        # Read objects and databases concurrently: changes between the reads would appear as drift in `plan`.
         await asyncio.gather(
             self._part("OVN NB", self._database("OVN_Northbound", self._sources.nb, NB)),
             self._part("OVN SB", self._database("OVN_Southbound", self._sources.sb, SB)),
-            self._part("what Kubernetes knows", self._from_kubernetes()),
+            self._part("Kubernetes objects", self._from_kubernetes()),
         )
         await self._part("versions", self._versions())
         for command in ("status", "doctor"):
-            await self._part(f"{command}.txt", self._said_by(command))
+            await self._part(f"{command}.txt", self._output_of(command))
         if self._missing:
             self._write(MISSING, "".join(f"{line}\n" for line in self._missing).encode())
         return self._missing
@@ -169,7 +170,7 @@ class _Collector:
             await connection.close()
 
     async def _objects(self, connection: Connection, kind: Kind) -> None:
-        """All objects of a kind, a file for each page: memory does not grow with the cluster."""
+        """Write all objects of a kind, one file per page, so that memory use does not grow with the cluster."""
         selectors = {"fieldSelector": kind.fields, "labelSelector": kind.labels}
         params = {"limit": str(_PAGE), **{name: text for name, text in selectors.items() if text}}
         resource, number = kind.resource, 1
@@ -197,7 +198,7 @@ class _Collector:
         namespace, selector = self._values.namespace, {"labelSelector": f"app in ({','.join(PARTS)})"}
         pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector, timeout=_SECONDS))
         if not pods["items"]:
-            raise InputError(f"no pods of ovnbridge in namespace {namespace} (-n names another)")
+            raise InputError(f"no pods of ovnbridge in namespace {namespace} (select another with -n)")
         for pod in pods["items"]:
             for container in pod.get("status", {}).get("containerStatuses", ()):
                 await self._log(connection, pod, container["name"], previous=False)
@@ -211,8 +212,8 @@ class _Collector:
 
         async def read() -> None:
             path = POD.path(self._values.namespace, name, "log")
-            asked = {**params, "previous": "true"} if previous else params
-            self._write(file, await connection.request("GET", path, params=asked, timeout=_SECONDS))
+            query = {**params, "previous": "true"} if previous else params
+            self._write(file, await connection.request("GET", path, params=query, timeout=_SECONDS))
 
         await self._part(file, read())
 
@@ -220,14 +221,16 @@ class _Collector:
         lines = [f"ovnbridge {__version__}", f"Python {sys.version.split()[0]}"]
         for program in ("ovn-nbctl", "ovs-vsctl"):
             if shutil.which(program):
-                said = self._place / "said"
-                await _run((program, "--version"), said)
-                lines.append(said.read_text().partition("\n")[0])
-                said.unlink()
+                output = self._place / "output"
+                await _run((program, "--version"), output)
+                lines.append(output.read_text().partition("\n")[0])
+                output.unlink()
         self._write("versions.txt", "".join(f"{line}\n" for line in lines).encode())
 
-    async def _said_by(self, command: str) -> None:
-        """What a command of ours tells: another process, so that its end or its length is not ours."""
+    async def _output_of(self, command: str) -> None:
+        """Save the output of an ovnbridge command. It runs in a subprocess, so a crash or a hang affects only this
+        part.
+        """
         values, sources = self._values, self._sources
         where = [f"--nb={','.join(sources.nb)}", f"--sb={','.join(sources.sb)}", f"--kubeconfig={values.kubeconfig}"]
         where += [f"--namespace={values.namespace}"] if command == "status" else []
@@ -240,7 +243,7 @@ class _Collector:
 
 
 async def _run(program: Iterable[str], file: Path) -> tuple[int, str]:
-    """Exit status and errors of a program that writes to a file. Raises InputError."""
+    """Run a program with its output in a file. Returns its exit status and standard error. Raises InputError."""
     name, *arguments = program
     with file.open("wb") as output:
         try:
@@ -249,12 +252,12 @@ async def _run(program: Iterable[str], file: Path) -> tuple[int, str]:
             )
         except FileNotFoundError as error:
             file.unlink()
-            raise InputError(f"{name} is not installed here: kubectl ko sysdump runs where it is") from error
+            raise InputError(f"{name} is not installed here: use kubectl ko sysdump") from error
         try:
             async with asyncio.timeout(_SECONDS):
                 _, errors = await process.communicate()
         except TimeoutError:
             process.kill()
             await process.wait()
-            raise InputError(f"{name}: no end after {_SECONDS:g} s") from None
+            raise InputError(f"{name}: timed out after {_SECONDS:g} s") from None
     return process.returncode or 0, errors.decode(errors="replace").strip()

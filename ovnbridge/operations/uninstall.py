@@ -1,11 +1,11 @@
-"""`ovnbridge uninstall`: takes ovnbridge, or Kube-OVN, off a cluster, and leaves nothing.
+"""`ovnbridge uninstall`: removes ovnbridge or Kube-OVN from a cluster completely.
 
-In an order in which nobody puts back what was removed: first who writes, then the agents and daemons of the nodes, then
-what these have left (a DaemonSet of ours cleans each node), then the objects, whose finalizers nobody would remove any
-more, and their definitions. Pods that ran keep running without a network until the next one restarts them.
+The order ensures that no component recreates what was removed: first the controller and the webhook, then the node
+agents and daemons, then their state on each node (through a cleanup DaemonSet), then the custom resources with their
+finalizers, and the CRDs. Running pods have no network until they are restarted under another network plug-in.
 
-With `--keep-pods` it only ends who runs the network, so that the other of the two can be installed: Open vSwitch goes
-on forwarding with what it knows.
+`--keep-pods` stops only the components that manage the network, so that ovnbridge can replace Kube-OVN or the reverse.
+Open vSwitch keeps forwarding with its existing flows.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _WRITERS: Final = (
     (DEPLOYMENT, "kube-ovn-monitor"),
 )
 _PINGER: Final = (DAEMON_SET, "kube-ovn-pinger")
-"""Its pods have a network of their own, so they end only while the agents work."""
+"""Its pods use the pod network, so they can terminate only while the agents run."""
 _AGENTS: Final = tuple((DAEMON_SET, name) for name in ("kube-ovn-cni", "kube-ovn-speaker", "ovs-ipsec"))
 _SWITCH: Final = (DAEMON_SET, "ovs-ovn")
 _OVN_CONTROLLER: Final = (DAEMON_SET, "ovn-controller")
@@ -86,7 +86,7 @@ _ACCOUNTS: Final = (
 )
 _OTHER_ROLES: Final = ("ovn-leases", "kube-ovn-cni-config")
 _OWN: Final = ((SERVICE_ACCOUNT, CLEANER), (_CLUSTER_BINDING, CLEANER))
-"""What manifests/uninstall.yaml runs this with."""
+"""The identity under which manifests/uninstall.yaml runs this command."""
 _REST: Final = (
     *((SERVICE, name) for name in ("ovn-nb", "ovn-sb", "ovn-northd", "kube-ovn-webhook", "kube-ovn-monitor")),
     *((SERVICE, name) for name in ("kube-ovn-controller", "kube-ovn-cni", "kube-ovn-pinger")),
@@ -104,52 +104,54 @@ _REST: Final = (
 
 
 class Uninstaller:
-    """One run, in one namespace; `say` hears what is being done."""
+    """Removes the installation in one namespace. `say` is called with a description of each step."""
 
     def __init__(self, connection: Connection, namespace: str, say: Callable[[str], None]) -> None:
         self._connection = connection
         self._namespace = namespace
-        self._say = say
+        self._report_step = say
         self._directories: dict[str, str] = {}
 
     async def run(self) -> None:
-        """Remove everything; a second run does the rest of a first one. Raises ApiError, TimeoutError."""
+        """Remove everything. A second run completes an interrupted one. Raises ApiError, TimeoutError."""
         image, self._directories = await self._image(), await self._host_directories()
         await self._delete((_HOOK, "kube-ovn-webhook"))
-        await self._end([_PINGER])
-        await self._end(_WRITERS)
-        await self._end([*_AGENTS, _OVN_CONTROLLER, _SWITCH])
-        await self._end(_CENTRAL)
+        await self._stop([_PINGER])
+        await self._stop(_WRITERS)
+        await self._stop([*_AGENTS, _OVN_CONTROLLER, _SWITCH])
+        await self._stop(_CENTRAL)
         if image:
             await self._clean_nodes(image)
-        await self._objects()
-        await self._marks()
+        await self._delete_custom_resources()
+        await self._remove_annotations()
         await self._delete(*_REST)
 
     async def hand_over(self) -> None:
-        """End who runs the network, and leave pods, addresses, databases and Open vSwitch to who is installed next.
+        """Stop the network's components. Pods, addresses, databases and Open vSwitch remain for the next installation.
 
         Raises ApiError, TimeoutError.
         """
         image, self._directories = await self._image(), await self._host_directories()
         await self._delete((_HOOK, "kube-ovn-webhook"), (_POLICY_BINDING, "kube-ovn-cni"), (_POLICY, "kube-ovn-cni"))
-        await self._end([_PINGER])
-        await self._end(_WRITERS)
-        await self._end([*_AGENTS, _OVN_CONTROLLER])
-        await self._end(_CENTRAL)
-        if "ovnbridge" in image:  # Kube-OVN's rules stay until our agents have made theirs
+        await self._stop([_PINGER])
+        await self._stop(_WRITERS)
+        await self._stop([*_AGENTS, _OVN_CONTROLLER])
+        await self._stop(_CENTRAL)
+        if "ovnbridge" in image:  # Kube-OVN's rules stay until ovnbridge's agents have installed theirs
             await self._clean_nodes(image, "--keep-pods")
         switch = await self._app(*_SWITCH)
         await self._delete(_SWITCH, propagation="Orphan")  # the next DaemonSet of that name adopts its pods
-        # It counts its generations from 1 too, and would take pods of the same number for up to date.
+        # The next DaemonSet also starts at generation 1, and would treat pods with an equal label as up to date.
         for pod in await self._pods({switch or "ovs"}):
             outdated = {"metadata": {"labels": {"pod-template-generation": None}}}
             await self._patch(POD, self._namespace, pod["metadata"]["name"], outdated)
         await self._delete(*_OWN)
 
     async def _image(self) -> str:
-        """The image that the agents run, which has all that is needed; empty when there is nothing any more. Where an
-        earlier run has ended the agents but not cleaned the nodes, what comes after them has it."""
+        """Return the agents' image, which contains the cleanup command, or "" if no workload is left.
+
+        If an earlier run removed the agents but did not clean the nodes, a remaining workload supplies the image.
+        """
         for kind, name in (*_AGENTS, _SWITCH, *_CENTRAL, (DAEMON_SET, CLEANER)):
             try:
                 found = await self._connection.get(kind, self._namespace, name)
@@ -160,7 +162,7 @@ class Uninstaller:
         return ""
 
     async def _host_directories(self) -> dict[str, str]:
-        """The directories that the installed workloads use on the nodes, by the cleaner's volume names."""
+        """Return the host directories that the installed workloads mount, by the cleaner's volume names."""
         found: dict[str, str] = {}
         for kind, name in ((DAEMON_SET, CLEANER), *_AGENTS, _SWITCH, *_CENTRAL):
             try:
@@ -175,9 +177,9 @@ class Uninstaller:
                     found[_MOUNTS[mount["mountPath"]]] = paths[mount["name"]]
         return found
 
-    async def _end(self, workloads: Sequence[tuple[Resource, str]]) -> None:
+    async def _stop(self, workloads: Sequence[tuple[Resource, str]]) -> None:
         """Delete workloads and wait until their pods are gone."""
-        self._say(f"ending {', '.join(sorted({name for _, name in workloads}))}")
+        self._report_step(f"stopping {', '.join(sorted({name for _, name in workloads}))}")
         apps = {await self._app(kind, name) for kind, name in workloads} - {""}
         await self._delete(*workloads)
         if apps:
@@ -197,7 +199,7 @@ class Uninstaller:
         return list((await self._connection.list(POD, self._namespace, params=selector))["items"])
 
     async def _clean_nodes(self, image: str, *options: str) -> None:
-        self._say("cleaning the nodes")
+        self._report_step("cleaning the nodes")
         await self._delete((DAEMON_SET, CLEANER))
         await self._connection.create(
             DAEMON_SET, self._namespace, cleaner(image, *options, directories=self._directories)
@@ -211,10 +213,10 @@ class Uninstaller:
             return "observedGeneration" in status and status.get("numberReady", 0) >= wanted > 0
 
         await self._until("every node is clean", numbers, all_ready)
-        await self._end([(DAEMON_SET, CLEANER)])
+        await self._stop([(DAEMON_SET, CLEANER)])
 
-    async def _objects(self) -> None:
-        """Our kinds' objects, without their finalizers, and the definitions."""
+    async def _delete_custom_resources(self) -> None:
+        """Delete all kubeovn.io objects, removing their finalizers first, and then the CRDs."""
         definitions = (await self._connection.list(CUSTOM_RESOURCE_DEFINITION))["items"]
         for definition in definitions:
             spec = definition["spec"]
@@ -225,7 +227,7 @@ class Uninstaller:
             kind = Resource(GROUP, version, names["plural"], names["kind"], spec["scope"] == "Namespaced")
             objects = (await self._connection.list(kind))["items"]
             if objects:
-                self._say(f"removing {len(objects)} {names['plural']}")
+                self._report_step(f"removing {len(objects)} {names['plural']}")
             for found in objects:
                 metadata = found["metadata"]
                 place = (kind, metadata.get("namespace", ""), metadata["name"])
@@ -234,9 +236,9 @@ class Uninstaller:
                 await self._delete((kind, metadata["name"]), namespace=metadata.get("namespace", ""))
             await self._delete((CUSTOM_RESOURCE_DEFINITION, definition["metadata"]["name"]))
 
-    async def _marks(self) -> None:
-        """Annotations and labels on objects of others."""
-        self._say("removing annotations")
+    async def _remove_annotations(self) -> None:
+        """Remove the network's annotations and labels from Pods, Namespaces, Nodes and Services."""
+        self._report_step("removing annotations")
         for kind in (POD, NAMESPACE, NODE, SERVICE):
             for found in (await self._connection.list(kind))["items"]:
                 metadata = found["metadata"]
@@ -269,20 +271,20 @@ class Uninstaller:
         end = time.monotonic() + _DEADLINE
         while not ready(await ask()):
             if time.monotonic() > end:
-                raise TimeoutError(f"not within {_DEADLINE:g} s: {what}")
+                raise TimeoutError(f"timed out after {_DEADLINE:g} s waiting until {what}")
             await asyncio.sleep(0.5)
 
 
 def is_mark(key: str) -> bool:
-    """Whether an annotation's or label's key is the network's: `ovn.kubernetes.io/…`, `NAME.NAMESPACE.ovn.…`."""
+    """Return whether an annotation or label key belongs to the network, as `ovn.kubernetes.io/…` does."""
     domain = key.partition("/")[0]
     return domain.endswith(("ovn.kubernetes.io", "provider-network.kubernetes.io", "kube-ovn.io"))
 
 
 def cleaner(image: str, *options: str, directories: Mapping[str, str] | None = None) -> dict[str, Any]:
-    """A pod on each node that cleans it, and then waits to be deleted; `options` are more of `uninstall --node`.
+    """Return a DaemonSet that cleans each node and then becomes ready. `options` are passed to `uninstall --node`.
 
-    `directories` replace the default directories of the host, by volume name.
+    `directories` replace the default host directories, by volume name.
     """
     directories = directories or {}
     origin = posixpath.dirname(directories.get("configuration", "/etc/origin/openvswitch"))  # /etc may be read-only
@@ -335,10 +337,10 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser])
     """Add `uninstall`."""
     parser = subparsers.add_parser(
         "uninstall",
-        help="take ovnbridge or Kube-OVN off a cluster",
+        help="remove ovnbridge or Kube-OVN from a cluster",
         description="Removes workloads, subnets and addresses, and everything that the network has left on the nodes.",
     )
-    parser.add_argument("--yes", action="store_true", help="without this, nothing is done")
+    parser.add_argument("--yes", action="store_true", help="confirm the removal; required")
     parser.add_argument(
         "--keep-pods",
         action="store_true",
@@ -354,7 +356,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser])
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """The result: whether all is done, the steps that were taken, and the last words."""
+    """The result of `uninstall`: whether it completed, the steps taken, and a final message."""
 
     done: bool
     steps: list[str]
@@ -364,8 +366,8 @@ class Outcome(msgspec.Struct, frozen=True):
 def _run(values: argparse.Namespace) -> int:
     steps: list[str] = []
 
-    def tell(step: str) -> None:
-        """Steps take minutes, so each is told at once."""
+    def report_step(step: str) -> None:
+        """Print a step immediately, because each can take minutes."""
         steps.append(step)
         print(step, file=sys.stderr if values.output == "json" else sys.stdout)
 
@@ -373,27 +375,27 @@ def _run(values: argparse.Namespace) -> int:
         from ovnbridge.node.uninstall import clean_node, clean_rules
 
         for step in clean_rules() if values.keep_pods else clean_node(values.cni_conf_dir, values.cni_bin_dir):
-            tell(step)
+            report_step(step)
         done, message = True, ""
     elif not values.yes:
-        what = "no pod can start until it is installed again" if values.keep_pods else "with all subnets and addresses"
-        done, message = False, f"This takes the network off the cluster, {what}. Add --yes to do it."
+        what = "and no pod can start until one is installed" if values.keep_pods else "with all subnets and addresses"
+        done, message = False, f"This removes the network from the cluster, {what}. Add --yes to proceed."
     else:
-        done, message = asyncio.run(_uninstall(values, tell))
+        done, message = asyncio.run(_uninstall(values, report_step))
     result = Result(Outcome(done, steps, message), lambda outcome: outcome.message.splitlines(), 0 if done else FAILED)
     return show(result, values.output)
 
 
-async def _uninstall(values: argparse.Namespace, tell: Callable[[str], None]) -> tuple[bool, str]:
+async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], None]) -> tuple[bool, str]:
     try:
         connection = await Connection.open(kubeconfig=values.kubeconfig or None)
         try:
-            uninstaller = Uninstaller(connection, values.namespace, tell)
+            uninstaller = Uninstaller(connection, values.namespace, report_step)
             await (uninstaller.hand_over() if values.keep_pods else uninstaller.run())
         finally:
             await connection.close()
     except (ApiError, TimeoutError) as error:
-        return False, f"ovnbridge uninstall: {error}\nRun it again when that is mended: it does what is left."
+        return False, f"ovnbridge uninstall: {error}\nFix the cause and run the command again to continue."
     if values.keep_pods:
         return True, "ready for ovnbridge or Kube-OVN to be installed; until then no pod can start"
-    return True, "nothing is left; pods that need a network have to be restarted with the next one"
+    return True, "nothing is left; install another network plug-in, then restart the pods"

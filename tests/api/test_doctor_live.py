@@ -97,8 +97,8 @@ async def test_doctor_and_fix(
     ovsdb.nbctl(northbound, *stray, "external_ids:vendor=kube-ovn", "external_ids:ls=join", "external_ids:pod=app/gone")
     document = await until({"node-without-chassis", "drift", "port-without-pod"})
     found = {(f["check"], f["objects"][0]): f["action"] for f in document["findings"]}
-    assert found["drift", "Logical_Switch_Port node-n-1"] == "the engine will add it"
-    assert found["port-without-pod", "Logical_Switch_Port gone.app"] == "the engine will delete it"
+    assert found["drift", "Logical_Switch_Port node-n-1"] == "the controller will add it"
+    assert found["port-without-pod", "Logical_Switch_Port gone.app"] == "the controller will delete it"
     status, document, err = await run("--fix", "--controller", url)
     assert (status, document) == (1, {})
     assert url in err

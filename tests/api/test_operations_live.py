@@ -124,7 +124,7 @@ async def test_a_missing_right_is_said_at_once(northbound: ovsdb.Server, tmp_pat
     (tmp_path / "kubeconfig").write_text(json.dumps(kubeconfig))
     try:
         said = await refused("doctor", kubeconfig=tmp_path / "kubeconfig", nb=northbound.remote)
-        assert 'no right to read pods: pods is forbidden: User "dev" cannot list' in said
+        assert 'no permission to read pods: pods is forbidden: User "dev" cannot list' in said
     finally:
         await runner.cleanup()
 
@@ -204,8 +204,8 @@ async def test_what_would_be_written_to_southbound(
     sb = f"--sb={southbound.remote}"
     _, out, err = await run("doctor", sb, "--output=json", kubeconfig=cluster, nb=northbound.remote)
     told = {f["objects"][0]: (f["check"], f["action"]) for f in json.loads(out)["findings"]}
-    assert told["Chassis id-1"] == ("drift", "the engine will change it"), err
-    assert told["Chassis id-9"] == ("chassis-without-node", "the engine will delete it")
+    assert told["Chassis id-1"] == ("drift", "the controller will change it"), err
+    assert told["Chassis id-9"] == ("chassis-without-node", "the controller will delete it")
     ovsdb.sbctl(southbound, "set", "Chassis", "id-1", "external_ids:vendor=kube-ovn", "external_ids:node=n-1")
     ovsdb.sbctl(southbound, "chassis-del", "id-9")
     assert "id-9" not in ovsdb.sbctl(southbound, "--bare", "--columns=name", "list", "Chassis_Private")
@@ -214,7 +214,7 @@ async def test_what_would_be_written_to_southbound(
     assert summary["southbound"] == {"adopt": 1, "change": 0, "remove": 0, "foreign": {}}
     status, out, err = await run("explain", "Chassis", "id-1", sb, kubeconfig=cluster, nb=northbound.remote)
     assert (status, err) == (0, "")
-    assert "verdict: is as it should be" in out.splitlines()
+    assert "verdict: is up to date" in out.splitlines()
 
 
 async def test_a_plan_without_southbound(cluster: Path, northbound: ovsdb.Server) -> None:

@@ -170,7 +170,7 @@ async def test_where_a_packet_goes(cluster: Cluster) -> None:
     for target, verdict in (
         ((web["status"]["podIP"], "tcp", "80"), f"DELIVERED to pod first-light/{web['metadata']['name']}\n"),
         ((service["spec"]["clusterIP"], "tcp", "80"), "DELIVERED to pod first-light/web-"),
-        (("203.0.113.10",), f"DELIVERED to node {api['spec']['nodeName']}, which sends it on\n"),
+        (("203.0.113.10",), f"DELIVERED to node {api['spec']['nodeName']}, which forwards it\n"),
     ):
         said = await ovnbridge(cluster, "trace", source, *target)
         assert said.stdout.startswith(verdict)

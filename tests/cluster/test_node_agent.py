@@ -141,7 +141,7 @@ async def test_plan_and_explain_tell_about_a_node(lab: Lab) -> None:
     assert "Subnet ovn-default" in route["because"]
     assert "iface-id: node-node1" in await on_node1(lab, "explain", "Interface", "ovn0", "--node", "node1")
     assert "masquerade" in await on_node1(lab, "explain", "NftChain", "translate", "--node")
-    assert "this machine is node node1" in await on_node1(lab, "plan", "--node", "node2")
+    assert "this host is node node1" in await on_node1(lab, "plan", "--node", "node2")
     assert "tables: Bridge, " in await on_node1(lab, "explain", "Logical_Switch", "join", "--node")
 
     # Nobody but this process may change the table: the agent's accept is refused, and stays in the plan.

@@ -72,7 +72,7 @@ async def test_a_dead_daemon(lab: Lab, component: str, finding: str) -> None:
     await well(lab)
     await lab.component(component).kill()
     try:
-        assert "chassis        1 of 2 are seen to work: not node2" in await reported(lab, finding)
+        assert "chassis        1 of 2 are working: not node2" in await reported(lab, finding)
     finally:
         await lab.component(component).start()
     await well(lab)

@@ -68,7 +68,7 @@ async def test_nothing_is_left(custom: Connection, left: str) -> None:
     pods = asyncio.create_task(clean_when_asked(connection))
     await Uninstaller(connection, SYSTEM, told.append).run()
     assert await asyncio.wait_for(pods, 5) == "registry/ovnbridge:1"
-    ended = [line for line in told if line.startswith("ending")]
+    ended = [line for line in told if line.startswith("stopping")]
     assert "kube-ovn-pinger" in ended[0]  # its pods could not end without the agents
     assert "kube-ovn-cni" not in ended[0]
     for kind, namespace in ((CUSTOM_RESOURCE_DEFINITION, ""), (DEPLOYMENT, SYSTEM), (DAEMON_SET, SYSTEM)):

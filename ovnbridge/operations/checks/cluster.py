@@ -1,7 +1,6 @@
-"""The doctor's cluster-wide checks: each takes the facts and yields its findings. Pure.
+"""The doctor's cluster-wide checks. Each is a pure function from the snapshot to findings.
 
-Those of addresses are in `doctor_pods`, what only a node can see is in `doctor_node`; `CHECKS` at the end is the
-complete list.
+Address checks are in `pods.py`, and checks that run on a node are in `node.py`. `CHECKS` lists all cluster-wide ones.
 """
 
 from __future__ import annotations
@@ -40,12 +39,14 @@ from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.formatting import complaints, failing, key_text
 
 _FULL: Final = 0.9
-"""Share of used addresses from which on a subnet is nearly full."""
+"""The fraction of used addresses at which a subnet counts as nearly full."""
 
 
 def foreign_rows(facts: Facts) -> Iterator[Finding]:
-    """Rows, and entries of rows, that no object asks for and that stay. Pods may depend on any of them, so no text here
-    may read as if they could be deleted."""
+    """Report rows and map entries that no object desires and that the controller preserves.
+
+    Pods may depend on any of them, so no message may suggest deleting them.
+    """
     gone = {(p.where, p.key) for p in facts.planned}
     for table, rows in sorted(facts.rows.items()):
         if table == "NB_Global":
@@ -53,9 +54,9 @@ def foreign_rows(facts: Facts) -> Iterator[Finding]:
         groups: dict[str, list[str]] = defaultdict(list)
         for key, row in rows.items():
             if (table, key) not in facts.wanted and (table, key_text(key)) not in gone:
-                groups[_whose(facts, table, key, ActualRow("", row, None))].append(key_text(key))
-        for whose, found in sorted(groups.items()):
-            check, words, action = _FOREIGN[whose]
+                groups[_origin(facts, table, key, ActualRow("", row, None))].append(key_text(key))
+        for origin, found in sorted(groups.items()):
+            check, words, action = _FOREIGN[origin]
             yield Finding(check, "note", tuple(f"{table} {n}" for n in sorted(found)), f"{len(found)} {words}", action)
     for table, count in sorted(facts.unread.items()):
         words, action = _FOREIGN["unbuilt"][1:]
@@ -66,7 +67,7 @@ def foreign_rows(facts: Facts) -> Iterator[Finding]:
         yield Finding("foreign-entries", "note", (where,), message, _LEAVE)
 
 
-def _whose(facts: Facts, table: str, key: Key, row: ActualRow) -> str:
+def _origin(facts: Facts, table: str, key: Key, row: ActualRow) -> str:
     pod = facts.all("Pod").get(external_id(row, "pod")) if table == "Logical_Switch_Port" else None
     if (table, key) in facts.held or (pod is not None and alive(pod)):
         return "held"
@@ -77,37 +78,37 @@ _LEAVE: Final = "leave it: traffic may depend on it, and ovnbridge never touches
 _FOREIGN: Final[Mapping[str, tuple[Check, str, str]]] = {
     "held": (
         "held-rows",
-        "kept as before, for objects that cannot be carried out as they are",
+        "preserved for objects that the controller cannot apply",
         "do not delete them: running pods use them; correct the objects that the other findings name",
     ),
-    "unbuilt": ("foreign-rows", "of Kube-OVN's, for features that ovnbridge does not manage", _LEAVE),
-    "others": ("foreign-rows", "of another program", _LEAVE),
+    "unbuilt": ("foreign-rows", "created by Kube-OVN for features that ovnbridge does not manage", _LEAVE),
+    "others": ("foreign-rows", "created by another program", _LEAVE),
 }
 
 
 def drift(facts: Facts) -> Iterator[Finding]:
-    """Rows and objects that are not as they should be: what `plan` shows."""
+    """Report rows and objects that differ from the desired state, as `plan` does."""
     for planned in facts.planned:
-        message = _DRIFTS.get(planned.verb, "is not as it should be")
+        message = _DRIFTS.get(planned.verb, "differs from the desired state")
         message += f": {planned.detail}" if planned.detail else ""
         where = (planned.where, planned.key)
         yield facts.remedied("drift", "warning", (" ".join(where),), message, where)
 
 
-_DRIFTS: Final = {"insert": "is missing", "create": "is missing", "delete": "should not be there"}
+_DRIFTS: Final = {"insert": "is missing", "create": "is missing", "delete": "should not exist"}
 
 
 def chassis_and_nodes(facts: Facts) -> Iterator[Finding]:
-    """Chassis of OVN SB without a node of that name, and nodes without a chassis."""
+    """Report SB chassis without a node, and nodes without a chassis."""
     if facts.southbound is None:
         return
     known = _nodes_of_chassis(facts)
     for name, host in sorted(facts.southbound.chassis.items()):
         if name not in known:
-            message = f"no node is called {host}" if host else "it names no host, and no node names it"
+            message = f"no node is called {host}" if host else "it has no host name, and no node refers to it"
             where = ("Chassis", name)
             found = facts.remedied("chassis-without-node", "warning", (" ".join(where),), message, where)
-            action = f"only when that machine is gone for good: ovn-sbctl chassis-del {name}"
+            action = f"only if that host is permanently removed: ovn-sbctl chassis-del {name}"
             yield found if found.about else msgspec.structs.replace(found, action=action)
     for node in sorted(set(facts.all("Node")) - set(known.values())):
         message = "ovn-controller of this node has not registered"
@@ -116,7 +117,7 @@ def chassis_and_nodes(facts: Facts) -> Iterator[Finding]:
 
 
 def version_mismatches(facts: Facts) -> Iterator[Finding]:
-    """Nodes whose ovn-controller processes no change, because its version is not northd's."""
+    """Report nodes whose ovn-controller ignores changes because its version differs from northd's."""
     for name, node in sorted(facts.all("Node").items()):
         if mismatch := node.metadata.annotation(VERSION_MISMATCH):
             message = f"{mismatch}: new pods and changes of Services and policies may wait there"
@@ -125,17 +126,17 @@ def version_mismatches(facts: Facts) -> Iterator[Finding]:
 
 
 def _nodes_of_chassis(facts: Facts) -> Mapping[str, str]:
-    """Nodes by the names of their chassis: what the node's annotation says, else the node with the host's name."""
+    """Map chassis names to nodes, by the node's chassis annotation or else by host name."""
     nodes = facts.all("Node")
-    said = {
+    annotated = {
         chassis: name for name, node in nodes.items() if (chassis := node.metadata.annotation(annotation("chassis")))
     }
     hosts = facts.southbound.chassis if facts.southbound is not None else {}
-    return {name: said.get(name, host) for name, host in hosts.items() if name in said or host in nodes}
+    return {name: annotated.get(name, host) for name, host in hosts.items() if name in annotated or host in nodes}
 
 
 def unbound_ports(facts: Facts) -> Iterator[Finding]:
-    """Running pods whose port is on no chassis, on another node's, or not up."""
+    """Report running pods whose port is unbound, bound on another node, or down."""
     if facts.southbound is None:
         return
     nodes = _nodes_of_chassis(facts)
@@ -153,14 +154,14 @@ def unbound_ports(facts: Facts) -> Iterator[Finding]:
             message = (
                 f"the pod is on node {pod.spec.node_name}, its port on chassis {binding.chassis} ({host or 'no node'})"
             )
-            stale = f"the agent of node {host} has not let go of it: run `ovnbridge doctor --node` there"
+            stale = f"the agent of node {host} has not released it: run `ovnbridge doctor --node` there"
             yield Finding("port-on-wrong-chassis", "error", objects, message, stale if host else action)
         elif not binding.up:
             yield Finding("port-down", "error", objects, "the port is bound but not up", action)
 
 
 def subnets_nearly_full(facts: Facts) -> Iterator[Finding]:
-    """Subnets with at least nine tenths of a family's addresses in use."""
+    """Report subnets that use at least 90 % of the addresses of a family."""
     for name, usage in sorted(facts.usage.items()):
         subnet = facts.all("Subnet").get(name)
         v4, v6 = address.split(subnet.spec.cidr_block) if subnet is not None else ("", "")
@@ -173,7 +174,7 @@ def subnets_nearly_full(facts: Facts) -> Iterator[Finding]:
 
 
 def failing_conditions(facts: Facts) -> Iterator[Finding]:
-    """Objects that say themselves that they do not work."""
+    """Report objects with a failing status condition."""
     for kind, objects in sorted(facts.objects.items()):
         for key, value in sorted(objects.items()):
             for message in failing(value):
@@ -182,56 +183,56 @@ def failing_conditions(facts: Facts) -> Iterator[Finding]:
 
 
 def refusals(facts: Facts) -> Iterator[Finding]:
-    """Objects that the engine cannot carry out as they are: what its Warning events say and no condition of theirs,
-    for as long as it is so."""
-    for (kind, key), told in sorted(facts.warnings.items()):
+    """Report objects for which the controller currently emits a Warning event that no condition repeats."""
+    for (kind, key), warnings in sorted(facts.warnings.items()):
         known = complaints(facts.all(kind).get(key))
-        for text in (text for text in told if text not in known and not text.startswith(doctor_limits.REASONS)):
+        for text in (text for text in warnings if text not in known and not text.startswith(doctor_limits.REASONS)):
             yield Finding("refused", "error", (f"{kind} {key}",), text, CORRECT)
 
 
 def nodes_without_join(facts: Facts) -> Iterator[Finding]:
-    """Nodes without an address in the join subnet, or whose annotation says another one than the lease."""
+    """Report nodes that have no join address, or whose annotation differs from their IP object."""
     for name, node in sorted(facts.all("Node").items()):
         if not isinstance(node, Node):
             continue
         lease = facts.all("IP").get(node_port_name(name))
-        said = node.metadata.annotation(annotation("ip_address"))
+        annotated = node.metadata.annotation(annotation("ip_address"))
         objects = (f"Node {name}", f"IP {node_port_name(name)}")
         if lease is None:
-            message = "there is no lease for its ovn0"
+            message = "there is no IP object for its ovn0"
             yield facts.remedied("node-without-join", "error", objects, message, ("IP", node_port_name(name)))
-        elif [*hosts(said)] != [*hosts(lease.spec.v4_ip_address, lease.spec.v6_ip_address)]:
-            message = f"the annotation says {said or 'nothing'}, the lease {lease.spec.ip_address}"
+        elif [*hosts(annotated)] != [*hosts(lease.spec.v4_ip_address, lease.spec.v6_ip_address)]:
+            message = f"the annotation has {annotated or 'no address'}, the IP object has {lease.spec.ip_address}"
             yield facts.remedied("node-without-join", "error", objects, message, ("Node", name))
 
 
 def stuck_deletions(facts: Facts) -> Iterator[Finding]:
-    """Objects that are being deleted and wait for a finalizer, with what they wait for."""
+    """Report objects whose deletion is blocked by a finalizer, and what they wait for."""
     for kind, objects in sorted(facts.objects.items()):
         for key, value in sorted(objects.items()):
             if kind == "Pod" or not value.metadata.deleting or not value.metadata.finalizers:
                 continue
             users = _users(facts, kind, key)
             waits = f"waits for {', '.join(users[:5])}" if users else "nothing uses it any more"
-            message = f"deletion was asked for at {value.metadata.deletion_timestamp}; {waits}"
+            message = f"deletion was requested at {value.metadata.deletion_timestamp}; {waits}"
             found = facts.remedied("stuck-deletion", "warning", (f"{kind} {key}", *users[:5]), message, (kind, key))
             if not found.about:
-                action = f"its finalizers are {', '.join(value.metadata.finalizers)}: whoever set them removes them"
-                action = _ENDS[kind] if users else action
+                finalizers = ", ".join(value.metadata.finalizers)
+                action = f"its finalizers are {finalizers}: the controllers that added them must remove them"
+                action = _COMPLETION[kind] if users else action
                 found = msgspec.structs.replace(found, action=action)
             yield found
 
 
-_ENDS: Final = {
+_COMPLETION: Final = {
     "Subnet": (
-        "it goes when their pods have ended, and Vips and reservations are deleted; "
+        "deletion completes when their pods have terminated and all Vips and reservations are deleted; "
         "never delete the IP of a running pod"
     ),
-    "Vpc": "it goes when they are gone: delete them too",
-    "IP": "it goes when the pod has ended",
+    "Vpc": "deletion completes when these subnets are deleted",
+    "IP": "deletion completes when the pod has terminated",
 }
-"""How a deletion comes to its end, for each kind that `_users` knows."""
+"""What completes a deletion, for each kind that `_users` handles."""
 
 
 def _users(facts: Facts, kind: str, key: str) -> list[str]:
@@ -248,7 +249,7 @@ def _users(facts: Facts, kind: str, key: str) -> list[str]:
 
 
 def databases(facts: Facts) -> Iterator[Finding]:
-    """Servers of NB and SB that cannot be reached, or are not part of a working raft cluster."""
+    """Report NB and SB servers that are unreachable or not in a working Raft cluster."""
     for server in facts.databases:
         where = (f"{server.name} {server.remote}",)
         if not server.reached:
@@ -265,11 +266,11 @@ def databases(facts: Facts) -> Iterator[Finding]:
             yield Finding("database-leader", "error", servers, message, _status(name))
 
 
-_START: Final = "start it (ovn-central), or correct the address; pods that run go on, nothing new is connected"
+_START: Final = "start it (ovn-central), or correct the address; running pods keep working, but new pods get no network"
 
 
 def _status(name: str) -> str:
-    """How to see what a server of a raft cluster thinks of it."""
+    """Return the command that shows a server's Raft status."""
     socket = "ovnnb_db" if name == "OVN_Northbound" else "ovnsb_db"
     return f"on each server: ovn-appctl -t /run/ovn/{socket}.ctl cluster/status {name}"
 
@@ -304,16 +305,19 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
 
 
 def examine(facts: Facts) -> list[Finding]:
-    """All findings. What another finding tells already is not told again: why a pod has no lease as a refusal, and what
-    the engine will write as drift."""
+    """Run all checks, and omit duplicates.
+
+    A rejection is omitted if `pod-without-lease` includes it, and drift is omitted if another finding names the same
+    write.
+    """
     found = [finding for check in CHECKS if check not in (refusals, drift) for finding in check(facts)]
-    told = {finding.objects[0] for finding in found if finding.check == "pod-without-lease"}
-    found += [finding for finding in refusals(facts) if finding.objects[0] not in told]
+    reported = {finding.objects[0] for finding in found if finding.check == "pod-without-lease"}
+    found += [finding for finding in refusals(facts) if finding.objects[0] not in reported]
     written = {finding.about for finding in found if finding.about}
     return found + [finding for finding in drift(facts) if finding.objects[0] not in written]
 
 
 def examine_objects(facts: Facts) -> list[Finding]:
-    """The findings that need no database: what is wrong with the objects themselves."""
+    """Run the checks that need only Kubernetes objects and no database."""
     checks = (double_addresses, subnets_nearly_full, doctor_limits.unsupported_settings, failing_conditions, refusals)
     return [finding for check in (*checks, stuck_deletions, conflicts) for finding in check(facts)]

@@ -1,4 +1,4 @@
-"""The doctor's check for rows and objects that two units want differently (`engine/conflicts.py`). Pure."""
+"""The doctor's check for rows and objects for which two units desire different values (`engine/conflicts.py`)."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ def switches_of_ports(replica: Replica) -> dict[str, str]:
 
 
 def discarded(rows: Rows, switch_of: Mapping[str, str]) -> Iterator[tuple[str, Key, str]]:
-    """Yield table, key and reason of each NB rule with a name that OVN cannot resolve, whoever wrote the rule.
+    """Yield the table, key and reason of each NB rule with a name that OVN cannot resolve, including foreign rules.
 
     OVN resolves a port group on each switch separately, and only where the group has a port.
     """
@@ -47,5 +47,5 @@ def unresolved_matches(facts: Facts) -> Iterator[Finding]:
     for table, key, reason in discarded(facts.rows, facts.switches):
         parent = key[0] if isinstance(key, tuple) else key
         message = f"OVN ignores the rule {facts.rows[table][key]['match']!r}: {reason}"
-        action = "create the set or group, or correct the match in the object that asks for this rule"
+        action = "create the set or group, or correct the match in the object that defines this rule"
         yield Finding("match-not-resolved", "warning", (f"{table} of {parent}",), message, action)

@@ -1,5 +1,6 @@
-"""The doctor's checks of a node: Open vSwitch, ovn-controller, the agent and the kernel against the node's pods. Pure;
-`node_facts` reads what it looks at.
+"""The doctor's checks of one node: Open vSwitch, ovn-controller, the agent and the kernel, against the node's pods.
+
+The checks are pure. `node_facts.py` collects their input.
 """
 
 from __future__ import annotations
@@ -25,15 +26,15 @@ if TYPE_CHECKING:
     from ovnbridge.node.linux.snapshot import HostState
 
 _COLLECTED: Final = "the agent removes it within a minute"
-_REPAIRED: Final = "the agent repairs it at once; when it stays, see its log"
+_REPAIRED: Final = "the agent repairs this immediately; if it persists, see the agent's log"
 _RECREATE: Final = "recreate the pod"
 _HOST_END: Final = re.compile(r"[0-9a-f]{4,12}(_.+)?_h")
-"""Names of the host ends of pods' interfaces, made of the container's id."""
+"""Matches the host-side name of a pod's veth pair, which is derived from the container ID."""
 _Found = Iterator[Finding]
 
 
 class Port(msgspec.Struct, frozen=True):
-    """An OVS interface that is a pod's: its iface-id, owner and sandbox. `type` is Open vSwitch's, "" for a veth."""
+    """A pod's OVS interface, with its iface-id, pod and sandbox. `type` is the OVS interface type, "" for a veth."""
 
     name: str
     iface_id: str
@@ -45,10 +46,12 @@ class Port(msgspec.Struct, frozen=True):
 
 
 class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
-    """What one node looks like.
+    """A snapshot of one node.
 
-    `switch_problem`: why Open vSwitch cannot be read. `ids` are the external ids of Open vSwitch. `controller` is what
-    `ovn-appctl connection-status` answers, "" for no answer; `agent` why the agent is not ready, "" when it is.
+    - `switch_problem`: why Open vSwitch cannot be read, or "".
+    - `ids`: the external_ids of Open vSwitch.
+    - `controller`: the output of `ovn-appctl connection-status`, or "" if there is none.
+    - `agent`: why the agent is not ready, or "".
     """
 
     name: str
@@ -59,12 +62,12 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     attached: frozenset[str] = frozenset()
     """Names of all OVS interfaces."""
     mtu_request: int = 0
-    """What the agent has asked Open vSwitch to give to `ovn0`."""
+    """The `mtu_request` that the agent set on `ovn0`."""
     links: Mapping[str, HostLink] = {}
-    """Links with an address, `ovn0`, and those of pods' ports."""
+    """`ovn0`, the links that have an address, and the links of pods' ports."""
     host: HostState | None = None
     kernel: tuple[str, ...] = ()
-    """What the agent would change of routes, ip rules and nftables."""
+    """The agent's pending changes to Open vSwitch, routes, ip rules and nftables."""
     controller: str = "connected"
     agent: str = ""
 
@@ -77,7 +80,7 @@ def _pods(facts: Facts, node: NodeFacts) -> Iterator[tuple[str, Pod]]:
 
 
 def switch(_: Facts, node: NodeFacts) -> _Found:
-    """Open vSwitch answers and has br-int; ovn-controller is connected to SB."""
+    """Check that Open vSwitch answers and has br-int, and that ovn-controller is connected to SB."""
     where = (f"Node {node.name}",)
     if node.switch_problem:
         message = f"Open vSwitch cannot be read: {node.switch_problem}"
@@ -85,7 +88,7 @@ def switch(_: Facts, node: NodeFacts) -> _Found:
         return
     if INTEGRATION_BRIDGE not in node.bridges:
         message = f"there is no bridge {INTEGRATION_BRIDGE}"
-        yield Finding("no-integration-bridge", "error", where, message, "ovn-controller makes it")
+        yield Finding("no-integration-bridge", "error", where, message, "ovn-controller creates it")
     if node.controller != "connected":
         message = f"ovn-controller is {node.controller or 'not running'}"
         remote = node.ids.get("ovn-remote", "") or "nothing"
@@ -94,24 +97,24 @@ def switch(_: Facts, node: NodeFacts) -> _Found:
 
 
 def agent(_: Facts, node: NodeFacts) -> _Found:
-    """The agent, without which no pod of this node gets a network, is there and ready."""
+    """Check that the agent is ready. Without it, no new pod on this node gets a network."""
     if node.agent:
-        action = "see the log of kube-ovn-cni; --agent-port names another port, 0 none"
+        action = "see the log of kube-ovn-cni; --agent-port sets another port, and 0 skips this check"
         yield Finding("agent-not-ready", "error", (f"Node {node.name}",), node.agent, action)
 
 
 def chassis(facts: Facts, node: NodeFacts) -> _Found:
-    """This machine is the node's chassis."""
+    """Check that this host's system-id is the chassis in the node's annotation."""
     known, own = facts.all("Node").get(node.name), node.ids.get("system-id", "")
-    said = known.metadata.annotation(annotation("chassis")) if isinstance(known, Node) else ""
-    if own and said and own != said:
-        message = f"this machine is chassis {own}, the node's annotation says {said}"
+    annotated = known.metadata.annotation(annotation("chassis")) if isinstance(known, Node) else ""
+    if own and annotated and own != annotated:
+        message = f"this host is chassis {own}, the node's annotation has {annotated}"
         action = "this is another host, or the agent has not annotated the Node yet"
         yield Finding("chassis-differs", "error", (f"Node {node.name}",), message, action)
 
 
 def ports_without_pod(facts: Facts, node: NodeFacts) -> _Found:
-    """OVS ports of pods that are not on this node any more, or whose sandbox is gone."""
+    """Report OVS ports that are broken, or whose pod or sandbox is no longer on this node."""
     known = owners(pod for _, pod in _pods(facts, node))
     for port in node.ports:
         where = (f"Interface {port.name}",)
@@ -125,7 +128,7 @@ def ports_without_pod(facts: Facts, node: NodeFacts) -> _Found:
             message = f"Open vSwitch reports: {port.error}"
             yield Finding("ovs-port-error", "error", (*where, f"Pod {port.pod}"), message, _RECREATE)
         elif not port.type and port.name not in node.links:
-            message = "the interface is gone, its port is not"
+            message = "the interface no longer exists, but its OVS port does"
             yield Finding("port-without-link", "error", (*where, f"Pod {port.pod}"), message, _RECREATE)
         elif not port.type and not node.links[port.name].up:
             action = f"ip link set {port.name} up"
@@ -133,7 +136,7 @@ def ports_without_pod(facts: Facts, node: NodeFacts) -> _Found:
 
 
 def pods_without_port(facts: Facts, node: NodeFacts) -> _Found:
-    """Running pods of this node that no OVS port belongs to."""
+    """Report running pods of this node that have no OVS port."""
     known = {port.iface_id for port in node.ports}
     for key, pod in primary(facts):
         name = lease_name(facts, pod)
@@ -145,7 +148,7 @@ def pods_without_port(facts: Facts, node: NodeFacts) -> _Found:
 
 
 def stale_links(_: Facts, node: NodeFacts) -> _Found:
-    """Host ends of pods' interfaces that no OVS port uses."""
+    """Report host-side veth interfaces of pods that no OVS port uses."""
     if node.switch_problem:
         return
     for name in sorted(node.links):
@@ -156,7 +159,7 @@ def stale_links(_: Facts, node: NodeFacts) -> _Found:
 
 
 def mtu(facts: Facts, node: NodeFacts) -> _Found:
-    """Pods' interfaces have the MTU of their subnet, or else of ovn0; and what they send fits into the tunnel."""
+    """Check that each pod's interface has the MTU of its subnet, or else of ovn0, and that ovn0's fits the tunnel."""
     by_name = {lease_name(facts, pod): (key, pod) for key, pod in _pods(facts, node)}
     own = node.links.get(NODE_INTERFACE)
     for port in node.ports:
@@ -170,14 +173,14 @@ def mtu(facts: Facts, node: NodeFacts) -> _Found:
             continue
         wanted, source = (subnet.spec.mtu, f"subnet {name}") if subnet.spec.mtu else (own.mtu if own else 0, "ovn0")
         if wanted and link.mtu != wanted:
-            message = f"the interface has MTU {link.mtu}, {source} says {wanted}"
+            message = f"the interface has MTU {link.mtu}, {source} has {wanted}"
             where = (f"Pod {key}", f"Link {link.name}")
-            yield Finding("mtu-mismatch", "warning", where, message, "a recreated pod gets it")
+            yield Finding("mtu-mismatch", "warning", where, message, _RECREATE)
     yield from _tunnel_mtu(node, own)
 
 
 def _tunnel_mtu(node: NodeFacts, own: HostLink | None) -> _Found:
-    """What fits through the tunnel; the agent decides it when it starts and when its link changes."""
+    """Check that ovn0's MTU fits the tunnel. The agent sets it at start-up and when the underlying link changes."""
     encap_ip, kind = node.ids.get("ovn-encap-ip", ""), node.ids.get("ovn-encap-type", "").partition(",")[0]
     addresses = node.host.addresses if node.host is not None else ()
     name = next((entry.link for entry in addresses if entry.address.partition("/")[0] == encap_ip), "")
@@ -191,13 +194,13 @@ def _tunnel_mtu(node: NodeFacts, own: HostLink | None) -> _Found:
 
 
 def node_interface(facts: Facts, node: NodeFacts) -> _Found:
-    """`ovn0` is there, up, and has what the node's annotations say; the node reaches the subnets through it."""
+    """Check that `ovn0`, through which the node reaches pods, exists, is up and matches the node's annotations."""
     known = facts.all("Node").get(node.name)
     if not isinstance(known, Node) or node.host is None or facts.options.non_primary_cni_mode:
         return
     wanted = plan.node_port(known)
     if wanted is None:
-        return  # that a node has no address is the cluster's finding
+        return  # `nodes_without_join` reports a node without an address
     link = node.links.get(NODE_INTERFACE)
     if link is None:
         yield _broken("it does not exist")
@@ -206,15 +209,15 @@ def node_interface(facts: Facts, node: NodeFacts) -> _Found:
     if not link.up:
         yield _broken("it is down")
     if link.mac != wanted.mac:
-        yield _broken(f"its MAC is {link.mac}, the node's annotation says {wanted.mac}")
+        yield _broken(f"its MAC is {link.mac}, the node's annotation has {wanted.mac}")
     if missing := set(wanted.addresses) - held:
-        yield _broken(f"it has not {', '.join(sorted(missing))}")
+        yield _broken(f"it lacks {', '.join(sorted(missing))}")
     if node.mtu_request and link.mtu != node.mtu_request:
-        yield _broken(f"its MTU is {link.mtu}, the agent says {node.mtu_request}")
+        yield _broken(f"its MTU is {link.mtu}, the agent requested {node.mtu_request}")
 
 
 def kernel(_: Facts, node: NodeFacts) -> _Found:
-    """Rows of Open vSwitch, routes, ip rules and nftables are as the agent wants them."""
+    """Report Open vSwitch rows, routes, ip rules and nftables rules that differ from the agent's desired state."""
     for message in node.kernel:
         yield Finding("kernel-differs", "error", (f"Node {node.name}",), message, _REPAIRED)
 

@@ -1,4 +1,4 @@
-"""What the doctor reads on a node: Open vSwitch, ovn-controller, the kernel and the agent. Nothing is changed."""
+"""Reads the state of Open vSwitch, ovn-controller, the kernel and the agent on this node. It changes nothing."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _AGENT_SECONDS: Final = 2.0
 
 
 def ports_of(interfaces: Mapping[str, Mapping[str, Any]], exists: Callable[[str], bool]) -> Iterator[Port]:
-    """Pods' ports among the rows of the Interface table."""
+    """Yield the pods' ports among the rows of the Interface table."""
     for row in interfaces.values():
         ids = row["external_ids"]
         if owner := pod_of(ids):
@@ -50,7 +50,7 @@ def ports_of(interfaces: Mapping[str, Mapping[str, Any]], exists: Callable[[str]
 
 
 async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> NodeFacts:
-    """What this machine looks like now."""
+    """Take a snapshot of this host."""
     host = await asyncio.to_thread(host_kernel.read)
     facts = NodeFacts(name=node.metadata.name, host=host, links=host.links)
     if agent_port:
@@ -79,7 +79,7 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
 
 
 def _guessed_options(cluster: Facts, node: Node, ids: Mapping[str, str]) -> NodeOptions:
-    """The agent's flags, as far as the controller's flags and Open vSwitch tell them."""
+    """Infer the agent's flags from the controller's flags and the external_ids of Open vSwitch."""
     given = cluster.options
     return NodeOptions(
         node_name=node.metadata.name,
@@ -91,7 +91,10 @@ def _guessed_options(cluster: Facts, node: Node, ids: Mapping[str, str]) -> Node
 
 
 async def _kernel(cluster: Facts, options: NodeOptions, database: Database, agent_port: int) -> tuple[str, ...]:
-    """What the agent would change in Open vSwitch and the kernel. It is asked; if it is away, its units run here."""
+    """Return the agent's pending changes to Open vSwitch and the kernel.
+
+    If the agent does not answer, its units are run in this process.
+    """
     if agent_port:
         with suppress(InputError):
             rows = await node_rows(agent_port, seconds=SECONDS)
@@ -108,7 +111,7 @@ def _would(verb: str, table: str, key: Key) -> str:
 
 
 def _with_links(host: HostState, ports: tuple[Port, ...]) -> dict[str, HostLink]:
-    """The links of a snapshot, those of pods' ports with all that is known of them."""
+    """Return the snapshot's links, with full details for those of pods' ports."""
     links = dict(host.links)
     with Netlink() as sock:
         for port in ports:
@@ -121,7 +124,7 @@ def _with_links(host: HostState, ports: tuple[Port, ...]) -> dict[str, HostLink]
 
 
 async def _agent(port: int) -> str:
-    """Why the agent is not ready, "" when it is."""
+    """Return why the agent is not ready, or "" if it is."""
     try:
         await ask_agent(port, "GET", "/readyz", _AGENT_SECONDS)
     except InputError as error:
@@ -130,7 +133,7 @@ async def _agent(port: int) -> str:
 
 
 async def _controller_status() -> str:
-    """The answer of `ovn-appctl -t ovn-controller connection-status`, "" when there is none."""
+    """Return the output of `ovn-appctl -t ovn-controller connection-status`, or "" if there is none."""
     try:
         process = await asyncio.create_subprocess_exec(
             *("ovn-appctl", f"--timeout={int(SECONDS)}", "-t", "ovn-controller", "connection-status"),
@@ -139,5 +142,5 @@ async def _controller_status() -> str:
         )
     except FileNotFoundError:
         return ""
-    said, _ = await process.communicate()
-    return said.decode(errors="replace").strip()
+    output, _ = await process.communicate()
+    return output.decode(errors="replace").strip()

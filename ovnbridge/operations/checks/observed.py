@@ -22,14 +22,14 @@ _SUBJECTS: Final[Mapping[str, tuple[Check, Severity, str]]] = {
 
 
 def starting(facts: Facts) -> Iterator[tuple[str, Pod]]:
-    """Pods that have a node, and no address yet."""
+    """Yield the scheduled pods that have no address yet."""
     for key, pod in connected(facts):
         if pod.spec.node_name and pod.status.phase == "Pending" and not pod.status.pod_ip and not pod.metadata.deleting:
             yield key, pod
 
 
 def pods_that_cannot_start(facts: Facts) -> Iterator[Finding]:
-    """Pods for whose network the agent or the kubelet has waited in vain."""
+    """Report pods for which the agent or the kubelet failed to set up the network."""
     for key, pod in starting(facts):
         if warning := facts.pod_warnings.get(key):
             message = f"it has no network on node {pod.spec.node_name}: {warning}"
@@ -38,7 +38,7 @@ def pods_that_cannot_start(facts: Facts) -> Iterator[Finding]:
 
 
 def observations(facts: Facts) -> Iterator[Finding]:
-    """What agents and pingers see on their nodes, and which of them cannot be asked."""
+    """Report the problems that agents and pingers observe, and those that do not answer."""
     for observer in facts.observers:
         node = (f"Node {observer.node}",)
         if observer.refused and observer.role == "agent":
@@ -52,13 +52,13 @@ def observations(facts: Facts) -> Iterator[Finding]:
     for role in ("agent", "pinger"):
         mine = (one for one in facts.observers if one.role == role)
         if silent := [one for one in mine if one.unknown or (one.refused and role == "pinger")]:
-            message = f"their {role}s cannot be asked ({silent[0].address}: {silent[0].unknown or 'refused'})"
+            message = f"their {role}s cannot be queried ({silent[0].address}: {silent[0].unknown or 'refused'})"
             action = "run the command where this port is reachable; until then a dead daemon there goes unnoticed"
             yield Finding("not-observed", "note", tuple(f"Node {one.node}" for one in silent), message, action)
 
 
 def node_ports_down(facts: Facts) -> Iterator[Finding]:
-    """Nodes whose `ovn0` is not bound, or not up."""
+    """Report nodes whose `ovn0` port is not up."""
     for name in sorted(facts.all("Node")) if facts.southbound is not None else ():
         assert facts.southbound is not None
         binding = facts.southbound.bindings.get(node_port_name(name))
@@ -69,22 +69,22 @@ def node_ports_down(facts: Facts) -> Iterator[Finding]:
 
 
 def progress(facts: Facts) -> Iterator[Finding]:
-    """ovn-northd and chassis that have not processed what the database before them holds."""
+    """Report ovn-northd if it lags behind NB, and each chassis that lags behind SB."""
     southbound = facts.southbound
     if southbound is None:
         return
     wanted = max((row.get("nb_cfg") or 0 for row in facts.rows.get("NB_Global", {}).values()), default=0)
     used = {*(lease_name(facts, pod) for _, pod in connected(facts)), *map(node_port_name, facts.all("Node"))}
     ports = [name for name in used if name in facts.ports() and name not in southbound.bindings]
-    action = "if it lasts, read its log, `kubectl ko log ovn`: no change reaches the nodes"
+    action = "if it persists, read its log, `kubectl ko log ovn`: no change reaches the nodes"
     if ports:
         objects = tuple(f"Logical_Switch_Port {name}" for name in sorted(ports)[:5])
         yield Finding("northd-behind", "error", objects, f"{len(ports)} ports of NB have no binding in SB", action)
     elif southbound.sequence is not None and southbound.sequence < wanted:
-        message = f"NB has nb_cfg {wanted}, ovn-northd has brought {southbound.sequence} to SB"
+        message = f"NB has nb_cfg {wanted}, ovn-northd has propagated {southbound.sequence} to SB"
         yield Finding("northd-behind", "error", ("SB_Global",), message, action)
     for chassis, done in sorted(southbound.progress.items()):
         if chassis in southbound.chassis and done < (southbound.sequence or 0):
             objects = (f"Node {southbound.chassis[chassis]}", f"Chassis {chassis}")
             message = f"SB has nb_cfg {southbound.sequence}, this ovn-controller has processed {done}"
-            yield Finding("chassis-behind", "error", objects, message, f"if it lasts, read its log; {_WAITS}")
+            yield Finding("chassis-behind", "error", objects, message, f"if it persists, read its log; {_WAITS}")

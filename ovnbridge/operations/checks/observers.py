@@ -1,6 +1,6 @@
-"""Collects what only a running cluster knows: what node agents and pingers observe now, and why pods do not start.
+"""Collects the current observations of node agents and pingers, and the events of pods that do not start.
 
-`doctor_observed.py` turns it into findings.
+`observed.py` turns them into findings.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ _CONNECT_SECONDS: Final = 2.0
 _AT_ONCE: Final = 256
 _PINGER_PORT: Final = 8080
 _REASONS: Final = ("PodNetworkWaiting", "PodNetworkConfigureFailed", "FailedCreatePodSandBox")
-"""Events with which the agent and the kubelet say that a pod's network is not set up."""
+"""Reasons of the events in which the agent and the kubelet report a failed network set-up."""
 
 
 async def observed(facts: Facts, connection: Connection, namespace: str, agent_port: int) -> Facts:
-    """The facts with their `observers` and `pod_warnings`. With `agent_port` 0, no node is asked. Raises InputError."""
+    """Add `observers` and `pod_warnings` to a snapshot. `agent_port` 0 skips all nodes. Raises InputError."""
     selector = {"labelSelector": "app in (kube-ovn-cni,kube-ovn-pinger)"}
     try:
         pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector))["items"]
@@ -68,16 +68,16 @@ def _observers(facts: Facts, pods: list[Mapping[str, Any]], agent_port: int) -> 
 
 
 def _port(pod: Mapping[str, Any]) -> int:
-    """The port at which the kubelet asks for a pod's readiness, or 0."""
+    """Return the port of a pod's HTTP readiness probe, or 0."""
     probes = (container.get("readinessProbe", {}).get("httpGet", {}) for container in pod["spec"]["containers"])
     return next((probe["port"] for probe in probes if isinstance(probe.get("port"), int)), 0)
 
 
 async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
-    """The observer with its answer, or with the reason why there is none."""
+    """Query an observer. Returns it with its observations, or with the reason why it did not answer."""
     for scheme in ("http", "https"):
         try:
-            # Nobody can verify a certificate that the process has made for itself; nothing secret is sent.
+            # The certificate is self-signed and cannot be verified. The request contains no secret.
             url = f"{scheme}://{observer.address}/observed"
             async with session.get(url, ssl=False, allow_redirects=False) as reply:
                 reply.raise_for_status()
@@ -85,7 +85,7 @@ async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
                 return msgspec.structs.replace(observer, observations=found)
         except aiohttp.ClientResponseError as error:
             if error.status in (404, 405):
-                return msgspec.structs.replace(observer, unknown="it is of an earlier release")
+                return msgspec.structs.replace(observer, unknown="it runs an earlier release")
         except aiohttp.ClientConnectorError as error:
             if error.errno == errno.ECONNREFUSED:
                 return msgspec.structs.replace(observer, refused=True)
@@ -93,12 +93,12 @@ async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
         except TimeoutError:
             break
         except (aiohttp.ClientError, msgspec.DecodeError):
-            continue  # it may speak TLS
+            continue  # it may serve TLS
     return msgspec.structs.replace(observer, unknown="no answer")
 
 
 async def _warnings(facts: Facts, connection: Connection) -> dict[str, str]:
-    """By pod, the latest warning about the network of those that have not started."""
+    """Return the latest network warning of each pod that has not started."""
     waiting = {pod.metadata.uid: key for key, pod in starting(facts)}
     events: list[Mapping[str, Any]] = []
     for reason in _REASONS if waiting else ():

@@ -1,4 +1,4 @@
-"""The doctor's checks of addresses: leases, pods, their annotations and their ports against each other. Pure."""
+"""The doctor's address checks, which compare IP objects, pods, pod annotations and switch ports."""
 
 from __future__ import annotations
 
@@ -19,29 +19,29 @@ from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.formatting import key_text
 
 _MOVE: Final = (
-    "recreate all of these pods but one, they get other addresses; delete a Vip or an unused reservation; "
-    "do not delete the IP of a pod that runs"
+    "recreate all but one of these pods so that they get new addresses; delete a Vip or an unused reservation; "
+    "do not delete the IP of a running pod"
 )
 _OF_THE_SUBNET: Final = ("u2o-interconnection.", "mcast-querier.")
-_KEEPING: Final = ("StatefulSet", "VirtualMachine")
+_STICKY_TYPES: Final = ("StatefulSet", "VirtualMachine")
 
 
 def hosts(*texts: str) -> Iterator[str]:
-    """The addresses in texts that may hold several with commas, in their shortest form; all else is left out."""
+    """Yield the addresses in comma-separated texts in canonical form. Entries that are not addresses are skipped."""
     for text in ",".join(texts).split(","):
         if address.host_family(text.strip()) is not None:
             yield address.canonical(text.strip())
 
 
 def connected(facts: Facts) -> Iterator[tuple[str, Pod]]:
-    """Pods that need the network."""
+    """Yield the live pods that use the pod network."""
     for key, pod in facts.all("Pod").items():
         if isinstance(pod, Pod) and not pod.spec.host_network and alive(pod):
             yield key, pod
 
 
 def primary(facts: Facts) -> Iterator[tuple[str, Pod]]:
-    """Those of them whose default interface is ours."""
+    """Yield the pods whose default interface ovnbridge provides."""
     if not facts.options.non_primary_cni_mode:
         for key, pod in connected(facts):
             if default_provider(pod):
@@ -49,13 +49,13 @@ def primary(facts: Facts) -> Iterator[tuple[str, Pod]]:
 
 
 def lease_name(facts: Facts, pod: Pod) -> str:
-    """A pod's lease and port; those of a virtual machine bear the machine's name."""
-    machine = virtual_machine(pod) if facts.options.keep_vm_ip else ""
-    return port_name(machine or pod.metadata.name, pod.metadata.namespace, default_provider(pod) or OVN_PROVIDER)
+    """Return the name of a pod's IP object and port. For a virtual machine it derives from the VM's name."""
+    vm = virtual_machine(pod) if facts.options.keep_vm_ip else ""
+    return port_name(vm or pod.metadata.name, pod.metadata.namespace, default_provider(pod) or OVN_PROVIDER)
 
 
 def double_addresses(facts: Facts) -> Iterator[Finding]:
-    """One address of one subnet with several holders: leases and Vips, pods' annotations, switch ports."""
+    """Report addresses that are duplicated in a subnet: among IP objects and Vips, pod annotations, or switch ports."""
     leases: dict[tuple[str, str], list[str]] = defaultdict(list)
     for name, ip in facts.all("IP").items():
         lease = lease_value(ip)
@@ -80,7 +80,7 @@ def double_addresses(facts: Facts) -> Iterator[Finding]:
         for text in hosts(*_of_port(row)) if not row.get("type") else ():
             ports[_id(row, "ls"), text].append(f"Logical_Switch_Port {key_text(port)}")
     yield from _doubled(
-        "double-port-address", ports, "the engine makes ports as their leases say; when it stays, see double-lease"
+        "double-port-address", ports, "the controller derives ports from IP objects; if this persists, see double-lease"
     )
 
 
@@ -96,10 +96,10 @@ def _id(row: Mapping[str, Any], name: str) -> str:
 
 
 def leases_without_owner(facts: Facts) -> Iterator[Finding]:
-    """IP objects whose pod or node is gone. Reservations and addresses that are kept for a workload are not meant."""
+    """Report IP objects whose pod or node is gone, except reservations and addresses retained for a workload."""
     nodes, pods = facts.all("Node"), facts.all("Pod")
     for name, ip in facts.all("IP").items():
-        kept = reserved(ip) or ip.spec.pod_type in _KEEPING
+        kept = reserved(ip) or ip.spec.pod_type in _STICKY_TYPES
         if kept or name == ip.spec.pod_name or name.startswith(_OF_THE_SUBNET):
             continue
         if ip.spec.namespace:
@@ -116,7 +116,7 @@ def leases_without_owner(facts: Facts) -> Iterator[Finding]:
 
 
 def pods_without_network(facts: Facts) -> Iterator[Finding]:
-    """Pods that have a node but no lease, or a lease but no port in OVN."""
+    """Report scheduled pods that have no IP object, or no port in OVN."""
     leases, ports = facts.all("IP"), facts.ports()
     for key, pod in primary(facts):
         name = lease_name(facts, pod)
@@ -125,12 +125,14 @@ def pods_without_network(facts: Facts) -> Iterator[Finding]:
         lease = leases.get(name)
         if lease is None or not addressed(lease):
             objects = (f"Pod {key}", f"IP {name}")
-            told = facts.warnings.get(("Pod", key))
-            if told:
-                message = f"there is no such lease: {'; '.join(told)}"
+            warnings = facts.warnings.get(("Pod", key))
+            if warnings:
+                message = f"the pod has no address allocated: {'; '.join(warnings)}"
                 yield Finding("pod-without-lease", "error", objects, message, CORRECT)
             else:
-                yield facts.remedied("pod-without-lease", "error", objects, "there is no such lease", ("IP", name))
+                yield facts.remedied(
+                    "pod-without-lease", "error", objects, "the pod has no address allocated", ("IP", name)
+                )
         elif name not in ports and _by_ovn(facts, lease.spec.subnet):
             message = f"no port on switch {lease.spec.subnet} for {lease.spec.ip_address}"
             where = ("Logical_Switch_Port", name)
@@ -140,31 +142,31 @@ def pods_without_network(facts: Facts) -> Iterator[Finding]:
 
 
 def addresses_that_differ(facts: Facts) -> Iterator[Finding]:
-    """A pod's annotation, its port or what the pod works with says other addresses than its lease."""
+    """Report pods whose annotation, port or status has other addresses than their IP object."""
     for key, pod in primary(facts):
         name = lease_name(facts, pod)
         lease = facts.all("IP").get(name)
         if lease is None or pod.metadata.deleting:
             continue
         right = {*hosts(lease.spec.v4_ip_address, lease.spec.v6_ip_address)}
-        said = {*hosts(pod_note(pod, "ip_address"))}
+        annotated = {*hosts(pod_note(pod, "ip_address"))}
         objects = (f"Pod {key}", f"IP {name}")
-        if pod_note(pod, "allocated") == "true" and said != right:
-            message = f"the annotation says {_listed(said)}, the lease {_listed(right)}"
+        if pod_note(pod, "allocated") == "true" and annotated != right:
+            message = f"the annotation has {_listed(annotated)}, the IP object has {_listed(right)}"
             yield facts.remedied("address-differs", "error", objects, message, ("Pod", key))
         port = {*hosts(*_of_port(facts.ports().get(name, {})))}
         if port and port != right:
-            message = f"the port has {_listed(port)}, the lease {_listed(right)}"
+            message = f"the port has {_listed(port)}, the IP object has {_listed(right)}"
             objects = (f"Logical_Switch_Port {name}", f"IP {name}")
             yield facts.remedied("address-differs", "error", objects, message, ("Logical_Switch_Port", name))
-        works = {*hosts(*(found.ip for found in pod.status.pod_ips or ()))}
-        if pod.status.phase == "Running" and not works <= right:
-            message = f"the pod runs with {_listed(works)}, the lease says {_listed(right)}"
+        running = {*hosts(*(found.ip for found in pod.status.pod_ips or ()))}
+        if pod.status.phase == "Running" and not running <= right:
+            message = f"the pod runs with {_listed(running)}, the IP object has {_listed(right)}"
             yield Finding("address-differs", "error", (f"Pod {key}", f"IP {name}"), message, "recreate the pod")
 
 
 def prefixes_of_before(facts: Facts) -> Iterator[Finding]:
-    """Pods that run with the CIDR that their subnet had when they started, and cannot talk to its borders."""
+    """Report pods that still use their subnet's previous CIDR. They cannot reach its first and last address."""
     for key, pod in connected(facts):
         subnet = facts.all("Subnet").get(pod_note(pod, "logical_switch"))
         was = pod_note(pod, CONNECTED_CIDR)
@@ -189,7 +191,7 @@ def _by_ovn(facts: Facts, subnet: str) -> bool:
 
 
 def ports_without_pod(facts: Facts) -> Iterator[Finding]:
-    """Switch ports of pods and nodes that are gone; a lease that is kept keeps its port."""
+    """Report switch ports of deleted pods and nodes. A retained IP object keeps its port."""
     pods, nodes, leases = facts.all("Pod"), facts.all("Node"), facts.all("IP")
     for key, row in facts.ports().items():
         name, owner = key_text(key), _id(row, "pod")

@@ -1,6 +1,6 @@
-"""What a node's kernel does with a packet: it translates Services, chooses a route and may change the source.
+"""Models a node's kernel: Service DNAT, route selection and SNAT.
 
-This follows the rules of `node/compile`. kube-proxy translates in the same way.
+The model mirrors the rules of `node/compile`. kube-proxy applies the same NAT.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Forwarded(msgspec.Struct, frozen=True):
 
 
 class Kernel:
-    """One node."""
+    """The kernel of one node."""
 
     def __init__(self, topology: Topology, node: str) -> None:
         self._topology, self._name = topology, node
@@ -40,7 +40,7 @@ class Kernel:
         self._port = topology.ports.get(node_port_name(node))
 
     def handle(self, path: Path, origin: Origin) -> Iterator[Path | Forwarded]:
-        """The ends of a packet here, and the packets that go on: one for each backend that may get it."""
+        """Yield a finished path or a forwarded packet for each backend that may receive the packet."""
         flow = path.flow
         if (
             origin == "ovn"
@@ -89,12 +89,13 @@ class Kernel:
             policy = "internalTrafficPolicy" if inner else "externalTrafficPolicy"
             yield self._stop(path, f"{name} has {policy} Local, and no endpoint on this node")
             return
-        # With the policy Local, clients outside keep their address, and so do this node's processes at its node ports.
+        # With policy Local there is no SNAT for external clients, nor for this node's processes at its own node ports.
         outside = origin == "wire" and not self._topology.node_at(flow.source)
         keeps = local and not inner and (outside or (origin == "process" and flow.target in self._end.addresses))
         if own and origin == "ovn" and flow.target in self._end.addresses:
             path = path.limited(
-                f"egress rules cannot tell a node port of the pod's own node {self._name} from a process on that node"
+                f"egress rules cannot distinguish a node port of the pod's own node {self._name} "
+                "from a process on that node"
             )
         note = f"{name}: one of {backend_names(self._topology, backends, self._topology.default_vpc)}"
         for backend in backends:
@@ -117,7 +118,7 @@ class Kernel:
             if to == "ovn" and origin != "process" and source != self._end.address(flow.version):
                 path = path.limited(
                     f"node {name} forwards the connection with its join address {source} as source: "
-                    "ingress rules cannot tell who the client is"
+                    "ingress rules cannot identify the client"
                 )
         return Forwarded(path.via(Place("node", name, notes), flow=replace(flow, source=source)), to)
 
@@ -146,15 +147,15 @@ class Kernel:
 
     def _source_outside(self, flow: Flow, masquerade: bool) -> str:
         subnet = self._subnet(flow.source)
-        translated = subnet is not None and subnet.nat_outgoing and not self._topology.node_at(flow.target)
-        return self._end.address(flow.version) or flow.source if masquerade or translated else flow.source
+        snat = subnet is not None and subnet.nat_outgoing and not self._topology.node_at(flow.target)
+        return self._end.address(flow.version) or flow.source if masquerade or snat else flow.source
 
     def _join(self, flow: Flow) -> str:
         own = self._port.addresses if self._port is not None else ()
         return next((one for one in own if address.host_family(one) == flow.version), "")
 
     def _subnet(self, host: str) -> SubnetView | None:
-        """The subnet of the default VPC that contains an address."""
+        """Return the subnet of the default VPC that contains an address."""
         topology = self._topology
         views = (topology.subnet(name) for name in topology.reader.keys("Subnet"))
         ours = (view for view in views if view is not None and view.is_ovn and view.vpc == topology.default_vpc)
@@ -162,7 +163,7 @@ class Kernel:
 
 
 def node_port(topology: Topology, flow: Flow) -> tuple[Service, ServicePort] | None:
-    """The Service that has the packet's port as a node port."""
+    """Return the Service and port whose node port is the packet's destination port."""
     for service in topology.services():
         if any(address.host_family(one) == flow.version for one in cluster_addresses(service)):
             for port in service.spec.ports or ():
@@ -172,21 +173,21 @@ def node_port(topology: Topology, flow: Flow) -> tuple[Service, ServicePort] | N
 
 
 def unserved(topology: Topology, flow: Flow) -> str:
-    """Why nobody answers a packet for a Service that no load balancer has translated; "" when somebody may."""
+    """Return why a packet to a Service gets no answer when no load balancer matched it, or "" if it may get one."""
     for service in topology.services_at(flow.target):
         name = f"Service {service.metadata.key}"
         ports = {f"{port.protocol.lower()} {port.port}": port for port in service.spec.ports or ()}
-        asked = ports.get(f"{flow.protocol} {flow.port}")
-        if asked is not None and not topology.backends(service, asked, flow.version):
+        requested = ports.get(f"{flow.protocol} {flow.port}")
+        if requested is not None and not topology.backends(service, requested, flow.version):
             return f"{name} has no ready endpoint"
         if flow.target in cluster_addresses(service):
-            if asked is None:
+            if requested is None:
                 return f"{name} serves {', '.join(ports)} only"
             return f"the sender's subnet has no load balancer for {name}, and no route to a node"
     return f"no Service has the address {flow.target}" if topology.in_service_range(flow.target) else ""
 
 
 def backend_names(topology: Topology, backends: list[Backend], vpc: str) -> str:
-    """Pods by their names, other backends by their addresses."""
+    """List backends: pods by name, and others by address."""
     names = [str(topology.holder(one.address, vpc) or f"{one.address} port {one.port}") for one in backends]
     return abridged(names, 8)

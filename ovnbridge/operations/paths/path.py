@@ -1,4 +1,4 @@
-"""The values with which `trace` and `policy check` describe the way of a connection's first packet."""
+"""Value types that describe the path of a connection's first packet, for `trace` and `policy check`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ Verdict = Literal["delivered", "dropped", "unanswered"]
 
 
 class Flow(msgspec.Struct, frozen=True):
-    """The headers of a packet. `protocol` is tcp, udp, sctp or icmp; `reply` marks the answer to a first packet."""
+    """The headers of a packet.
+
+    `protocol` is tcp, udp, sctp or icmp; `reply` is true for the reply to a first packet.
+    """
 
     source: str
     target: str
@@ -29,20 +32,20 @@ class Flow(msgspec.Struct, frozen=True):
 
     @property
     def version(self) -> int:
-        """4 or 6."""
+        """The IP version, 4 or 6."""
         return address.host_family(self.target) or 4
 
     def to(self, backend: Backend) -> Flow:
-        """The packet after load balancing."""
+        """Return the packet after DNAT to a backend."""
         return replace(self, target=backend.address, port=backend.port)
 
     def answer(self) -> Flow:
-        """The packet that the receiver sends back."""
+        """Return the reply to this packet."""
         return Flow(self.target, self.source, self.protocol, self.source_port, self.port, reply=True)
 
 
 class Place(msgspec.Struct, frozen=True):
-    """A switch, a router, a node's kernel or the physical network, with what decided there."""
+    """One hop: a switch, a router, a node's kernel or the physical network. `notes` name the rules that applied."""
 
     kind: Literal["subnet", "vpc", "node", "physical network"]
     name: str = ""
@@ -50,7 +53,10 @@ class Place(msgspec.Struct, frozen=True):
 
 
 class Leg(msgspec.Struct, frozen=True, kw_only=True):
-    """What OVN does with a packet. It sends it out of `port`, or `verdict` and `text` say how the packet ends."""
+    """The part of a path inside OVN.
+
+    The packet leaves through `port`; without one, `verdict` and `text` give its end.
+    """
 
     flow: Flow
     port: Port | None = None
@@ -58,18 +64,18 @@ class Leg(msgspec.Struct, frozen=True, kw_only=True):
     text: str = ""
     places: tuple[Place, ...] = ()
     because: tuple[str, ...] = ()
-    """The policies that decided last."""
+    """The policies that made the last decision."""
 
 
 class Network(Protocol):
-    """OVN's part of a path: `trace` asks ovn-trace, `policy` asks the rows that the controller wants."""
+    """A model of OVN. `trace` implements it with ovn-trace, and `policy` with the controller's desired rows."""
 
     def carry(self, entry: Port, flow: Flow) -> list[Leg]:
-        """What becomes of a packet that enters at a port: one leg for each backend that may get it."""
+        """Forward a packet that enters at a port. Returns one leg for each backend that may receive it."""
 
 
 class Path(msgspec.Struct, frozen=True, kw_only=True):
-    """One way of a packet. `flow` has the headers at its end, and `receiver` is the pod or node that gets it."""
+    """One path of a packet. `flow` holds the final headers, and `receiver` names the pod or node that receives it."""
 
     flow: Flow
     verdict: Verdict = "delivered"
@@ -79,33 +85,33 @@ class Path(msgspec.Struct, frozen=True, kw_only=True):
     places: tuple[Place, ...] = ()
     because: tuple[str, ...] = ()
     limits: tuple[str, ...] = ()
-    """What the verdict assumes, and what policies cannot tell apart on this way."""
+    """Assumptions behind the verdict, and traffic that policies cannot distinguish on this path."""
 
     @property
     def arrives(self) -> bool:
-        """Whether the packet is delivered, and nothing drops the answer."""
+        """Whether the packet is delivered and its reply is not dropped."""
         return self.verdict == "delivered"
 
     def via(self, *places: Place, **changes: Any) -> Path:
-        """The path with further places."""
+        """Return the path with hops appended and fields replaced."""
         return replace(self, places=(*self.places, *places), **changes)
 
     def limited(self, text: str) -> Path:
-        """The path with a further limit."""
+        """Return the path with an entry added to `limits`."""
         return replace(self, limits=tuple(dict.fromkeys((*self.limits, text))))
 
     def stopped(self, verdict: Verdict, text: str) -> Path:
-        """The path of a packet that something other than a policy stops."""
+        """Return the path as ended by a cause other than a policy."""
         return replace(self, verdict=verdict, text=text, because=(text,))
 
 
 def verdict_line(path: Path) -> str:
-    """Where the packet arrives, or what stops it."""
+    """Format the verdict: where the packet arrives, or what stops it."""
     return f"{path.verdict.upper()}{':' if path.verdict == 'unanswered' else ''} {path.text}"
 
 
 def path_lines(sender: str, path: Path) -> Iterator[str]:
-    """The verdict, then each place with what decided there."""
+    """Yield the verdict, then each hop with the rules that applied there."""
     yield verdict_line(path)
     yield f"  from {sender}"
     for place in path.places:

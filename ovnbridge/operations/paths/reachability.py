@@ -1,7 +1,7 @@
-"""Who may talk to whom, by the ACLs that the controller wants in OVN. For `ovnbridge policy`.
+"""Decides whether the controller's desired ACLs allow a connection, for `ovnbridge policy`.
 
-A connection is asked about as OVN does: at the source's port before load balancing, there again behind it, and at the
-destination's port; each time tier by tier, the highest priority first.
+ACLs are evaluated in OVN's order: at the source port before load balancing, there again after load balancing, and at
+the destination port. Each stage goes tier by tier, highest priority first.
 """
 
 from __future__ import annotations
@@ -26,24 +26,24 @@ from ovnbridge.operations.paths.evaluate import Packet, compiled
 
 
 class End(msgspec.Struct, frozen=True):
-    """One end of a connection. `port` and `switch` are "" for what is outside of OVN."""
+    """An endpoint of a connection. `port` and `switch` are "" for an endpoint outside OVN."""
 
     name: str
     addresses: tuple[str, ...]
     port: str = ""
     switch: str = ""
     ports: tuple[tuple[str, int], ...] = ()
-    """Protocol and number of what its containers say that they serve."""
+    """The protocol and number of each port that its containers declare."""
     node: str = ""
-    """The node that it is, or that it runs on."""
+    """The node itself, or the node that the pod runs on."""
 
     def address(self, version: int) -> str:
-        """Its address of a family, or ""."""
+        """Return the endpoint's address of an IP version, or ""."""
         return next((text for text in self.addresses if ip_address(text).version == version), "")
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """Whether a connection is possible, and which row says so; None when no row matches."""
+    """Whether a connection is allowed. `row` is the deciding ACL, or None if no ACL matches."""
 
     allowed: bool
     where: str = ""
@@ -53,13 +53,13 @@ class Verdict(msgspec.Struct, frozen=True):
 
 _STAGES: Final = (
     ("from-lport", False, "leaving {0}"),
-    ("from-lport", True, "leaving {0}, behind load balancing"),
+    ("from-lport", True, "leaving {0}, after load balancing"),
     ("to-lport", False, "entering {1}"),
 )
 
 
 class Reach:
-    """Answers for one desired state; it must not change meanwhile."""
+    """Evaluates the ACLs of one desired state. The state must not change while this object is in use."""
 
     def __init__(self, engine: Engine) -> None:
         self._desired, self._world = engine.desired, engine.world
@@ -89,10 +89,10 @@ class Reach:
                 self._tracking |= {place, *switches}
         self._stages: dict[tuple[str, str, str, bool], list[Row]] = {}
 
-    # -- policy_match.Sets
+    # -- evaluate.Sets
 
     def ports(self, group: str) -> Set[str]:
-        """Names of a group's ports."""
+        """Return the names of a group's ports."""
         found = self._ports.get(group)
         if found is None:
             members = self._desired.members("Port_Group", group).get("ports", ())
@@ -100,7 +100,7 @@ class Reach:
         return found
 
     def contains(self, address_set: str, version: int, value: int) -> bool:
-        """Whether an address is in an address set."""
+        """Return whether an address is in an address set."""
         found = self._addresses.get(address_set)
         if found is None:
             found = self._addresses[address_set] = self._read(address_set, version)
@@ -126,23 +126,23 @@ class Reach:
         return single, ranges
 
     def addresses_of(self, port: str) -> tuple[str, ...]:
-        """Addresses of a switch port."""
+        """Return the addresses of a switch port."""
         row = self._desired.row("Logical_Switch_Port", port)
         entries = row.columns.get("addresses") if row is not None else None
         if not isinstance(entries, frozenset):
             return ()
         return tuple(word for entry in entries for word in str(entry).split()[1:])
 
-    # -- ends
+    # -- endpoints
 
     def pods(self) -> Iterator[End]:
-        """All pods with a port."""
+        """Yield all pods that have a port in OVN."""
         for key in sorted(self._world.keys("Pod")):
             if (end := self.pod(key)) is not None:
                 yield end
 
     def pod(self, key: str) -> End | None:
-        """A pod's first network in OVN, None when it has no port in OVN."""
+        """Return a pod's endpoint on its first OVN network, or None if it has no port in OVN."""
         pod = self._world.get("Pod", key)
         if not isinstance(pod, Pod) or pod.spec.host_network or not alive(pod):
             return None
@@ -156,20 +156,20 @@ class Reach:
         return End(key, self.addresses_of(port), port, str(row.parent.key), tuple(serves), pod.spec.node_name)
 
     def node(self, name: str) -> End | None:
-        """A node, as its pods see it."""
+        """Return a node's endpoint, with its join addresses."""
         if not isinstance(self._world.get("Node", name), Node):
             return None
         return End(name, self.addresses_of(node_port_name(name)))
 
     def port_number(self, target: End, protocol: str, name: str) -> int | None:
-        """The number of a pod's named port."""
+        """Return the number of a pod's named port, or None."""
         pod = self._world.get("Pod", target.name)
         return named_ports(pod.spec).get(f"{protocol.upper()}/{name}") if isinstance(pod, Pod) else None
 
     # -- verdicts
 
     def verdict(self, source: End, target: End, protocol: str, port: int) -> Verdict:
-        """Whether a connection is possible; in every family that both ends have, the first one that is not counts."""
+        """Evaluate a connection in each address family that both endpoints have. The first denial is the result."""
         found: Verdict | None = None
         for version in (4, 6):
             ends = source.address(version), target.address(version)
@@ -177,7 +177,7 @@ class Reach:
                 found = self._of_family(source, target, version, protocol, port)
                 if not found.allowed:
                     return found
-        return found or Verdict(False, "they have no addresses of one family")
+        return found or Verdict(False, "they have no address family in common")
 
     def _of_family(self, source: End, target: End, version: int, protocol: str, port: int) -> Verdict:
         if source.port and source.port == target.port:
@@ -204,11 +204,14 @@ class Reach:
         return last
 
     def tracks(self, switch: str) -> bool:
-        """Whether an ACL turns connection tracking on for a switch."""
+        """Return whether an ACL enables connection tracking on a switch."""
         return switch in self._tracking
 
     def deciding(self, packet: Packet, switch: str, port: str, direction: str, *, behind: bool) -> Row | None:
-        """The ACL that decides at a port, before or `behind` load balancing; None when none matches."""
+        """Return the deciding ACL at a port, or None if none matches.
+
+        `behind` selects the stage after load balancing.
+        """
         passed = -1
         for row in self._stage(switch, port, direction, behind):
             tier = int(str(row.columns["tier"]))
@@ -219,7 +222,7 @@ class Reach:
         return None
 
     def _stage(self, switch: str, port: str, direction: str, behind: bool) -> list[Row]:
-        """The rows of one stage for a port, in the order in which they are asked."""
+        """Return the ACLs of one stage for a port, in evaluation order."""
         key = (port, switch, direction, behind)
         found = self._stages.get(key)
         if found is None:

@@ -1,6 +1,6 @@
-"""Look-ups for `trace` and `policy`: ports, routers, nodes and Services, by name and by address.
+"""Looks up ports, routers, nodes and Services by name and by address, for `trace` and `policy`.
 
-An address means something only within a switch or a VPC, so each look-up by address says where it looks.
+An address is unique only within a switch or a VPC, so a lookup of its holder takes one of those as its scope.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _NODE_ADDRESSES: Final = ("InternalIP", "ExternalIP")
 
 
 class Port(msgspec.Struct, frozen=True):
-    """A port of a switch. `owner` names the pod or node; `node` is where it is bound, "" when that is not known."""
+    """A switch port. `owner` names its pod or node; `node` is where it is bound, or "" if that is unknown."""
 
     name: str
     switch: str
@@ -50,7 +50,7 @@ class Port(msgspec.Struct, frozen=True):
 
 
 class RouterPort(msgspec.Struct, frozen=True):
-    """A port of a router. It leads to the switch port `uplink`, or to the router port `peer`."""
+    """A router port, connected to either the switch port `uplink` or the router port `peer`."""
 
     name: str
     router: str
@@ -61,16 +61,16 @@ class RouterPort(msgspec.Struct, frozen=True):
     uplink: Port | None = None
 
     def has(self, host: str) -> bool:
-        """Whether an address is the port's own."""
+        """Return whether the port has an address."""
         return any(network.partition("/")[0] == host for network in self.networks)
 
     def reaches(self, host: str) -> bool:
-        """Whether an address is in one of the port's networks."""
+        """Return whether an address is in one of the port's networks."""
         return any(address.contains(network, host) for network in self.networks)
 
 
 class Topology:
-    """Indexes of one state, which must not change meanwhile."""
+    """Indexes over one controller state. The state must not change while this object is in use."""
 
     def __init__(self, state: ControllerState) -> None:
         self.state = state
@@ -82,7 +82,7 @@ class Topology:
         self.ports: dict[str, Port] = {}
         self.router_ports: dict[str, RouterPort] = {}
         self.localnets: dict[str, Port] = {}
-        """By switch."""
+        """The localnet port of each switch."""
         self._gateways: dict[str, list[RouterPort]] = {}
         self._by_address: dict[str, list[Port]] = {}
         self._slices: dict[str, list[EndpointSlice]] = {}
@@ -92,7 +92,9 @@ class Topology:
                 self._slices.setdefault(key, []).append(found)
 
     def rows(self, table: str) -> Iterator[tuple[Key, Mapping[str, Any], str]]:
-        """Key, columns and parent of the rows that are wanted, and of those that stay in NB without being wanted."""
+        """Yield the key, columns and parent of each desired row, and of each other row that the controller
+        preserves.
+        """
         desired, replica = self.state.engine.desired, self.state.replica
         for key in [key for name, key in desired.row_keys() if name == table]:
             if (row := desired.row(table, key)) is not None:
@@ -103,11 +105,11 @@ class Topology:
                 yield key, actual.columns, str(replica.key_of(*actual.parent) or "") if actual.parent else ""
 
     def stays(self, table: str, key: Key) -> bool:
-        """Whether the controller leaves a row of NB as it is."""
+        """Return whether the controller leaves an NB row unchanged."""
         return not self.state.compare(table, key, None)
 
     def _index_ports(self) -> dict[str, Port]:
-        """Index the switch ports. Returns those that lead to a router, by the router's port."""
+        """Index the switch ports. Returns those of type `router`, by the name of their router port."""
         owners = {end.port: end for end in self.pods.values()}
         nodes = {node_port_name(name): name for name in self.nodes}
         uplinks = {}
@@ -142,52 +144,52 @@ class Topology:
     # -- subnets
 
     def subnet(self, switch: str) -> SubnetView | None:
-        """The subnet of a switch."""
+        """Return the subnet of a switch."""
         return self.reader.query(subnet_view, switch)
 
     def vpc(self, switch: str) -> str:
-        """The VPC of a switch; the default one for ""."""
+        """Return the VPC of a switch, or the default VPC for ""."""
         subnet = self.subnet(switch) if switch else None
         return subnet.vpc if subnet is not None else self.default_vpc
 
     def on_link(self, switch: str, host: str) -> bool:
-        """Whether an address is in the CIDR of a switch's subnet."""
+        """Return whether an address is in the CIDR of a switch's subnet."""
         subnet = self.subnet(switch)
         return subnet is not None and address.contains(subnet.cidr_block, host)
 
     def gateway(self, switch: str) -> RouterPort | None:
-        """The port of its own VPC's router on a switch."""
+        """Return the port that connects a switch to its own VPC's router."""
         vpc = self.vpc(switch)
         return next((port for port in self._gateways.get(switch, ()) if port.router == vpc), None)
 
     def neighbour(self, switch: str, host: str) -> Port | RouterPort | None:
-        """Holder of an address on a switch."""
+        """Return the switch port or router port that has an address on a switch."""
         found = next((port for port in self.holders(host) if port.switch == switch), None)
         return found or next((port for port in self._gateways.get(switch, ()) if port.has(host)), None)
 
     def holders(self, host: str) -> list[Port]:
-        """The switch ports that have an address, in all VPCs."""
+        """Return the switch ports that have an address, in all VPCs."""
         return self._by_address.get(host, [])
 
     def holder(self, host: str, vpc: str) -> Port | None:
-        """The switch port that has an address in one VPC."""
+        """Return the switch port that has an address in one VPC."""
         return next((port for port in self.holders(host) if self.vpc(port.switch) == vpc), None)
 
     # -- nodes
 
     def _node(self, name: str) -> End:
         node = self.reader.get(Node, name)
-        said = (node.status.addresses or ()) if node is not None else ()
-        own = [one.address for kind in _NODE_ADDRESSES for one in said if one.type == kind]
+        reported = (node.status.addresses or ()) if node is not None else ()
+        own = [one.address for kind in _NODE_ADDRESSES for one in reported if one.type == kind]
         own += self.reach.addresses_of(node_port_name(name))
         return End(name, tuple(filter(address.host_family, dict.fromkeys(own))), node=name)
 
     def node_at(self, host: str) -> str:
-        """The node that has an address, or ""."""
+        """Return the node that has an address, or ""."""
         return next((name for name, end in self.nodes.items() if host in end.addresses), "")
 
     def host_pod(self, key: str) -> End | None:
-        """A pod on the host network, with its node's addresses."""
+        """Return the endpoint of a host-network pod, with its node's addresses."""
         pod = self.reader.get(Pod, key)
         if pod is None or not pod.spec.host_network or pod.spec.node_name not in self.nodes:
             return None
@@ -196,16 +198,18 @@ class Topology:
     # -- Services
 
     def services(self) -> Iterator[Service]:
-        """The Services that OVN and the nodes serve."""
+        """Yield the Services that OVN and the nodes implement."""
         found = (permitted_service(self.reader, key) for key in self.reader.keys("Service"))
         return (service for service in found if service is not None and not service.metadata.label(OTHER_PROXY))
 
     def services_at(self, host: str) -> list[Service]:
-        """The Services that have an address. Several may share an external one."""
+        """Return the Services that have an address. Several may share an external address."""
         return [one for one in self.services() if host in (*cluster_addresses(one), *outer_addresses(one))]
 
     def service_named(self, key: str, protocol: str, port: int | str) -> Service | None:
-        """The Service that a name means. A pod of that name comes first, unless only the Service has the port."""
+        """Return the Service that a name refers to. A pod of that name takes precedence, unless only the Service has
+        the port.
+        """
         service, pod = permitted_service(self.reader, key), self.reader.get(Pod, key)
         if service is None or pod is None:
             return service
@@ -218,20 +222,23 @@ class Topology:
         )
 
     def in_service_range(self, host: str) -> bool:
-        """Whether an address is in a range of cluster IPs."""
+        """Return whether an address is in a Service CIDR."""
         return any(address.contains(cidr, host) for cidr in self.reader.query(service_cidrs))
 
     def has_slices(self, service: Service) -> bool:
-        """Whether a Service has EndpointSlices. In manifests it has none."""
+        """Return whether a Service has EndpointSlices. A Service read from manifests has none."""
         return service.metadata.key in self._slices
 
     def backends(self, service: Service, port: ServicePort, version: int, node: str = "") -> list[Backend]:
-        """The endpoints that get new connections: all, or those on one node."""
+        """Return the endpoints that receive new connections: all of them, or those on `node`."""
         ports = [one for found in self._slices.get(service.metadata.key, ()) for one in slice_ports(found, node)]
         return sorted(chosen(ports, version, port.name, port.protocol))
 
     def balanced(self, table: str, name: str, node: str, protocol: str, vip: Backend) -> list[Backend] | None:
-        """The backends that a switch or router has for a VIP on one node; None when it does not have the VIP."""
+        """Return the backends of a VIP on a switch or router, as seen from one node.
+
+        Returns None if it lacks the VIP.
+        """
         for balancer in self.balancers(table, name):
             row = self.state.engine.desired.row("Load_Balancer", balancer)
             entry = self._entry("Load_Balancer", balancer, "vips", str(vip))
@@ -245,7 +252,7 @@ class Topology:
         return None
 
     def balancers(self, table: str, name: str) -> list[str]:
-        """The load balancers of a switch or router that have VIPs."""
+        """Return the load balancers of a switch or router that have VIPs."""
         desired = self.state.engine.desired
         row = desired.row(table, name)
         given = row.columns.get("load_balancer") if row is not None else None
@@ -262,6 +269,6 @@ class Topology:
 
 
 def parse_backends(text: str) -> list[Backend]:
-    """The backends in `10.0.0.1:80,[fd00::1]:80`."""
+    """Parse a list of backends such as `10.0.0.1:80,[fd00::1]:80`."""
     parts = (part.strip().rpartition(":") for part in text.split(","))
     return [Backend(host.strip("[]"), int(port)) for host, _, port in parts if port.isdecimal()]

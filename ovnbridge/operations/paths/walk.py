@@ -1,4 +1,4 @@
-"""Follows a connection through OVN, the nodes and the physical network. `trace` and `policy` share this."""
+"""Traces a connection through OVN, the nodes and the physical network, for `trace` and `policy`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ class Walker:
         self._topology, self._network = topology, network
 
     def paths(self, source: End, target: End, flow: Flow) -> list[Path]:
-        """All ways that the first packet may take. One that ends at another pod than `target` does not arrive."""
+        """Return all paths that the first packet may take. A path that ends at a pod other than `target` does not
+        arrive.
+        """
         start, ports = Path(flow=flow), self._topology.ports
         if source.port and flow.source == flow.target and target.port in ("", source.port):
             own = ports[source.port]
@@ -39,7 +41,7 @@ class Walker:
         return [self._checked(path, source, target) for path in found]
 
     def _checked(self, path: Path, source: End, target: End) -> Path:
-        """Names are unique and addresses are not: the packet must reach the pod that was named."""
+        """Fail a path that does not reach the named pod. Another VPC may have a pod with the same address."""
         wanted = self._topology.ports.get(target.port)
         if wanted is None or path.receiver == str(wanted):
             return path
@@ -59,9 +61,9 @@ class Walker:
                 path = replace(path, service=service_name(self._topology, before.flow) or path.service)
             if leg.port is None:
                 yield self._ended(path, leg, translated=leg.flow != before.flow)
-            elif (lost := self._lost_answer(entry, leg)) is not None:
-                text = f"{leg.port} gets the packet, but its answer is dropped {lost.text}"
-                because = tuple(f"the answer is dropped: {line}" for line in lost.because) or (text,)
+            elif (lost := self._lost_reply(entry, leg)) is not None:
+                text = f"{leg.port} gets the packet, but its reply is dropped {lost.text}"
+                because = tuple(f"the reply is dropped: {line}" for line in lost.because) or (text,)
                 yield replace(path, verdict="unanswered", text=text, because=because)
             elif leg.port.kind == "node":
                 yield from self._at_node(path, leg.port.owner, "ovn")
@@ -71,7 +73,10 @@ class Walker:
                 yield replace(path, text=f"to {leg.port}", receiver=str(leg.port))
 
     def _ended(self, path: Path, leg: Leg, *, translated: bool) -> Path:
-        """The path of a packet that does not leave OVN. A Service without a backend explains more than a route."""
+        """Finish the path of a packet that does not leave OVN.
+
+        A Service without backends is reported before a route.
+        """
         routed = leg.verdict == "delivered" or not leg.because
         if routed and not translated and (reason := unserved(self._topology, leg.flow)):
             return path.stopped("unanswered", reason)
@@ -79,8 +84,8 @@ class Walker:
             return path.stopped(leg.verdict, leg.text)
         return replace(path, verdict=leg.verdict, text=leg.text)
 
-    def _lost_answer(self, entry: Port, leg: Leg) -> Leg | None:
-        """The leg of the answer, if OVN drops it. Routers and stateless ACLs decide about each direction by itself."""
+    def _lost_reply(self, entry: Port, leg: Leg) -> Leg | None:
+        """Return the leg of the reply if OVN drops it. Routers and stateless ACLs treat each direction separately."""
         if leg.port is None or leg.port == entry or leg.port.kind == "localnet" or entry.kind in ("localnet", "router"):
             return None
         answers = self._network.carry(leg.port, leg.flow.answer())
@@ -95,10 +100,12 @@ class Walker:
             elif origin == "process":
                 yield from self._on_wire(found.path, f"to the physical network, by the routes of node {node}")
             else:
-                yield from self._on_wire(found.path, f"to node {node}, which sends it on")
+                yield from self._on_wire(found.path, f"to node {node}, which forwards it")
 
     def _on_wire(self, before: Path, text: str, switch: str = "") -> Iterator[Path]:
-        """A packet on the physical network, which it reached from a node or from an underlay `switch`."""
+        """Continue the path of a packet on the physical network, which it entered from a node or an underlay
+        `switch`.
+        """
         topology, target = self._topology, before.flow.target
         underlay = next((port for port in topology.holders(target) if port.switch in topology.localnets), None)
         overlay = topology.holder(target, topology.default_vpc)
@@ -111,7 +118,7 @@ class Walker:
         elif overlay is not None:
             reason = f"it leaves to the physical network, and {overlay} is in the overlay subnet {overlay.switch}"
             hint = f"; u2oInterconnection of subnet {switch} connects the two" if switch else ""
-            path = path.limited(f"the physical network is taken to have no route to subnet {overlay.switch}")
+            path = path.limited(f"the physical network is assumed to have no route to subnet {overlay.switch}")
             yield path.stopped("unanswered", reason + hint)
         elif node := topology.node_at(target):
             if switch:
@@ -145,7 +152,9 @@ class Walker:
             yield from self._on_wire(start, "to the physical network")
 
     def _receivers(self, flow: Flow) -> list[str]:
-        """The nodes at which a client outside reaches a Service: one with a backend, and one without if that works."""
+        """Return nodes through which an external client reaches a Service: one with a backend and, if usable, one
+        without.
+        """
         topology = self._topology
         for service in topology.services_at(flow.target):
             if (node := service.metadata.annotation(ANNOUNCED_BY)) in topology.nodes:
@@ -159,7 +168,7 @@ class Walker:
 
 
 def service_name(topology: Topology, flow: Flow) -> str:
-    """The Service that a packet is sent to, or ""."""
+    """Return the name of the Service that a packet is sent to, or ""."""
     for service in topology.services_at(flow.target):
         if any((port.protocol.lower(), port.port) == (flow.protocol, flow.port) for port in service.spec.ports or ()):
             return service.metadata.key

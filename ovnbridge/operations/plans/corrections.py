@@ -1,7 +1,8 @@
-"""Recognizes the takeover changes that only correct Kube-OVN's accidents, such as the order of a list.
+"""Recognises takeover changes that only correct incidental differences from Kube-OVN, such as the order of a list.
 
-No traffic and no program depends on them; `plan` lists them apart as "corrected once". `docs/differences.md` has them
-too. They exist only in a database that no controller of ours has written yet.
+No traffic and no program depends on these differences. `plan` lists them separately as "corrected once", and
+`docs/differences.md` describes them. They occur only in a database that ovnbridge has not written yet. The texts below
+are also keys of `plan`'s JSON output, so they must not change.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ MARK: Final = "a mark that one kind of policy lacks"
 
 
 def taken_over(state: ControllerState) -> bool:
-    """Whether NB is as Kube-OVN left it."""
+    """Return whether this is a takeover: no ovnbridge controller has written to NB yet."""
     row = state.replica.find("NB_Global", ())
     return row is not None and _EPOCH not in (row.columns.get("external_ids") or {})
 
 
 def of_row(change: Change) -> str:
-    """What a change of a row corrects, "" when it is more than that."""
+    """Return the kind of correction that a row change is, or "" if it is a real change."""
     if isinstance(change, Mutate) and change.table == "Port_Group" and change.column == "ports":
         return MEMBERS if str(change.key).startswith(node_group("")) else ""
     if not isinstance(change, Update):
@@ -47,15 +48,17 @@ def of_row(change: Change) -> str:
 
 
 def _proxied(columns: Mapping[str, Any]) -> bool:
-    """Whether a port only gets `arp_proxy`, or loses its addresses to the one that does
-    (`compile/workloads/vip.py`)."""
+    """Return whether a port only gains `arp_proxy`, or only loses its addresses to the port that gains it.
+
+    `compile/workloads/vip.py` makes both changes.
+    """
     if set(columns) == {"addresses"}:
         return not columns["addresses"]
     return set(columns) == {"options"} and set(columns["options"]) == {"router-port", "arp_proxy"}
 
 
 def of_write(state: ControllerState, kind: str, key: str, write: Write) -> str:
-    """The same of a write to a Kubernetes object."""
+    """Return the kinds of correction that a Kubernetes write is, or "" if it is a real change."""
     actual = state.world.get(kind, key)
     if write.verb != "patch" or actual is None:
         return ""
@@ -68,7 +71,7 @@ def of_write(state: ControllerState, kind: str, key: str, write: Write) -> str:
 
 
 def _corrected(before: Any, body: Mapping[str, Any], path: str = "") -> list[str]:
-    """What each differing value of a merge patch corrects; "" for those that say something new."""
+    """Return the kind of correction for each differing value of a merge patch; "" marks a real change."""
     found: list[str] = []
     for name, value in body.items():
         old = before.get(name) if isinstance(before, Mapping) else None
@@ -84,12 +87,12 @@ def _corrected(before: Any, body: Mapping[str, Any], path: str = "") -> list[str
 
 
 def _states(conditions: Any) -> Any:
-    """What conditions say without their words; that a working object once had an error is no state."""
+    """Return the type and status of each condition, except `Error` and the condition for unsupported settings."""
     return sorted((c.get("type"), c.get("status")) for c in conditions if c.get("type") not in ("Error", CONDITION))
 
 
 def _reordered(before: Any, after: Any) -> bool:
-    """Whether two values are the same but for the order of a list, or of a text with commas."""
+    """Return whether two values differ only in the order of a list or of a comma-separated string."""
     if isinstance(before, Mapping) and isinstance(after, Mapping):
         return before.keys() == after.keys() and all(
             v == before[n] or _reordered(before[n], v) for n, v in after.items()

@@ -1,4 +1,4 @@
-"""Why a row is there: the unit that wants it, what that unit read; and the reverse, all that comes of an object."""
+"""`ovnbridge explain`: finds the units and objects that produce a row, and the rows that an object produces."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ _SHORT: Final = {
     "vmi": "VirtualMachineInstance",
 }
 _INNER: Final = frozenset({"Options", "Schema", "SubnetUsage", "Refusal"})
-"""Tables of the World that are no Kubernetes objects."""
+"""World tables that do not hold Kubernetes objects."""
 _TABLES: Final = (*NORTHBOUND, CHASSIS)
-"""Tables whose rows can be explained: of SB, only chassis are anything of ours."""
+"""The tables whose rows can be explained. In SB, the controller manages only chassis."""
 
 
 def find_table(name: str) -> str | None:
-    """The NB table of this name, or `Chassis` of SB, in any case; None when there is none."""
+    """Return the NB table, or SB's `Chassis`, that has this name, ignoring case. Returns None if there is none."""
     return next((table for table in _TABLES if table.lower() == name.lower()), None)
 
 
 def find_kind(name: str) -> str | None:
-    """The kind for `pod`, `pods`, `po`, `Pod`, … ; None when it is not one that the controller reads."""
+    """Return the kind for a name such as `pod`, `pods`, `po` or `Pod`, or None if the controller does not read it."""
     wanted = name.lower()
     named = _SHORT.get(wanted, wanted).lower()
     resources = (kind.resource for kind in FEATURES.kinds)
@@ -51,14 +51,14 @@ def find_kind(name: str) -> str | None:
 
 
 def of_southbound(table: str | None, kind: str | None) -> bool:
-    """Whether what is said of a row or object is incomplete without SB."""
+    """Return whether the explanation of a table or kind is incomplete without SB."""
     return table == CHASSIS or (table is None and kind in {unit.table for unit in OF_CHASSIS.units})
 
 
 def unknown(state: ControllerState, name: str) -> InputError:
-    """What is neither a table nor a kind, with those that look like it."""
+    """Return the error for a name that is neither a table nor a kind, with suggestions."""
     if (unread := state.unread_table(name)) is not None:
-        return InputError(f"nothing here looks at the table {unread}: its rows are foreign, and never touched")
+        return InputError(f"the controller does not manage the table {unread}: its rows are foreign, and never touched")
     tables, kinds = sorted(_TABLES), [kind.resource.kind for kind in FEATURES.kinds]
     return InputError(
         f"{name} is neither a table nor a kind{_did_you_mean(name, [*tables, *kinds])}\n"
@@ -67,7 +67,7 @@ def unknown(state: ControllerState, name: str) -> InputError:
 
 
 def rows_named(state: ControllerState, table: str, name: str) -> list[RowKey]:
-    """Rows of a table, desired or existing, that `name` finds (`matching`)."""
+    """Return the desired or existing rows of a table that match `name` (see `matching`)."""
     keys = {key for found, key in state.engine.desired.row_keys() if found == table}
     keys.update(key for found, key in state.engine.desired.member_keys() if found == table)
     keys.update(state.replica_of(table).keys(table))
@@ -75,10 +75,10 @@ def rows_named(state: ControllerState, table: str, name: str) -> list[RowKey]:
 
 
 def matching(table: str, keys: Collection[Key], name: str) -> list[Key]:
-    """The natural keys that a person means by `name`; raises InputError with suggestions for none.
+    """Return the natural keys that match `name`. Raises InputError with suggestions if none does.
 
-    The key may be written as it is printed (`ovn-cluster | 30000 | ip4.dst == 192.0.2.1`). Otherwise every part
-    between bars must be, or else be in, some part of the key: `31000`, `ovn-cluster | 10.16.0.0/16`.
+    `name` may be a key as printed (`ovn-cluster | 30000 | ip4.dst == 192.0.2.1`). Otherwise each part between bars must
+    equal a part of the key or, failing that, occur in one: `31000`, `ovn-cluster | 10.16.0.0/16`.
     """
     wanted = [part.strip() for part in name.split("|") if part.strip()]
     tests = (
@@ -90,13 +90,13 @@ def matching(table: str, keys: Collection[Key], name: str) -> list[Key]:
         found = sorted(filter(test, keys), key=str)
         if found:
             return found
-    raise InputError(f"no {table} {name!r} is there or wanted{_did_you_mean(name, map(key_text, keys))}")
+    raise InputError(f"no {table} {name!r} exists or is desired{_did_you_mean(name, map(key_text, keys))}")
 
 
 def object_key(state: ControllerState, kind: str, name: str) -> str:
-    """The World key of an object; a namespace may be left out when one object only has the name.
+    """Return the World key of an object. The namespace may be omitted if the name is unique.
 
-    Raises InputError with suggestions when there is no such object, nor is one to be created.
+    Raises InputError with suggestions if the object neither exists nor would be created.
     """
     keys = {*state.world.keys(kind), *(key for found, key in state.engine.desired.object_keys() if found == kind)}
     if name in keys:
@@ -105,7 +105,7 @@ def object_key(state: ControllerState, kind: str, name: str) -> str:
     if len(same) == 1:
         return same[0]
     if same:
-        raise InputError(f"{kind} {name} is there several times: {', '.join(same)}")
+        raise InputError(f"{kind} {name} is ambiguous: {', '.join(same)}")
     raise InputError(f"no {kind} {name!r}{_did_you_mean(name, keys)}")
 
 
@@ -122,7 +122,7 @@ def _did_you_mean(name: str, known: Iterable[str]) -> str:
 
 
 def explain_row(state: ControllerState, row: RowKey) -> dict[str, Any]:
-    """One row: what is wanted and by whom, what is there, and what would change."""
+    """Explain a row: its desired and actual columns, the units that produce it, and its pending changes."""
     desired, actual = state.engine.desired.row(*row), state.replica_of(row[0]).find(*row)
     members = state.engine.desired.members(*row)
     units = state.engine.desired.units_of_row(*row)
@@ -148,14 +148,14 @@ def explain_row(state: ControllerState, row: RowKey) -> dict[str, Any]:
 
 
 def _verdict(state: ControllerState, row: RowKey) -> str:
-    """What is to be said of a row, in words."""
+    """Describe the state of a row in one sentence."""
     desired, changes = state.engine.desired.row(*row), state.diff(*row)
     actual = state.replica_of(row[0]).find(*row)
     members = bool(state.engine.desired.members(*row))
     if actual is None and desired is not None and not changes:
-        return "is missing, and another program's to add"
+        return "is missing, and must be added by another program"
     if actual is None:
-        return "is missing, and will be added" if desired is not None else "waits for the row that it is to be in"
+        return "is missing, and will be added" if desired is not None else "is missing, and its members wait for it"
     if any(isinstance(change, Delete) for change in changes):
         return (
             "differs from the desired row, and will be recreated"
@@ -163,18 +163,22 @@ def _verdict(state: ControllerState, row: RowKey) -> str:
             else "no object needs it: it will be deleted"
         )
     if changes:
-        return "is not as it should be, and will be changed"
+        return "differs from the desired row, and will be changed"
     if desired is not None:
-        return "is as it should be"
+        return "is up to date"
     if members:
-        return "is not ours; what is ours in it is as it should be"
-    marked = ", though it has Kube-OVN's mark (of a feature that is not built, or held)" if ours(actual) else ""
-    return f"is foreign: nothing here asks for it, and it is never touched{marked}"
+        return "is owned by another program; the entries of ovnbridge are up to date"
+    marked = (
+        ", though it has Kube-OVN's mark (it is held, or belongs to an unsupported feature)" if ours(actual) else ""
+    )
+    return f"is foreign: no object needs it, and it is never touched{marked}"
 
 
 def explain_object(state: ControllerState, kind: str, key: str) -> dict[str, Any]:
-    """One Kubernetes object: what a person wants to know of it, then what is written to it, the units that depend on it
-    and what they yield; its own first."""
+    """Explain an object: its summary, the units that write to it, and the output of each unit that reads it.
+
+    The object's own units come first.
+    """
     own = {UnitKey(unit.unit, unit.key) for unit in state.engine.units_for(kind, key)}
     units = sorted({*state.engine.dependants(Cell(kind, key)), *own}, key=lambda unit: (unit not in own, unit))
     return {
@@ -213,7 +217,7 @@ def _explain_unit(state: ControllerState, unit: UnitKey) -> dict[str, Any]:
 
 
 def _reads(state: ControllerState, units: Iterable[UnitKey]) -> list[str]:
-    """World values that units read, through their queries too."""
+    """Return the objects that units read, directly or through queries."""
     found: dict[str, None] = {}
     for unit in units:
         for cell in state.engine.causes(unit):

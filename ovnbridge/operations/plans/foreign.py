@@ -1,6 +1,6 @@
-"""Finds other programs' entries in the map columns of our rows. The controller leaves them alone.
+"""Finds entries that other programs added to map columns of owned rows. The controller preserves them.
 
-A load balancer is ours, its VIPs are those of Services, which are not compiled yet; whoever reads a plan must see them.
+`plan` and `doctor` list them, because traffic may depend on them although no object describes them.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from ovnbridge.operations.findings import Entries
 
 
 def foreign_entries(state: ControllerState) -> Iterator[Entries]:
-    """Entries of maps in desired rows of NB that exist, which no unit wants and the engine leaves.
+    """Yield the map entries of desired NB rows that no unit desires and that the controller preserves.
 
-    In SB's chassis nearly all entries are ovn-controller's: nothing to tell.
+    SB chassis are skipped, because nearly all of their entries belong to ovn-controller.
     """
-    for table, facts in NORTHBOUND.items():
+    for table, schema in NORTHBOUND.items():
         for key in sorted(state.replica.keys(table), key=str):
             row, actual = state.engine.desired.row(table, key), state.replica.find(table, key)
             if row is None or actual is None:
                 continue
             for column, value in actual.columns.items():
-                if isinstance(value, Mapping) and (names := _left(facts, row, column, value)):
+                if isinstance(value, Mapping) and (names := _preserved(schema, row, column, value)):
                     yield Entries(table, key, column, tuple(sorted(names)))
 
 
-def _left(facts: TableFacts, row: Row, column: str, value: Mapping[str, Any]) -> list[str]:
-    """Those entries of an existing map that the differ leaves though the row does not ask for them."""
-    if column in row.members or column in row.initial or not facts.inserted:  # the row itself is the server's
+def _preserved(schema: TableFacts, row: Row, column: str, value: Mapping[str, Any]) -> list[str]:
+    """Return the entries of an existing map that the differ preserves although they are not desired."""
+    if column in row.members or column in row.initial or not schema.inserted:  # another program inserts the row
         return []
     wanted = row.columns.get(column)
     if not isinstance(wanted, Mapping):
         return list(value) if column not in row.columns else []
-    own = facts.own_entries.get(column)
+    own = schema.own_entries.get(column)
     return [name for name in value if name not in wanted and name not in own] if own else []

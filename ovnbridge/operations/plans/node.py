@@ -1,6 +1,6 @@
-"""`plan --node` and `explain --node`: a node's routes, rules, links and rows of Open vSwitch.
+"""`plan --node` and `explain --node`: report on a node's routes, rules, links and Open vSwitch rows.
 
-They ask the running agent (`node/dataplane/machine.py`), which answers callers on its own machine only.
+Both query the running agent, which serves this data only to clients on its own host.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ _TABLES: Final = {table.lower(): table for table in (*KERNEL, *OPEN_VSWITCH)}
 
 
 class NodeRow(msgspec.Struct, frozen=True):
-    """One row of a node. `because`: the objects that its units read. `refused`: why it cannot be written, or ""."""
+    """One row of a node.
+
+    `because` lists the objects that its units read; `refused` is the error of its write, or "".
+    """
 
     table: str
     key: Key
@@ -50,52 +53,58 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 async def ask_agent(port: int, method: str, path: str, seconds: float = 30) -> str:
-    """The answer of this machine's agent, which may speak TLS (`--secure-serving`).
+    """Send a request to this host's agent, over HTTP or else HTTPS (`--secure-serving`), and return the response body.
 
-    Raises InputError when there is none, or with the text of one that is not 200.
+    Raises InputError if the agent does not answer, or with the body if the status is not 200.
     """
     async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=seconds)) as session:
         for scheme in ("http", "https"):
             with suppress(aiohttp.ClientError, TimeoutError):
-                # Nobody can verify a certificate that the process has made for itself; nothing secret is sent.
+                # The certificate is self-signed and cannot be verified. The request contains no secret.
                 async with session.request(method, f"{scheme}://127.0.0.1:{port}{path}", ssl=False) as reply:
-                    said = (await reply.text()).strip()
+                    body = (await reply.text()).strip()
                     if reply.status != 200:
-                        raise InputError(said or f"status {reply.status}")
-                    return said
+                        raise InputError(body or f"status {reply.status}")
+                    return body
     raise InputError(f"no agent answers on port {port} of 127.0.0.1")
 
 
 async def node_rows(port: int, node: str = "", seconds: float = 30) -> list[NodeRow]:
-    """All rows that this machine's agent wants or would remove. Raises InputError, also if it is not on `node`."""
+    """Fetch the rows that the local agent desires or would remove.
+
+    Raises InputError, also if this host is not `node`.
+    """
     report = msgspec.json.decode(await ask_agent(port, "POST", "/rows", seconds), type=_Report)
     if node and node != report.node:
-        raise InputError(f"this machine is node {report.node}: run the command on {node}, or use kubectl ko")
+        raise InputError(f"this host is node {report.node}: run the command on {node}, or use kubectl ko")
     return report.rows
 
 
 def node_table(name: str) -> str | None:
-    """The node's table of this name, in any case; None when there is none."""
+    """Return the node table that has this name, ignoring case, or None."""
     return _TABLES.get(name.lower())
 
 
 def plan_lines(rows: Sequence[NodeRow]) -> Iterator[str]:
-    """What the agent would write, and a summary."""
+    """Yield the agent's pending writes and a summary."""
     differing = [row for row in rows if row.changes]
     for row in differing:
-        yield f"{change_line(row.changes[-1], row.table, row.key)}; wanted by {', '.join(row.wanted_by) or 'nobody'}"
+        yield f"{change_line(row.changes[-1], row.table, row.key)}; wanted by {', '.join(row.wanted_by) or 'no unit'}"
         if row.refused:
-            yield f"  refused: {row.refused}"
+            yield f"  rejected: {row.refused}"
     yield f"Node: {len(differing)} to write, {len(rows) - len(differing)} as wanted"
 
 
 def change_line(verb: str, table: str, key: Key) -> str:
-    """A change in a few words: `insert Route 254 | 10.16.0.0/16`."""
+    """Format a change, for example `insert Route 254 | 10.16.0.0/16`."""
     return f"{verb} {table} {key_text(key)}".rstrip()
 
 
 def explained(rows: Sequence[NodeRow], what: str, name: str) -> list[dict[str, Any]]:
-    """The rows of the table `what` that `name` finds (`explain.matching`). Raises InputError when there is none."""
+    """Return the rows of the table `what` that match `name` (see `explain.matching`).
+
+    Raises InputError if none does.
+    """
     table = node_table(what)
     if table is None:
         raise InputError(f"a node has no table {what}\ntables: {', '.join(sorted(_TABLES.values()))}")

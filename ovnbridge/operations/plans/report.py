@@ -1,4 +1,4 @@
-"""A plan as text and as JSON."""
+"""Formats the result of `ovnbridge plan` as text and as JSON."""
 
 from __future__ import annotations
 
@@ -32,12 +32,14 @@ from ovnbridge.operations.plans.foreign import foreign_entries
 from ovnbridge.operations.sources.files import Notes
 
 NOBODY: Final = "nobody"
-"""The owner of rows that nothing asks for any more."""
+"""The owner shown for rows that no unit desires."""
 _KINDS: Final = ("adopt", "add", "change", "remove")
 
 
 class PlanReport:
-    """A dry run, grouped by the unit that wants each change; of what exists: adopt, change, remove, foreign."""
+    """Groups the changes of a dry run by unit, and counts the rows to adopt, add, change, remove or leave as
+    foreign.
+    """
 
     def __init__(
         self, state: ControllerState, run: DryRun, notes: Notes, flags: Iterable[obstacles.Obstacle] = ()
@@ -58,7 +60,7 @@ class PlanReport:
             else:
                 self._lines.setdefault(operation["owner"], []).append(line)
         self._entries = list(foreign_entries(state))
-        self._fates: dict[str, Counter[str]] = {}
+        self._outcomes: dict[str, Counter[str]] = {}
         self._totals: dict[str, Counter[str]] = {"northbound": Counter(), "southbound": Counter()}
         self._foreign: list[dict[str, Any]] = []
         self._classify(run)
@@ -70,27 +72,29 @@ class PlanReport:
         return not self.operations
 
     def document(self) -> dict[str, Any]:
-        """The plan as one JSON object."""
+        """Return the plan as a JSON object."""
         return {"operations": self.operations, "summary": self.summary}
 
     def text(self) -> str:
-        """The plan for people."""
+        """Return the plan as text."""
         lines: list[str] = []
         for owner in sorted(self._lines):
-            fates = self._fates.get(owner, Counter())
-            said = ", ".join(f"{fates[kind]} to {kind}" for kind in _KINDS if fates[kind])
-            lines.append(f"{owner}: {said}" if said else f"{owner}:")
+            outcomes = self._outcomes.get(owner, Counter())
+            totals = ", ".join(f"{outcomes[kind]} to {kind}" for kind in _KINDS if outcomes[kind])
+            lines.append(f"{owner}: {totals}" if totals else f"{owner}:")
             lines += [f"  {line}" for line in self._lines[owner]]
         for why, corrected in sorted(self._corrections.items()):
-            lines.append(f"corrected once, and no traffic notices: {why}")
+            lines.append(f"corrected once, with no effect on traffic: {why}")
             lines += [f"  {line}" for line in corrected]
-        quiet = [owner for owner in self._fates if owner not in self._lines]
+        quiet = [owner for owner in self._outcomes if owner not in self._lines]
         if quiet:
-            rows = sum(self._fates[owner]["adopt"] for owner in quiet)
+            rows = sum(self._outcomes[owner]["adopt"] for owner in quiet)
             lines.append(f"{_counted(rows, 'row')} of {_counted(len(quiet), 'owner')} adopted as they are")
         if self._foreign or self._notes.unread or self._entries:
             lines.append("foreign, never touched:")
-            lines += [f"  {row['table']} {_key_line(row['key'])}{_said(row['says'])}" for row in self._foreign]
+            lines += [
+                f"  {row['table']} {_key_line(row['key'])}{_owner_hint(row['identity'])}" for row in self._foreign
+            ]
             lines += [f"  {_counted(count, 'row')} of {table}" for table, count in sorted(self._notes.unread.items())]
             lines += [f"  {e.table} {key_text(e.key)}, {e.column}: {', '.join(e.names)}" for e in self._entries]
         lines += obstacles.lines(self._obstacles)
@@ -153,15 +157,15 @@ class PlanReport:
         }
 
     def _classify(self, run: DryRun) -> None:
-        """What becomes of each row, counted by owner; a row that is replaced counts once, as changed."""
+        """Count the outcome of each row by owner. A replaced row counts once, as changed."""
         touched: dict[RowKey, str] = {}
         for row, change in run.changes:
-            fate = "add" if isinstance(change, Insert) else "remove" if isinstance(change, Delete) else "change"
-            touched[row] = "change" if touched.get(row, fate) != fate else fate
-        for row, fate in touched.items():
-            self._count(row, fate)
+            outcome = "add" if isinstance(change, Insert) else "remove" if isinstance(change, Delete) else "change"
+            touched[row] = "change" if touched.get(row, outcome) != outcome else outcome
+        for row, outcome in touched.items():
+            self._count(row, outcome)
         desired = self._state.engine.desired
-        # Others' chassis are worth a word; what else there is in SB is northd's and ovn-controllers'.
+        # Report foreign chassis too. The rest of SB belongs to northd and ovn-controller.
         for table in (*NORTHBOUND, *([CHASSIS] if self._state.southbound is not None else [])):
             replica = self._state.replica_of(table)
             for key in sorted(replica.keys(table), key=str):
@@ -174,13 +178,13 @@ class PlanReport:
                     continue
                 ids = plain(actual.columns.get("external_ids") or {})
                 held = ours(actual) and self._state.owns(table, actual) is False
-                says = {"hostname": actual.columns.get("hostname")} if table == CHASSIS else ids
-                found = {"table": table, "key": plain(key), "external_ids": ids, "marked": held, "says": says}
+                identity = {"hostname": actual.columns.get("hostname")} if table == CHASSIS else ids
+                found = {"table": table, "key": plain(key), "external_ids": ids, "marked": held, "identity": identity}
                 self._foreign.append(found)
 
-    def _count(self, row: RowKey, fate: str) -> None:
-        self._fates.setdefault(self._owner(row), Counter())[fate] += 1
-        self._totals[_target(row[0])][fate] += 1
+    def _count(self, row: RowKey, outcome: str) -> None:
+        self._outcomes.setdefault(self._owner(row), Counter())[outcome] += 1
+        self._totals[_target(row[0])][outcome] += 1
 
     def _summary(self, writes: int) -> dict[str, Any]:
         north, south = self._totals["northbound"], self._totals["southbound"]
@@ -189,16 +193,18 @@ class PlanReport:
             "northbound": {
                 **{kind: north[kind] for kind in _KINDS},
                 "foreign": dict(Counter(row["table"] for row in foreign) + Counter(self._notes.unread)),
-                # With Kube-OVN's mark: rows of features that are not built, or leftovers that are held.
+                # Rows with Kube-OVN's vendor mark: those of unsupported features, and held rows.
                 "foreign_ours": [f"{r['table']} {_key_line(r['key'])}" for r in foreign if r["marked"]],
             },
             "southbound": {
-                **{kind: south[kind] for kind in _KINDS if kind != "add"},  # chassis are made by those they stand for
+                **{kind: south[kind] for kind in _KINDS if kind != "add"},  # ovn-controller inserts chassis
                 "foreign": dict(Counter(row["table"] for row in self._foreign if row["table"] in SOUTHBOUND)),
             }
             if self._state.southbound is not None
             else None,
-            "owners": {owner: {kind: fates[kind] for kind in _KINDS} for owner, fates in sorted(self._fates.items())},
+            "owners": {
+                owner: {kind: outcomes[kind] for kind in _KINDS} for owner, outcomes in sorted(self._outcomes.items())
+            },
             "foreign_entries": [
                 {"table": e.table, "key": plain(e.key), "column": e.column, "entries": list(e.names)}
                 for e in self._entries
@@ -214,7 +220,7 @@ class PlanReport:
 
 
 def _corrections(state: ControllerState, run: DryRun) -> Iterator[str]:
-    """For each change and write of a dry run what it corrects once, "" when it is more than a correction."""
+    """Yield the kind of correction for each change and write of a dry run, or "" for a real change."""
     first = corrections.taken_over(state)
     yield from (corrections.of_row(change) if first else "" for _, change in run.changes)
     yield from (corrections.of_write(state, *named, write) if first else "" for named, write in run.writes)
@@ -228,10 +234,10 @@ def _target(table: str) -> str:
     return "southbound" if table in SOUTHBOUND else "northbound"
 
 
-def _said(says: Mapping[str, Any]) -> str:
-    """What a foreign row says about its owner."""
-    told = ", ".join(f"{name}={value}" for name, value in says.items() if name != "vendor")
-    return f" ({told})" if told else ""
+def _owner_hint(identity: Mapping[str, Any]) -> str:
+    """Format the values that identify the owner of a foreign row."""
+    text = ", ".join(f"{name}={value}" for name, value in identity.items() if name != "vendor")
+    return f" ({text})" if text else ""
 
 
 def _counted(number: int, one: str, many: str = "") -> str:

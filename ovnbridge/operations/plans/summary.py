@@ -1,6 +1,6 @@
-"""The summary that `explain` prints first: a pod's address and subnet, and what blocks the object.
+"""The summary that `explain` prints before the units and rows: an object's addresses, and what blocks it.
 
-`explain` puts this before the units and rows that say how it comes about. Read from a state that was run dry.
+It is computed from a state after a dry run.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from ovnbridge.operations.formatting import failing
 
 
 def answer(state: ControllerState, kind: str, key: str) -> dict[str, Any]:
-    """The answer for one object; its problems are always in it."""
+    """Return the summary of one object. It always has the key `problems`."""
     value = state.world.get(kind, key)
     if value is None:
         return {"problems": [f"there is no {kind} {key}; it would be created"]}
@@ -32,52 +32,52 @@ def answer(state: ControllerState, kind: str, key: str) -> dict[str, Any]:
     elif isinstance(value, IP):
         owner = "/".join(filter(None, (value.spec.namespace, value.spec.pod_name)))
         known = {"address": value.spec.ip_address, "subnet": value.spec.subnet, "held_for": owner}
-    return {**known, "problems": [*_refused(state, kind, key), *failing(value)]}
+    return {**known, "problems": [*_warnings(state, kind, key), *failing(value)]}
 
 
 def _pod(state: ControllerState, key: str, pod: Pod) -> dict[str, Any]:
     if pod.spec.host_network:
-        return {"address": "its node's: it has hostNetwork", "node": pod.spec.node_name, "problems": []}
-    notes = pod.metadata.all_annotations()
+        return {"address": "same as its node (hostNetwork)", "node": pod.spec.node_name, "problems": []}
+    annotations = pod.metadata.all_annotations()
     claims = [item.request for item in _items(state, key) if isinstance(item, Claim)]
     wanted = [name for claim in claims if isinstance(claim, AddressRequest) for name in claim.subnets]
     subnet = pod_note(pod, "logical_switch") or ", ".join(dict.fromkeys(wanted))
     address = pod_note(pod, "ip_address")
-    if pod_note(pod, "allocated") != "true":  # what its owner wrote is a wish
-        address = f"none yet; it asks for {address}" if address else ""
+    if pod_note(pod, "allocated") != "true":  # until then, the annotation is only a request
+        address = f"none yet; it requests {address}" if address else ""
     found = {
         "address": address or "none yet",
         "subnet": subnet or "none",
         "vpc": pod_note(pod, "logical_router"),
         "node": pod.spec.node_name or "none yet",
-        "further_networks": _further(notes, default_provider(pod)),
-        "problems": list(_obstacles(state, key, pod, wanted)),
+        "further_networks": _secondary(annotations, default_provider(pod)),
+        "problems": list(_blockers(state, key, pod, wanted)),
     }
     return {name: value for name, value in found.items() if value or name == "problems"}
 
 
-def _further(notes: Mapping[str, str], first: str) -> dict[str, str]:
-    """Addresses in other networks than the first, by provider."""
-    others = (provider for provider in allocated_providers(notes) if provider != first)
-    return {provider: notes.get(annotation("ip_address", provider), "") for provider in others}
+def _secondary(annotations: Mapping[str, str], first: str) -> dict[str, str]:
+    """Return the pod's addresses in its secondary networks, by provider."""
+    others = (provider for provider in allocated_providers(annotations) if provider != first)
+    return {provider: annotations.get(annotation("ip_address", provider), "") for provider in others}
 
 
-def _obstacles(state: ControllerState, key: str, pod: Pod, subnets: list[str]) -> Iterator[str]:
-    """Why a pod has no network yet, each reason with the subnet's own when that is to blame."""
-    yield from _refused(state, "Pod", key)
+def _blockers(state: ControllerState, key: str, pod: Pod, subnets: list[str]) -> Iterator[str]:
+    """Yield the reasons why a pod has no network yet, including the failing conditions of its subnets."""
+    yield from _warnings(state, "Pod", key)
     for name in dict.fromkeys(subnets):
         yield from (f"subnet {name}: {words}" for words in failing(state.world.get("Subnet", name)))
     if not pod.spec.node_name:
-        yield "no node yet: the scheduler has not placed it (`kubectl describe pod` says why)"
+        yield "no node yet: the scheduler has not placed it (`kubectl describe pod` shows why)"
     elif pod_note(pod, "allocated") == "true" and pod.status.phase == "Pending":
         yield (
-            f"the address is there, the containers do not run: see `kubectl describe pod`, and "
+            f"the address is allocated, but the containers are not running: see `kubectl describe pod`, and "
             f"`ovnbridge doctor --node` on {pod.spec.node_name}"
         )
 
 
-def _refused(state: ControllerState, kind: str, key: str) -> Iterator[str]:
-    """What the units have against an object."""
+def _warnings(state: ControllerState, kind: str, key: str) -> Iterator[str]:
+    """Yield the Warning events that the units emit for an object."""
     for item in state.engine.desired.items(kind, key):
         if isinstance(item, Event) and item.type == "Warning":
             yield f"{item.reason}: {item.message}"

@@ -1,4 +1,4 @@
-"""`ovnbridge policy check`: whether one connection is possible, and which object says so."""
+"""`ovnbridge policy check`: reports whether one connection is allowed, and which object decides that."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ovnbridge.output import NEGATIVE, Result
 
 
 class Checked(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename={"source": "from", "target": "to"}):
-    """The result. With a Service, it describes a backend that cannot be reached, if there is one."""
+    """The result of `policy check`. For a Service, it describes an unreachable backend if there is one."""
 
     source: str
     target: str
@@ -34,7 +34,7 @@ class Checked(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, ren
 
 
 class Checker:
-    """Answers for one state, which must not change meanwhile."""
+    """Checks connections in one controller state. The state must not change while this object is in use."""
 
     def __init__(self, state: ControllerState, namespace: str = "") -> None:
         self.topology = Topology(state)
@@ -42,24 +42,24 @@ class Checker:
         self._walker = Walker(self.topology, WantedNetwork(self.topology))
 
     def paths(self, source: End, target: Target) -> list[Path]:
-        """The paths of a connection, in every family that both ends have. Raises InputError."""
+        """Return the paths of a connection, in each address family that both endpoints have. Raises InputError."""
         pairs = [(source.address(version), target.end.address(version)) for version in (4, 6)]
         flows = [Flow(*pair, target.protocol, target.port) for pair in pairs if all(pair)]
         if not flows:
             nothing = Path(flow=Flow("", "", target.protocol, target.port))
-            return [nothing.stopped("dropped", "they have no addresses of one family")]
+            return [nothing.stopped("dropped", "they have no address family in common")]
         try:
             return [path for flow in flows for path in self._walker.paths(source, target.end, flow)]
         except Unreadable as error:
-            raise InputError(f"cannot evaluate the match {error}: `ovnbridge trace` asks OVN itself") from error
+            raise InputError(f"cannot evaluate the match {error}: use `ovnbridge trace`, which queries OVN") from error
 
 
 def check(checker: Checker, source: str, target: str, port: str) -> Result[Checked]:
-    """The verdict for two ends and a port, as the command line names them. Raises InputError."""
+    """Check a connection between two endpoints, given as on the command line. Raises InputError."""
     start, topology = checker.ends.end(source), checker.topology
     targets = checker.ends.targets(target, port, start)
-    asked = [(path, one) for one in targets for path in checker.paths(start, one)]
-    path, worst = min(asked, key=lambda answer: answer[0].arrives)
+    results = [(path, one) for one in targets for path in checker.paths(start, one)]
+    path, worst = min(results, key=lambda answer: answer[0].arrives)
 
     def name(path: Path, target: Target) -> str:
         if not path.service or path.flow.target in target.end.addresses:
@@ -67,16 +67,16 @@ def check(checker: Checker, source: str, target: str, port: str) -> Result[Check
         backend = topology.holder(path.flow.target, topology.vpc(start.switch))
         return backend.owner if backend is not None and backend.owner else path.flow.target
 
-    backends = {name(*answer) for answer in asked}
+    backends = {name(*answer) for answer in results}
     checked = Checked(
         source=start.name,
         target=name(path, worst),
         port=f"{path.flow.protocol}/{path.flow.port}" if path.flow.port else path.flow.protocol,
         allowed=path.arrives,
-        because=path.because or ("no policy is about it",),
-        limits=(*dict.fromkeys(limit for one, _ in asked for limit in one.limits), *_unwanted_acls(topology)),
+        because=path.because or ("no policy applies",),
+        limits=(*dict.fromkeys(limit for one, _ in results for limit in one.limits), *_unwanted_acls(topology)),
         backends=len(backends),
-        reached=len(backends - {name(*answer) for answer in asked if not answer[0].arrives}),
+        reached=len(backends - {name(*answer) for answer in results if not answer[0].arrives}),
         service=path.service or worst.service,
     )
     return Result(checked, _lines, 0 if checked.allowed else NEGATIVE)

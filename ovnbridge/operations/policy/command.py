@@ -1,7 +1,7 @@
-"""`ovnbridge policy`: who may talk to whom, why, and what a manifest would change.
+"""`ovnbridge policy`: shows which connections are allowed, why, and what a manifest would change.
 
-It reads a running cluster or YAML files, compiles as the controller does, and follows connections through the rows that
-come out (`policy_network.py`). It writes nothing.
+It reads a running cluster or YAML files, compiles them as the controller does, and traces connections through the
+resulting rows (`network.py`). It writes nothing.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from ovnbridge.output import NEGATIVE, Result, Runner, remark
 
 State: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, ControllerState]]
 Flow: TypeAlias = tuple[str, str, str]
-"""From, to, port as `tcp/80`."""
+"""The source, the destination, and the port in the form `tcp/80`."""
 
 
 class Cell(msgspec.Struct, frozen=True, rename={"source": "from", "target": "to"}):
@@ -62,19 +62,21 @@ def add_command(
         "policy", help="show which connections the policies allow, and the rule that decides"
     )
     commands = parser.add_subparsers(dest="policy_command", metavar="COMMAND", required=True)
-    one = commands.add_parser("check", help="one connection; exit status 2 when it is denied")
+    one = commands.add_parser("check", help="check one connection; exit status 2 if it is denied")
     one.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")
-    one.add_argument("target", metavar="TO", help="the same, or a Service or its address")
+    one.add_argument("target", metavar="TO", help="as FROM, or a Service or its address")
     one.add_argument("port", metavar="PORT", help="80, http, udp/53 or icmp")
     one.add_argument("-n", "--namespace", default="", help="namespace for unqualified names (default: default)")
-    matrix = commands.add_parser("matrix", help="all pods with one another, at the ports that their containers name")
+    matrix = commands.add_parser("matrix", help="check all pairs of pods, on the ports that their containers declare")
     change = commands.add_parser(
-        "diff", help="connections that would open or close if a manifest were applied, or deleted"
+        "diff", help="list the connections that would open or close if a manifest were applied, or deleted"
     )
     change.add_argument("manifest", type=Path, metavar="FILE")
-    change.add_argument("--delete", action="store_true", help="if the manifest's objects were deleted")
+    change.add_argument("--delete", action="store_true", help="simulate deleting the manifest's objects")
     for command in (matrix, change):
-        command.add_argument("-n", "--namespace", default="", help="only connections from or to its pods")
+        command.add_argument(
+            "-n", "--namespace", default="", help="show only connections from or to pods of this namespace"
+        )
         command.add_argument("--port", default="", help="check this port of all pods instead")
 
     def of(work: Callable[[argparse.Namespace, ControllerState], Result[Any]]) -> Callable[..., int]:
@@ -89,7 +91,7 @@ def add_command(
 
 
 def with_workloads(objects: Iterable[Json]) -> Iterator[Json]:
-    """Objects, and one pod for each workload: manifests rarely have pods."""
+    """Yield the objects, and one pod for each workload. Manifests rarely contain pods."""
     for found in objects:
         yield found
         if (pod := manifests.pod_of(found)) is not None:
@@ -101,7 +103,7 @@ def _check(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
 
 
 def _flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
-    """Verdicts about all pairs of pods."""
+    """Check the connections between all pairs of pods."""
     checker = Checker(state, values.namespace)
     pods = list(checker.topology.pods.values())
     found: dict[Flow, bool] = {}
@@ -118,7 +120,7 @@ def _flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, boo
 
 
 def _some_flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
-    """The same, after naming the pods that are left out. Raises InputError when no connection is left."""
+    """Report the pods that are skipped, then check all pairs of the others. Raises InputError if there is no pair."""
     reach, every = Reach(state.engine), Reader(state.engine).all(Pod)
     pods = {pod.metadata.key: pod for pod in every if alive(pod) and values.namespace in ("", pod.metadata.namespace)}
     if hosts := [key for key, pod in pods.items() if pod.spec.host_network]:
@@ -134,7 +136,7 @@ def _some_flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow
     if len(names) < 2 or not pods.keys() & names:
         found = abridged(names) or "none"
         raise InputError(
-            f"no connection to ask about{where}: it takes two pods or workloads with a port (found: {found})"
+            f"no connection to check{where}: two pods or workloads with a port are required (found: {found})"
         )
     raise InputError(f"no container{where} has a port called {values.port}: give --port a number")
 
@@ -144,7 +146,10 @@ def _matrix(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
 
 
 def _table(found: Sequence[Cell]) -> Iterator[str]:
-    """A line for each source, a column for each target: `.` all its ports, `X` none, else those that are open."""
+    """Format the matrix, with a row per source and a column per target.
+
+    A cell is `.` if all ports are open, `X` if none is, and otherwise lists the open ports.
+    """
     sources, targets = sorted({cell.source for cell in found}), sorted({cell.target for cell in found})
     cells: dict[tuple[str, str], list[Cell]] = {}
     for cell in found:
@@ -169,7 +174,7 @@ def _diff(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
     kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
     changes = list(_applicable(read_manifests(values.manifest), state, values.namespace or "default"))
     if not changes:
-        raise InputError(f"{values.manifest}: nothing in it is about the network")
+        raise InputError(f"{values.manifest}: no object in it affects the network")
     for found in changes:
         kind = kinds[found["kind"]]
         if kind.resource.namespaced:
@@ -187,7 +192,7 @@ def _diff(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
 
 
 def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str) -> Iterator[Json]:
-    """The objects of a manifest that change the state. A workload changes the pod that stands for it."""
+    """Yield the objects of a manifest that affect the state. A workload is replaced by the pod that represents it."""
     for found in (one for one in objects if "metadata" in one):
         name, pod = found["metadata"]["name"], manifests.pod_of(found, namespace)
         if pod is not None and state.world.get("Pod", f"{pod['metadata']['namespace']}/{name}") is not None:

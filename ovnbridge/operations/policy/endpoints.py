@@ -1,6 +1,6 @@
-"""Resolves the endpoints given to `ovnbridge policy check`: pods, workloads, Services, nodes, addresses.
+"""Resolves the endpoints given to `ovnbridge policy check`: pods, workloads, Services, nodes and addresses.
 
-Policies see a connection to a Service behind load balancing: what is asked about is each pod that answers for it.
+Policies apply after load balancing, so a connection to a Service is checked for each backend pod.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
 
 
 class Target(msgspec.Struct, frozen=True):
-    """Where a connection ends. `service`: by which Service it gets there."""
+    """The destination of a connection. `service` is the Service through which it is reached, or ""."""
 
     end: End
     protocol: str
@@ -31,7 +31,7 @@ class Target(msgspec.Struct, frozen=True):
 
 
 class Ends:
-    """Finds ends in one state; names without a namespace are looked for in `namespace`."""
+    """Resolves endpoints in one controller state. Unqualified names are looked up in `namespace`."""
 
     def __init__(self, state: ControllerState, reach: Reach, namespace: str, topology: Topology | None = None) -> None:
         self._world = state.world
@@ -40,7 +40,7 @@ class Ends:
         self._topology = topology or Topology(state)
 
     def end(self, text: str) -> End:
-        """A pod, any pod of a workload, a node or an address. Raises InputError."""
+        """Resolve a pod, a workload (to one of its pods), a node or an address. Raises InputError."""
         topology = self._topology
         if _is_address(text):
             return self._at(canonical(text))
@@ -48,12 +48,12 @@ class Ends:
         found = topology.pods.get(self._key(text)) or node or self._pod(text)
         if found is None:
             raise InputError(
-                f"{text} is no pod with a port in OVN, workload or Service ([namespace/]name), no node and no address"
+                f"{text} is not a pod with a port in OVN, workload or Service ([namespace/]name), node or address"
             )
         return found
 
     def _at(self, host: str) -> End:
-        """Who sends with an address. The default VPC comes first."""
+        """Resolve a source address. A pod in the default VPC takes precedence."""
         topology = self._topology
         pods = [port for port in topology.holders(host) if port.kind == "pod"]
         pods = [port for port in pods if topology.vpc(port.switch) == topology.default_vpc] or pods
@@ -64,10 +64,9 @@ class Ends:
         return End(host, (host,), node=topology.node_at(host))
 
     def targets(self, text: str, port: str, source: End | None = None) -> list[Target]:
-        """Where connections to a port of something go. An address means what it means in the VPC of `source`.
+        """Resolve a destination and port. An address is looked up in the VPC of `source`. Raises InputError.
 
-        A Service in manifests has no address or no EndpointSlices: it stands for the pods that it selects.
-        Raises InputError.
+        A Service from manifests lacks an address or EndpointSlices, so it resolves to the pods that it selects.
         """
         protocol, number = _port(port)
         if service := self._service(text, protocol, number if number is not None else _name(port), source):
@@ -85,8 +84,10 @@ class Ends:
         return End(port.owner, (host,), port.name, port.switch, node=port.node)
 
     def ports(self, end: End, text: str) -> list[tuple[str, int]]:
-        """Protocol and number of a port of this number or name; none when nothing there has the name. Raises
-        InputError."""
+        """Resolve a port number or name to its protocol and number. Raises InputError.
+
+        The list is empty if no container has a port of that name.
+        """
         protocol, number = _port(text)
         if number is None:
             number = self._reach.port_number(end, protocol, _name(text))
@@ -103,7 +104,9 @@ class Ends:
     # -- Services
 
     def _service(self, text: str, protocol: str, port: int | str, source: End | None) -> list[Target]:
-        """The targets for a port of a Service; none when it is no Service, or a pod of that name serves the port."""
+        """Return the targets for a port of a Service; none if `text` is no Service, or a pod of that name has
+        the port.
+        """
         host, topology = canonical(text) if _is_address(text) else "", self._topology
         named = topology.service_named(self._key(text), protocol, port)
         services = topology.services_at(host) if host else [named] if named is not None else []
@@ -120,7 +123,7 @@ class Ends:
                 return [Target(End(f"Service {key}", addresses), protocol, wanted[0].port, key)]
             if found := list(self._behind(service, wanted[0], source)):
                 return found
-            raise InputError(f"nobody answers for Service {key}, port {protocol}/{wanted[0].port}")
+            raise InputError(f"Service {key} has no backend for port {protocol}/{wanted[0].port}")
         if services and host in cluster_addresses(services[0]):
             raise InputError(f"{text} is Service {services[0].metadata.key}, which has no port {protocol}/{port}")
         return []
@@ -148,7 +151,7 @@ def _is_address(text: str) -> bool:
 
 
 def _workloads(pod: str) -> tuple[str, ...]:
-    """Names that the workload of a pod may have: web-5d5f-x7x9x is of Deployment web, db-0 of StatefulSet db."""
+    """Return the possible workload names of a pod: web-5d5f-x7x9x belongs to Deployment web, db-0 to StatefulSet db."""
     return pod.rpartition("-")[0], pod.rpartition("-")[0].rpartition("-")[0]
 
 
@@ -157,7 +160,7 @@ def _name(port: str) -> str:
 
 
 def _port(text: str) -> tuple[str, int | None]:
-    """Protocol and number, which is None for a name. Raises InputError."""
+    """Parse a port into its protocol and number. The number is None for a named port. Raises InputError."""
     protocol, slash, port = text.lower().rpartition("/")
     if port == "icmp" and not slash:
         return "icmp", 0

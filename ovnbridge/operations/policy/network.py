@@ -1,4 +1,4 @@
-"""OVN's switches and routers, evaluated on the rows that the controller wants. `ovnbridge policy` needs no OVN."""
+"""Simulates OVN's switches and routers on the controller's desired rows, so that `ovnbridge policy` needs no OVN."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _KINDS: Final = {"switch": "Subnet", "security-group": "SecurityGroup"}
 
 
 class WantedNetwork:
-    """A `path.Network`. Its methods raise `policy_match.Unreadable`."""
+    """A `path.Network` that evaluates the desired rows. Its methods raise `evaluate.Unreadable`."""
 
     def __init__(self, topology: Topology) -> None:
         self._topology, self._reach = topology, topology.reach
@@ -39,7 +39,7 @@ class WantedNetwork:
             self._ports.setdefault(port.router, []).append(port)
 
     def carry(self, entry: Port, flow: Flow) -> list[Leg]:
-        """What becomes of a packet that enters at a port."""
+        """Forward a packet that enters at a port."""
         topology = self._topology
         hop = topology.neighbour(entry.switch, flow.target)
         if hop is None and not topology.on_link(entry.switch, flow.target):
@@ -51,7 +51,9 @@ class WantedNetwork:
     def _switch(
         self, leg: Leg, sender: Port, entry: Port, hop: Port | RouterPort | None, host: str, ttl: int
     ) -> Iterator[Leg]:
-        """`hop` has the destination MAC address; it is None when nobody in OVN has the address `host`."""
+        """Pass a packet through a switch. `hop` has the destination MAC; it is None if no OVN port has the address
+        `host`.
+        """
         leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}")
         if leg.verdict != "delivered":
             yield leg
@@ -68,12 +70,12 @@ class WantedNetwork:
     def _switched(
         self, leg: Leg, sender: Port, entry: Port, hop: Port | RouterPort | None, host: str, ttl: int
     ) -> Iterator[Leg]:
-        leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}, behind load balancing", behind=True)
+        leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}, after load balancing", behind=True)
         out = hop.uplink if isinstance(hop, RouterPort) else hop or self._topology.localnets.get(entry.switch)
         if leg.verdict != "delivered":
             yield leg
         elif out is None:
-            yield replace(leg, verdict="unanswered", text=nobody(host, entry.switch), because=())
+            yield replace(leg, verdict="unanswered", text=no_port(host, entry.switch), because=())
         else:
             leg = self._filtered(leg, entry, out, "to-lport", "entering {}")
             if leg.verdict != "delivered":
@@ -96,7 +98,7 @@ class WantedNetwork:
         return [replace(leg, flow=flow.to(backend)) for backend in backends]
 
     def _filtered(self, leg: Leg, entry: Port, at: Port, direction: str, where: str, *, behind: bool = False) -> Leg:
-        """The leg after the ACLs of one stage."""
+        """Apply the ACLs of one stage to a leg."""
         if leg.flow.reply and self._tracked(entry, at):
             return leg
         packet = _packet(leg.flow, entry.name, at.name if direction == "to-lport" else "")
@@ -113,10 +115,10 @@ class WantedNetwork:
         return replace(leg, verdict="dropped", text=f"in {at.switch}", because=because)
 
     def _tracked(self, entry: Port, at: Port) -> bool:
-        """Whether ACLs at a port see an answer as part of its connection, and so let it pass.
+        """Return whether the ACLs at a port recognise a reply as part of its connection, and therefore pass it.
 
-        OVN does not track connections at ports to routers. Towards one, a switch with stateful ACLs keeps the state
-        that the packet got where it entered.
+        OVN does not track connections at router ports. For a packet to a router, a switch with stateful ACLs keeps the
+        state that the packet received at its ingress port.
         """
         if at.kind == "router":
             return entry.kind != "router" and self._reach.tracks(at.switch)
@@ -129,13 +131,13 @@ class WantedNetwork:
         return self._reasons[row.key]
 
     def _reason(self, unit: UnitKey, row: Row) -> str:
-        """Which object wants an ACL, and by which of its rules."""
+        """Name the object and the rule that produced an ACL."""
         if unit.unit == "node-access":
             return "a pod and its own node always reach each other"
         if unit.unit == "network-policy":
             rule = deciding_rule(self._topology.reader, unit.key, row)
-            tries = row.columns["log"] and str(row.columns["name"]).startswith("dry-run ")
-            return f"NetworkPolicy {unit.key}, {'a dry run that would deny it: ' if tries else ''}{rule}"
+            dry_run = row.columns["log"] and str(row.columns["name"]).startswith("dry-run ")
+            return f"NetworkPolicy {unit.key}, {'a dry run that would deny it: ' if dry_run else ''}{rule}"
         if (kind := unit.unit.removeprefix("policy-")) != unit.unit:
             _, way, rule = str(row.columns["name"]).split("/", 2)
             return f"{kind} {unit.key}, {way} rule {rule}"
@@ -178,7 +180,7 @@ class WantedNetwork:
             and entry.router == topology.default_vpc
             and sender.node not in topology.nodes
         ):
-            yield replace(leg, text="to its node, which sends it on")  # in manifests, pods have no nodes
+            yield replace(leg, text="to its node, which forwards it")  # in manifests, pods have no nodes
         elif out is not None and out.uplink is not None and not out.has(host):
             yield from self._switch(leg, sender, out.uplink, topology.neighbour(out.uplink.switch, host), host, ttl)
         elif out is not None and out.peer in topology.router_ports:
@@ -187,7 +189,10 @@ class WantedNetwork:
             yield _lost(leg, entry, f"no port has the next hop {host}")
 
     def _next_hop(self, entry: RouterPort, flow: Flow) -> str:
-        """By the longest prefix. Among equal ones a port's network comes first, then a route by destination."""
+        """Return the next hop by longest prefix, or "".
+
+        On a tie a connected network wins, then a route by destination.
+        """
         networks = (network for port in self._ports[entry.router] for network in port.networks)
         found = [(_length(network), 2, flow.target) for network in networks if address.contains(network, flow.target)]
         for route in self._routes.get(entry.router, ()):
@@ -201,13 +206,16 @@ class WantedNetwork:
         return hop if address.host_family(hop) else ""
 
 
-def nobody(host: str, switch: str) -> str:
-    """Says that no port has an address."""
+def no_port(host: str, switch: str) -> str:
+    """Return the message for an address that no port has."""
     return f"no port has the address {host} of subnet {switch}"
 
 
+nobody = no_port
+
+
 def no_backend(vip: Backend, sender: Port) -> str:
-    """Says that a load balancer has no backend for a sender."""
+    """Return the message for a load balancer that has no backend for a sender."""
     return f"the Service at {vip} has no ready endpoint for clients on node {sender.node or '(unknown)'}"
 
 

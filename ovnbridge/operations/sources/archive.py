@@ -1,7 +1,7 @@
-"""What is in the archive of `ovnbridge sysdump`: `sysdump.py` fills it, `--from-dir` reads it, packed or not.
+"""The format of the `ovnbridge sysdump` archive. `sysdump.py` writes it, and `--from-dir` reads it, packed or unpacked.
 
-Secrets stay out by naming what may go in: of each kind the fields that its features read, and of containers what says
-nothing of their environment, their command lines and their probes.
+Secrets are excluded by an allow list. An object keeps only the top-level fields that features read. A container loses
+its environment, command line and probes.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ MISSING: Final = "MISSING.txt"
 _CONTAINERS: Final = frozenset({"containers", "initContainers", "ephemeralContainers"})
 _OF_CONTAINER: Final = frozenset({"name", "image", "ports", "resources", "restartPolicy"})
 _COPY: Final = "kubectl.kubernetes.io/last-applied-configuration"
-"""Annotation in which kubectl keeps the whole object as it was applied, environment included."""
+"""The annotation in which kubectl stores the whole applied object, including its environment."""
 
 
 def scrubbed(kind: Kind, entry: Mapping[str, Any]) -> dict[str, Any]:
-    """An object as far as features of this kind read it, without what may be secret."""
+    """Return an object without the fields that no feature reads or that may contain secrets."""
     fields = {field.encode_name for field in msgspec.structs.fields(kind.type)}
     metadata = {name: value for name, value in entry["metadata"].items() if name != "managedFields"}
     if annotations := metadata.get("annotations"):
@@ -57,9 +57,9 @@ def _without_environment(value: Any) -> Any:
 
 @contextmanager
 def opened(values: argparse.Namespace) -> Iterator[None]:
-    """Let `--from-dir` name an archive or its unpacked directory: databases and flags are found in it meanwhile.
+    """If `--from-dir` names a sysdump, use its objects, databases and flags for the duration of the block.
 
-    What is given on the command line counts more. Raises InputError.
+    Command-line arguments take precedence. Raises InputError.
     """
     given: Path | None = getattr(values, "from_dir", None)
     with tempfile.TemporaryDirectory(prefix="ovnbridge-") as place:
@@ -75,7 +75,10 @@ def opened(values: argparse.Namespace) -> Iterator[None]:
 
 
 def _unpacked(archive: Path, place: Path) -> Path:
-    """The one directory in an archive, unpacked below `place`: plain files only, whoever made it."""
+    """Unpack an archive into `place` and return its top directory.
+
+    It is untrusted, so only regular files are written.
+    """
     try:
         with tarfile.open(archive) as packed:
             for member in packed:
@@ -84,7 +87,7 @@ def _unpacked(archive: Path, place: Path) -> Path:
                     continue
                 path = (place / member.name).resolve()
                 if not path.is_relative_to(place.resolve()):
-                    raise InputError(f"{archive}: {member.name} would be written elsewhere")
+                    raise InputError(f"{archive}: {member.name} would be written outside the target directory")
                 path.parent.mkdir(parents=True, exist_ok=True)
                 with path.open("wb") as file:
                     while part := content.read(1 << 20):

@@ -1,4 +1,4 @@
-"""State for a dry run from files: dumped objects, an NB and an SB database. `live.py` reads a running cluster."""
+"""Loads the state for a dry run from files: objects, an NB and an SB database. `live.py` reads a running cluster."""
 
 from __future__ import annotations
 
@@ -36,19 +36,19 @@ _KIND = re.compile(r'\bkind"?: *"?(\w+)')
 
 
 FLAGS_TOO = (
-    "The controller's flags (--default-cidr=…, --enable-lb=false, …) count here too: those that it has must be given, "
-    f"or stand in the environment variable {FLAGS_VARIABLE}."
+    "The controller's flags (--default-cidr=…, --enable-lb=false, …) also apply here. "
+    f"Pass those that the controller runs with, or set them in the environment variable {FLAGS_VARIABLE}."
 )
 GIVE_SB = "give --sb"
-"""Why OVN SB is not examined when nothing says where it is."""
+"""The reason shown when OVN SB is not examined because its location is unknown."""
 
 
 class InputError(Exception):
-    """An input cannot be read; the text says which and why."""
+    """An input cannot be read. The message names the input and the reason."""
 
 
 class Malformed(msgspec.Struct, frozen=True):
-    """An object that cannot be decoded: its kind and name, and why."""
+    """An object that cannot be decoded. `subject` is its kind and name."""
 
     subject: str
     message: str
@@ -58,22 +58,22 @@ class Malformed(msgspec.Struct, frozen=True):
 
 
 class Notes(msgspec.Struct):
-    """What is to be said about an input that was read."""
+    """Diagnostics from reading the inputs."""
 
     problems: list[Malformed] = []
-    """Objects that cannot be decoded: what is planned without them cannot be trusted."""
+    """Objects that cannot be decoded. A plan without them is unreliable."""
     warnings: list[str] = []
-    """What was left out because it is no Kubernetes object."""
+    """Descriptions of the inputs that were ignored."""
     unread: dict[str, int] = {}
-    """How many rows the NB tables have that the controller never looks at, those with none left out."""
+    """Row counts of the non-empty NB tables that the controller does not monitor."""
     unseen: str = ""
-    """Why OVN SB is not examined, "" when it is."""
+    """Why OVN SB was not examined, or "" if it was."""
     manifests: bool = False
-    """Whether the objects are an application's manifests, and no cluster's."""
+    """Whether the objects are an application's manifests rather than a cluster dump."""
 
 
 def why(error: Exception) -> str:
-    """One line that says why a file cannot be read; its name is told by whoever asks."""
+    """Format a read error as one line, without the file name."""
     if isinstance(error, OSError) and error.strerror:
         return error.strerror
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
@@ -83,7 +83,7 @@ def why(error: Exception) -> str:
 
 
 class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
-    """YAML as Kubernetes reads it: a timestamp is text."""
+    """A YAML loader that keeps timestamps as strings, as Kubernetes does."""
 
 
 _Loader.yaml_implicit_resolvers = {
@@ -99,11 +99,11 @@ def read_objects(
     leave: Sequence[Path] = (),
     broken: Callable[[Path, str], None] | None = None,
 ) -> Iterator[Json]:
-    """All Kubernetes objects in one YAML or JSON file, or in those of a directory and the directories below it.
+    """Yield the Kubernetes objects in a YAML or JSON file, or in all such files under a directory. Raises InputError.
 
-    Files hold one or many documents: objects, lists of them (`List`, `PodList`, …, plain arrays), or maps from plural
-    to objects. Of an empty list `{"kind": "…List"}` comes. `warn` is told of whatever else there is; files of `leave`
-    are not read. `broken` is told of files that cannot be parsed; without it they are an error. Raises InputError.
+    A document may be an object, a list (`List`, `PodList`, a plain array), or a map from plural names to objects. An
+    empty list yields `{"kind": "…List"}`. `warn` is called for any other content. The files in `leave` are skipped.
+    `broken` is called for a file that cannot be parsed; without `broken`, such a file is an error.
     """
     if not directory.exists():
         raise InputError(f"{directory}: no such directory")
@@ -114,7 +114,7 @@ def read_objects(
         if any(path.samefile(left) for left in leave):
             continue
         if path.stem.lower() == "kustomization":
-            warn(f"{path}: it is not applied; for its effect, read what `kubectl kustomize` prints")
+            warn(f"{path}: it is not applied; use the output of `kubectl kustomize`")
             continue
         try:
             found = list(_documents(path))
@@ -140,13 +140,16 @@ def _files(directory: Path, warn: Callable[[str], None]) -> Iterator[Path]:
 
 
 def _unparsed(path: Path, reason: str) -> str:
-    """Why a file among manifests is left out. Raises InputError when it seems to define what counts."""
+    """Return the warning for a manifest that cannot be parsed.
+
+    Raises InputError if it seems to define a relevant kind.
+    """
     try:
         text = path.read_text(errors="replace")
     except OSError as error:
         raise InputError(f"{path}: {why(error)}") from error
     if "{{" in text:
-        return f"{path}: a template; for its objects, read what `helm template` prints"
+        return f"{path}: a template; use the output of `helm template`"
     if {*_KIND.findall(text)} & {*_BY_KIND, "DaemonSet", "Job", "CronJob"}:
         raise InputError(f"{path}: {reason}")
     return f"{path}: {reason}"
@@ -158,7 +161,7 @@ def _documents(path: Path) -> Iterator[Any]:
         try:
             yield from documents(data)
         except json.JSONDecodeError:
-            pass  # YAML under another name, or broken: YAML's message says where
+            pass  # it may be YAML; if not, the YAML error gives the position
         else:
             return
     yield from yaml.load_all(data, Loader=_Loader)
@@ -171,7 +174,7 @@ def _objects(document: Any, place: str, warn: Callable[[str], None], kind: str =
         for entry in document:
             yield from _objects(entry, place, warn, kind)
     elif not isinstance(document, dict):
-        warn(f"{place}: no Kubernetes object: {str(document)[:60]!r}")
+        warn(f"{place}: not a Kubernetes object: {str(document)[:60]!r}")
     elif isinstance(document.get("items"), list):
         if not document["items"]:
             yield {"kind": document.get("kind")}
@@ -185,30 +188,30 @@ def _objects(document: Any, place: str, warn: Callable[[str], None], kind: str =
             warn(f"{place}: an object without kind: {document['metadata']['name']}")
     elif document and "kind" not in document and all(isinstance(v, list | dict) for v in document.values()):
         if not any(str(plural) in _BY_PLURAL for plural in document):
-            warn = _once(warn)  # something else entirely, such as a readable NB database
+            warn = _once(warn)  # not objects at all, for example a JSON dump of NB
         for plural, entries in document.items():
             named = _BY_PLURAL.get(str(plural), f"({plural})")
             if not entries:
                 yield {"kind": f"{named}List"}
             yield from _objects(entries, f"{place}, {plural}", _once(warn), named)
     else:
-        warn(f"{place}: no Kubernetes object (it has no metadata.name)")
+        warn(f"{place}: not a Kubernetes object (it has no metadata.name)")
 
 
 def _once(warn: Callable[[str], None]) -> Callable[[str], None]:
-    """Say of a list what is wrong with the first of its entries only."""
-    told: list[str] = []
+    """Wrap `warn` so that only the first warning is passed on."""
+    seen: list[str] = []
 
     def first(text: str) -> None:
-        if not told:
-            told.append(text)
+        if not seen:
+            seen.append(text)
             warn(text)
 
     return first
 
 
 def read_manifests(path: Path) -> list[Json]:
-    """The objects in one file. Raises InputError."""
+    """Return the objects in one file. Raises InputError."""
     warnings: list[str] = []
     try:
         found = [o for document in _documents(path) for o in _objects(document, str(path), warnings.append)]
@@ -220,13 +223,13 @@ def read_manifests(path: Path) -> list[Json]:
 
 
 def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malformed]:
-    """Put objects of the kinds that the controller reads into the World. Returns what could not be decoded.
+    """Put the objects of the kinds that the controller reads into the World. Returns those that cannot be decoded.
 
-    Of an object that is there twice, the one that a server has stored (it has a uid) counts, not the manifest.
+    If an object occurs twice, the copy from an API server (it has a uid) takes precedence over the manifest.
     """
     tables: dict[str, dict[str, Any]] = {kind: {} for kind in _BY_KIND}
     problems: list[Malformed] = []
-    unknown = set(_BY_KIND)  # a dump may lack any kind: only an empty list says that there are none
+    unknown = set(_BY_KIND)  # a dump may omit any kind; only an empty list proves that there are no objects
     for found in objects:
         unknown.discard(str(found.get("kind")).removesuffix("List"))
         entry = _BY_KIND.get(str(found.get("kind")))
@@ -257,9 +260,9 @@ async def from_files(
     also: Callable[[Iterable[Json]], Iterable[Json]] = iter,
     namespace: str = "default",
 ) -> tuple[ControllerState, Notes]:
-    """State from dumped objects and databases in any form (`ovsdb/file.py`). Raises InputError.
+    """Load the state from object files and from databases in any format of `ovsdb/file.py`. Raises InputError.
 
-    Without `nb` the database is empty. Manifests are completed as if they were applied in `namespace`. `also` may add
+    Without `nb`, the database is empty. Manifests are completed as if they were applied in `namespace`. `also` may add
     objects to those that were read.
     """
     database = await _database(nb, NB_COLUMNS, NB_SCHEMA) if nb is not None else FileDatabase.empty(NB_COLUMNS)
@@ -270,7 +273,7 @@ async def from_files(
     objects = list(read_objects(directory, notes.warnings.append, leave=leave, broken=broken.__setitem__))
     notes.manifests = not manifests.is_dump(objects)
     for path, reason in broken.items():
-        if not objects or (nb is not None and not notes.manifests):  # a dump with a gap would plan deletions
+        if not objects or (nb is not None and not notes.manifests):  # an incomplete dump would plan deletions
             raise InputError(f"{path}: {reason}" if objects else _unparsed(path, reason))
         notes.warnings.append(_unparsed(path, reason))
     if notes.manifests or nb is None:
@@ -298,7 +301,7 @@ async def _database(path: Path, columns: Mapping[str, Sequence[str]], stand_in: 
 
 
 def held(state: ControllerState) -> Iterator[str]:
-    """What stays as it is because nobody knows which objects there are."""
+    """Yield a warning for each group of rows that is preserved because the objects of a kind are unknown."""
     world = state.world
     kept = {world.get(STICKY, owner) for owner in world.keys(STICKY)}
     networks = any(pod.metadata.annotation(NETWORKS) for key in world.keys("Pod") if (pod := world.get("Pod", key)))
@@ -311,11 +314,11 @@ def held(state: ControllerState) -> Iterator[str]:
     ):
         missing = [kind for kind in kinds if world.get(UNKNOWN_KINDS, kind)]
         if needed and missing:
-            yield f"that there are no {', '.join(missing)} objects: {what}"
+            yield f"the absence of {', '.join(missing)} objects: {what}"
 
 
 def _take_uuids(state: ControllerState) -> None:
-    """Believe the UUIDs that subnets' statuses name, of rows that exist."""
+    """Assign existing DHCP rows the UUIDs in the subnets' statuses. This is for database dumps without UUIDs."""
     for name in list(state.world.keys("Subnet")):
         subnet = state.world.get("Subnet", name)
         status = subnet.status if isinstance(subnet, Subnet) else SubnetStatus()

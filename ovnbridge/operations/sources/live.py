@@ -1,7 +1,7 @@
-"""State for a dry run, read once from a running cluster; and databases read once.
+"""Loads the state for a dry run from a running cluster, reading each source once.
 
-What cannot be read is said at once and with its reason, where waiting would not help: a server that refuses or is not
-there, a missing right, a kind that is not installed.
+An error that a retry would not fix is reported immediately: an unreachable server, a missing RBAC permission or a
+missing CRD.
 """
 
 from __future__ import annotations
@@ -26,33 +26,33 @@ from ovnbridge.ovsdb.file import FileDatabase
 from ovnbridge.ovsdb.transport import TlsFiles
 
 SECONDS: Final = 10.0
-"""Time for a server to answer, and for a small database to be read."""
+"""Timeout for a server's response, and for reading a small database."""
 _READ_SECONDS: Final = 120.0
-"""Time for everything to be read, also from servers with a hundred thousand objects."""
+"""Timeout for reading everything, sufficient for a hundred thousand objects."""
 _TRIES: Final = 2
-"""How often each remote of a database is tried: a server may be restarting, or the leader moving."""
+"""Connection attempts for each database remote. A server may be restarting, or the leader may be changing."""
 
 
 class Unreadable(Exception):
-    """A database cannot be read; the text says why, remote by remote."""
+    """A database cannot be read. The message gives the reason for each remote."""
 
 
 @asynccontextmanager
 async def loaded(database: Database, remotes: Sequence[str], seconds: float = SECONDS) -> AsyncIterator[None]:
-    """A database that is connected and complete meanwhile; its `rows` stay afterwards. Raises Unreadable."""
+    """Keep a database connected and synchronised during the block. Its `rows` remain afterwards. Raises Unreadable."""
     failures: Counter[str] = Counter()
     reasons = dict.fromkeys(remotes, "no answer")
-    hopeless = asyncio.Event()
+    failed_everywhere = asyncio.Event()
 
-    def follow(state: str, remote: str, reason: str) -> None:
+    def on_change(state: str, remote: str, reason: str) -> None:
         if state in ("failed", "disconnected"):
             reasons[remote] = "no answer" if reason.startswith("TimeoutError") else reason
             failures[remote] += 1
             if all(failures[remote] >= _TRIES for remote in remotes):
-                hopeless.set()
+                failed_everywhere.set()
 
-    database.on_state(follow)
-    tasks = [asyncio.create_task(work) for work in (database.synced.wait(), hopeless.wait(), database.run())]
+    database.on_state(on_change)
+    tasks = [asyncio.create_task(work) for work in (database.synced.wait(), failed_everywhere.wait(), database.run())]
     try:
         await asyncio.wait(tasks[:2], timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
         if not database.synced.is_set():
@@ -74,9 +74,9 @@ async def from_cluster(
     nb_needed: bool = True,
     namespace: str = "kube-system",
 ) -> tuple[ControllerState, Notes]:
-    """State of a running cluster, read once: without SB where that cannot be read. Raises InputError.
+    """Load the state of a running cluster. SB is omitted if it cannot be read. Raises InputError.
 
-    `nb_needed`: else NB is taken to be empty and new when nothing says where it is. `namespace`: the controller's.
+    If `nb_needed` is false and `nb` is empty, an empty NB database is used. `namespace` is the controller's.
     """
     if not nb and nb_needed:
         raise InputError("no OVN NB remotes: give --nb or set OVN_NB_ADDR")
@@ -109,7 +109,7 @@ async def from_cluster(
 
 
 async def open_connection(kubeconfig: str) -> Connection:
-    """A connection to the cluster. Raises InputError."""
+    """Connect to the API server. Raises InputError."""
     try:
         return await Connection.open(kubeconfig=kubeconfig or None)
     except (ApiError, OSError, ValueError) as error:
@@ -117,35 +117,35 @@ async def open_connection(kubeconfig: str) -> Connection:
 
 
 async def _may_read(connection: Connection, resource: Resource) -> None:
-    """One clear word where reflectors would try again and again. Raises InputError."""
+    """Raise InputError if a resource cannot be listed for a lasting reason. A reflector would retry indefinitely."""
     try:
         await connection.request("GET", resource.path(""), params={"limit": 1}, timeout=SECONDS)
     except ApiError as error:
         if error.unreachable:
             raise InputError(f"the Kubernetes API does not answer: {error.message}") from error
         if error.status in (401, 403):
-            raise InputError(f"no right to read {resource.plural}: {error.message}") from error
+            raise InputError(f"no permission to read {resource.plural}: {error.message}") from error
         if error.status == 404 and resource.kind not in FEATURES.optional_kinds:
             kind = f"{resource.plural}.{resource.group}"
             raise InputError(f"the cluster does not know {kind}: install the CRDs") from error
-        # Anything else may pass: reflectors try again.
+        # Other errors may be transient, and the reflectors retry them.
 
 
 async def _northbound(database: Database, remotes: Sequence[str], notes: Notes) -> None:
-    """Read NB, and count the rows of the tables that the controller never looks at."""
+    """Read NB, and count the rows of the tables that the controller does not monitor."""
     try:
         async with loaded(database, remotes, _READ_SECONDS):
             assert database.schema is not None
             tables = sorted(set(database.schema.tables) - set(NB_COLUMNS))
-            asked = [{"op": "select", "table": name, "where": [], "columns": ["_uuid"]} for name in tables]
-            counts = await database.transact(asked, timeout=SECONDS)
+            selects = [{"op": "select", "table": name, "where": [], "columns": ["_uuid"]} for name in tables]
+            counts = await database.transact(selects, timeout=SECONDS)
     except (Unreadable, OvsdbError) as error:
         raise InputError(f"OVN NB cannot be read: {error}") from error
     notes.unread = {name: len(result["rows"]) for name, result in zip(tables, counts, strict=True) if result["rows"]}
 
 
 async def _southbound(database: Database, remotes: Sequence[str], state: ControllerState, notes: Notes) -> None:
-    """Read SB; the state does without it when it cannot be read."""
+    """Read SB. If that fails, remove it from the state and record the reason."""
     try:
         async with loaded(database, remotes, _READ_SECONDS):
             pass

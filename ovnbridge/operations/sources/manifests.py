@@ -1,6 +1,6 @@
-"""Makes of an application's manifests the objects that a cluster would have after `kubectl apply`.
+"""Converts an application's manifests into the objects that a cluster would have after `kubectl apply`.
 
-Manifests name no namespace or one that they do not define, and they have workloads in place of pods.
+Manifests often omit the namespace or its definition, and contain workloads instead of pods.
 """
 
 from __future__ import annotations
@@ -17,18 +17,21 @@ _NAME_LABEL: Final = "kubernetes.io/metadata.name"
 
 
 def is_dump(objects: Iterable[Json]) -> bool:
-    """Whether objects come from a cluster: manifests have no nodes, no leases and no uids."""
+    """Return whether the objects come from a cluster. Manifests have no Nodes, IP objects or uids."""
     return any(one.get("kind") in ("Node", "IP") or one.get("metadata", {}).get("uid") for one in objects)
 
 
 def is_read(found: Json) -> bool:
-    """Whether the controller reads objects of this kind. Other products have kinds of the same names."""
+    """Return whether the controller reads an object's kind.
+
+    The group matters: other products use the same kind names.
+    """
     resource = _KINDS.get(str(found.get("kind")))
     return resource is not None and _group(found, resource.api_version) == resource.group
 
 
 def kind_text(found: Json) -> str:
-    """The kind, with its group where the kind alone would mislead."""
+    """Return an object's kind, with its group if the controller reads a kind of that name."""
     kind = str(found.get("kind"))
     return f"{kind}.{_group(found)}" if kind in _KINDS else kind
 
@@ -38,7 +41,7 @@ def _group(found: Json, default: str = "") -> str:
 
 
 def pod_of(found: Json, namespace: str = "default") -> Json | None:
-    """One pod of a workload, under the workload's name; None for other objects. Any kind with a pod template counts."""
+    """Return a pod named after a workload, which is any object with a pod template. Returns None for other objects."""
     template = _at(found, "spec", "template") or _at(found, "spec", "jobTemplate", "spec", "template")
     if not isinstance(_at(template, "spec"), Mapping) or "metadata" not in found:
         return None
@@ -55,9 +58,9 @@ def _at(value: Any, *path: str) -> Any:
 
 
 def applied(objects: Iterable[Json], namespace: str, warn: Callable[[str], None]) -> list[Json]:
-    """The objects, a pod for each workload and the namespaces that they need. `warn` is told what is left out.
+    """Return the objects, a pod for each workload, and the namespaces that they need. `warn` is called for omissions.
 
-    Objects that name no namespace are in `namespace`. What a server has stored stays as it is.
+    `namespace` is the default namespace. Objects from an API server are left unchanged.
     """
     lists, others = list[Json](), Counter[str]()
     found: dict[tuple[str, str, str], Json] = {}
@@ -91,7 +94,9 @@ def _key(found: Json) -> tuple[str, str, str]:
 
 
 def _add(found: dict[tuple[str, str, str], Json], one: Json, warn: Callable[[str], None]) -> None:
-    """Keep one definition of an object: the stored one, else the first. Patches of kustomize come after whole ones."""
+    """Keep one definition of an object: one with a uid, else one with a selector (not a kustomize patch), else the
+    first.
+    """
     key = _key(one)
     known = found.setdefault(key, one)
     if known == one:
@@ -99,11 +104,11 @@ def _add(found: dict[tuple[str, str, str], Json], one: Json, warn: Callable[[str
     found[key] = max(known, one, key=lambda it: (bool(it["metadata"].get("uid")), bool(_at(it, "spec", "selector"))))
     if not found[key]["metadata"].get("uid"):
         name = f"{key[0]} {'/'.join(filter(None, key[1:]))}"
-        warn(f"a further, different definition of {name}: give the directory of one variant, or render it first")
+        warn(f"a second, different definition of {name}: give the directory of one variant, or render it first")
 
 
 def _namespaces(found: Mapping[tuple[str, str, str], Json]) -> Iterator[Json]:
-    """All namespaces, with the label that the API server gives each."""
+    """Yield all namespaces, with the name label that the API server adds."""
     names = {name if kind == "Namespace" else space for kind, space, name in found}
     for name in sorted(names - {""}):
         given = found.get(("Namespace", "", name)) or {"apiVersion": "v1", "kind": "Namespace", "metadata": {}}

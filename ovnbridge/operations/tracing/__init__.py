@@ -1,1 +1,1 @@
-"""`trace`: follows a packet with OVN's `ovn-trace`."""
+"""`trace`: traces a packet with OVN's `ovn-trace`."""

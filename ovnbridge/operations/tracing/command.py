@@ -1,4 +1,7 @@
-"""`ovnbridge trace`: what becomes of a packet, hop by hop. Its arguments are those of Kube-OVN's `kubectl ko trace`."""
+"""`ovnbridge trace`: shows the path of a packet, hop by hop.
+
+It takes the arguments of Kube-OVN's `kubectl ko trace`.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ _MAC: Final = re.compile(r"[0-9a-f]{1,2}(:[0-9a-f]{1,2}){5}")
 
 
 class Request(msgspec.Struct, frozen=True):
-    """What to trace. `mac` is "" when the sender finds the next hop's by itself."""
+    """The packet to trace. `mac` is the destination MAC, or "" to use the next hop's."""
 
     source: str
     target: str
@@ -44,7 +47,7 @@ class Injection(msgspec.Struct, frozen=True):
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The result. There is a path for each backend of a Service; those that fail come first."""
+    """The result of `trace`. There is one path for each backend of a Service; failing paths come first."""
 
     source: str
     target: str
@@ -57,18 +60,18 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add what `trace` takes besides its inputs."""
+    """Add the arguments of `trace` that describe the packet and the output."""
     parser.add_argument("source", metavar="FROM", help="[NAMESPACE/]POD or node//NODE")
-    parser.add_argument("target", metavar="TO", help="the same, an address, or [NAMESPACE/]SERVICE")
+    parser.add_argument("target", metavar="TO", help="as FROM, or an address, or [NAMESPACE/]SERVICE")
     parser.add_argument("words", nargs="*", metavar="PACKET", help=f"{FORMS}; icmp if not given")
-    parser.add_argument("--ovn-trace", action="store_true", help="ovn-trace's own text as well")
+    parser.add_argument("--ovn-trace", action="store_true", help="also print the output of ovn-trace")
     parser.add_argument(
-        "--openflow", action="store_true", help="also the node, port and flow for `ovs-appctl ofproto/trace`"
+        "--openflow", action="store_true", help="also print the node, port and flow for `ovs-appctl ofproto/trace`"
     )
 
 
 def parse(source: str, target: str, words: Sequence[str]) -> Request:
-    """The request in a command line. Raises InputError."""
+    """Parse the positional arguments. Raises InputError."""
     rest = [word.lower() for word in words if word]
     mac = ":".join(part.zfill(2) for part in rest.pop(0).split(":")) if rest and _MAC.fullmatch(rest[0]) else ""
     match rest:
@@ -86,7 +89,7 @@ def parse(source: str, target: str, words: Sequence[str]) -> Request:
             if not mac:
                 raise InputError(f"an ARP reply needs the MAC address of its receiver: {target} MAC arp reply")
             return Request(source, target, mac, "arp", reply=True)
-    raise InputError(f"{' '.join(words)}: after FROM and TO comes {FORMS}")
+    raise InputError(f"{' '.join(words)}: expected {FORMS} after FROM and TO")
 
 
 def trace(
@@ -97,7 +100,7 @@ def trace(
     texts: bool = False,
     openflow: bool = False,
 ) -> Result[Report]:
-    """Follow a packet; `run` returns the text of ovn-trace. Raises InputError."""
+    """Trace a packet. `run` returns the output of ovn-trace. Raises InputError."""
     tracer = Tracer(state, run, request.mac)
     topology = tracer.topology
     source, target = (
@@ -107,7 +110,7 @@ def trace(
     name = f"pod {source.name}" if source.port else f"node {source.node}"
     if not source.port and (
         request.mac or request.protocol == "arp"
-    ):  # a frame on ovn0, whatever the node's routes say
+    ):  # inject the frame on ovn0, regardless of the node's routes
         entry = first_port(topology, source)
         source = End(source.name, entry.addresses if request.protocol == "arp" else source.addresses, entry.name)
     flow = replace(first_flow(source, target, request.protocol, request.port), reply=request.reply)
@@ -136,7 +139,7 @@ def _injection(tracer: Tracer) -> Injection | None:
 
 
 def lines(report: Report) -> Iterator[str]:
-    """The verdict and the hops of the first path, then the verdicts of the others."""
+    """Yield the verdict and hops of the first path, then the verdicts of the others."""
     first, *others = report.paths
     yield from path_lines(report.source, first)
     if others:

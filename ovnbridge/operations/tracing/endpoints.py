@@ -13,7 +13,7 @@ from ovnbridge.operations.sources.files import InputError
 
 
 def sender(topology: Topology, text: str) -> End:
-    """`[namespace/]pod` or `node//name`. A pod on the host network stands for its node. Raises InputError."""
+    """Resolve `[namespace/]pod` or `node//name`. A host-network pod resolves to its node. Raises InputError."""
     if text.startswith("node//"):
         if (node := topology.nodes.get(text.removeprefix("node//"))) is None:
             raise InputError(f"{text}: there is no such node; `kubectl get nodes` lists them")
@@ -23,12 +23,12 @@ def sender(topology: Topology, text: str) -> End:
     if found is not None:
         return found
     if topology.reader.get(Pod, key) is not None:
-        raise InputError(f"pod {key} has no address: `ovnbridge explain pod {key}` says why")
+        raise InputError(f"pod {key} has no address: `ovnbridge explain pod {key}` shows why")
     raise InputError(f"there is no pod {key}: give NAMESPACE/POD, or node//NODE for a node")
 
 
 def receiver(topology: Topology, text: str, protocol: str, port: int) -> End:
-    """An address, a Service, or what `sender` takes. Raises InputError."""
+    """Resolve an address, a Service, a pod or a node. Raises InputError."""
     if address.host_family(text) is not None:
         return End(text, (address.canonical(text),))
     service = topology.service_named(_key(text), protocol, port)
@@ -40,7 +40,7 @@ def receiver(topology: Topology, text: str, protocol: str, port: int) -> End:
 
 
 def first_flow(source: End, target: End, protocol: str, port: int) -> Flow:
-    """The packet between two ends, in the first family that both have. Raises InputError."""
+    """Return the packet between two endpoints, in the first address family that both have. Raises InputError."""
     if protocol in ("tcp", "udp", "sctp") and not port:
         raise InputError(f"{protocol} needs a port, as in `{protocol} 80`")
     if protocol == "arp" and not target.address(4):
@@ -53,10 +53,10 @@ def first_flow(source: End, target: End, protocol: str, port: int) -> Flow:
 
 
 def first_port(topology: Topology, source: End) -> Port:
-    """The port at which a pod or node is attached to OVN. Raises InputError."""
+    """Return the port that attaches a pod or node to OVN. Raises InputError."""
     found = topology.ports.get(source.port or node_port_name(source.node))
     if found is None:
-        raise InputError(f"node {source.node} has no port in OVN: `ovnbridge explain node {source.node}` says why")
+        raise InputError(f"node {source.node} has no port in OVN: `ovnbridge explain node {source.node}` shows why")
     return found
 
 

@@ -1,4 +1,4 @@
-"""Runs `ovn-trace` for one packet, and reads its text as hops."""
+"""Runs `ovn-trace` for one packet, and parses its output into hops."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ovnbridge.ovsdb.transport import TlsFiles
 BROADCAST: Final = "ff:ff:ff:ff:ff:ff"
 _SECONDS: Final = 60.0
 _LOOKUPS: Final = 16
-"""How many look-ups in the connection tracker get a state; ovn-trace takes further ones for established."""
+"""The number of conntrack lookups whose state is specified. ovn-trace treats later ones as established."""
 _HEAD: Final = re.compile(r'(ingress|egress)\(dp="([^"]+)", inport="([^"]+)"(?:, outport="([^"]+)")?\)')
 _STAGE: Final = re.compile(r"\s*\d+\. (\w+)(?: \([^)]*\))?: (.*), priority (\d+), uuid (\w+)")
 _OUTPUT: Final = re.compile(r'/\* output to "([^"]+)", type "([^"]*)" \*/')
@@ -33,22 +33,22 @@ class Step(msgspec.Struct, frozen=True):
 
 
 class Hop(msgspec.Struct, frozen=True):
-    """A packet in one switch or router."""
+    """The passage of a packet through one switch or router."""
 
     datapath: str
     inport: str
     steps: tuple[Step, ...]
     outputs: tuple[tuple[str, str], ...]
-    """(port, type) that it left by."""
+    """The name and type of each output port."""
 
     @property
     def dropped(self) -> bool:
-        """Whether it ended here."""
+        """Whether the packet was dropped here."""
         return not self.outputs
 
 
 class Packet(msgspec.Struct, frozen=True, kw_only=True):
-    """What is sent from a port of a switch. With `reply` it is an ARP reply, a SYN-ACK or an echo reply."""
+    """A packet that enters at a switch port. With `reply` it is an ARP reply, a SYN-ACK or an echo reply."""
 
     switch: str
     port: str
@@ -62,7 +62,7 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
     reply: bool = False
 
     def flow(self) -> str:
-        """The packet as an OVN microflow."""
+        """Format the packet as an OVN microflow."""
         version = address.host_family(self.target)
         port = msgspec.json.encode(self.port).decode()
         start = f"inport == {port} && eth.src == {self.source_mac} && eth.dst == {self.target_mac}"
@@ -80,11 +80,11 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
         return f"{start} && ip.ttl == 64 && {ends} && {kind}"
 
     def openflow(self) -> str:
-        """The packet for `ovs-appctl ofproto/trace`, without its `in_port`."""
+        """Format the packet for `ovs-appctl ofproto/trace`, without its `in_port`."""
         frame = f"dl_src={self.source_mac},dl_dst={self.target_mac}"
         if self.protocol == "arp":
-            asked = f"arp_op={2 if self.reply else 1},arp_sha={self.source_mac},arp_spa={self.source}"
-            return f"arp,{frame},{asked},arp_tpa={self.target}" + (f",arp_tha={self.target_mac}" if self.reply else "")
+            fields = f"arp_op={2 if self.reply else 1},arp_sha={self.source_mac},arp_spa={self.source}"
+            return f"arp,{frame},{fields},arp_tpa={self.target}" + (f",arp_tha={self.target_mac}" if self.reply else "")
         six = address.host_family(self.target) == 6
         ends = f"ipv6_src={self.source},ipv6_dst={self.target}" if six else f"nw_src={self.source},nw_dst={self.target}"
         if self.protocol == "icmp":
@@ -95,7 +95,7 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read(text: str) -> list[Hop]:
-    """The hops in an answer of `ovn-trace --detailed`. Ingress and egress of one switch or router are one hop."""
+    """Parse the output of `ovn-trace --detailed`. The ingress and egress pipelines of one datapath form one hop."""
     hops: list[Hop] = []
     for head, body in _sections(text):
         direction, datapath, inport, _ = head.groups()
@@ -127,7 +127,7 @@ def _steps(body: str) -> Iterator[Step]:
 
 
 def run(remotes: Iterable[str], tls: TlsFiles, packet: Packet) -> str:
-    """The text of ovn-trace. Raises InputError."""
+    """Run ovn-trace and return its output. Raises InputError."""
     remote = ",".join(remotes)
     if not remote:
         raise InputError("no OVN SB remotes: give --sb or set OVN_SB_ADDR")
@@ -149,5 +149,5 @@ def run(remotes: Iterable[str], tls: TlsFiles, packet: Packet) -> str:
 
 
 async def ask(remotes: Iterable[str], tls: TlsFiles, packet: Packet) -> str:
-    """`run`, for callers in an event loop."""
+    """Call `run` in a thread."""
     return await asyncio.to_thread(run, remotes, tls, packet)

@@ -1,4 +1,4 @@
-"""OVN's part of `ovnbridge trace`: asks `ovn-trace`, and names the Kubernetes object behind each hop."""
+"""The OVN part of `ovnbridge trace`: runs `ovn-trace`, and names the Kubernetes object behind each hop."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ovnbridge.operations.paths.node import backend_names
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Path, Place, path_lines
 from ovnbridge.operations.paths.topology import Port, Topology, parse_backends
 from ovnbridge.operations.paths.walk import service_name
-from ovnbridge.operations.policy.network import no_backend, nobody
+from ovnbridge.operations.policy.network import no_backend, no_port
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.tracing.endpoints import first_flow, first_port, receiver, sender
 from ovnbridge.operations.tracing.ovn_trace import BROADCAST, Hop, Packet, Step, ask, read
@@ -26,15 +26,15 @@ __all__ = ["Hop", "Packet", "Step", "Tracer", "ask", "read"]
 
 _BACKENDS: Final = re.compile(r"ct_lb\w*\(backends=([^;)]+)")
 _NEXT_HOP: Final = re.compile(r"\b(?:xx)?reg0 = ([0-9a-f]*[.:][0-9a-f.:]+|ip[46]\.dst);")
-_ASKS: Final = re.compile(r"\b(arp|nd_ns) ?\{")
-_REFUSES: Final = re.compile(r"\b(reject|tcp_reset|icmp4|icmp6|icmp4_error|icmp6_error|sctp_abort) ?\{")
+_RESOLVES: Final = re.compile(r"\b(arp|nd_ns) ?\{")
+_REJECTS: Final = re.compile(r"\b(reject|tcp_reset|icmp4|icmp6|icmp4_error|icmp6_error|sctp_abort) ?\{")
 _BEFORE_BALANCING: Final = ("ls_in_acl", "ls_in_acl_eval", "ls_in_acl_action")
 _ACL_PRIORITY: Final = 1000
-"""What ovn-northd adds to the priority of an ACL."""
-_SOMEBODY: Final = "02:00:00:00:00:01"
-"""Stands for a MAC address on the physical network, which OVN does not know."""
+"""The offset that ovn-northd adds to the priority of an ACL."""
+_EXTERNAL_MAC: Final = "02:00:00:00:00:01"
+"""A placeholder for a MAC address on the physical network, which OVN does not know."""
 _MOST_BACKENDS: Final = 8
-"""Each one costs two runs of ovn-trace, and each run reads all of SB."""
+"""Each backend costs two runs of ovn-trace, and each run reads all of SB."""
 
 
 def _not_connected(packet: Packet) -> str:
@@ -42,24 +42,27 @@ def _not_connected(packet: Packet) -> str:
 
 
 class Tracer:
-    """A `path.Network`. `run` returns the text of ovn-trace; `mac` replaces the destination MAC of the first packet."""
+    """A `path.Network` that uses ovn-trace.
+
+    `run` returns the output of ovn-trace. `mac` replaces the destination MAC of the first packet.
+    """
 
     def __init__(self, state: ControllerState, run: Callable[[Packet], str] = _not_connected, mac: str = "") -> None:
         self.topology = Topology(state)
         self.packets: list[Packet] = []
         self.texts: list[str] = []
-        """What ovn-trace said of each of `packets`."""
+        """The output of ovn-trace for each of `packets`."""
         self.limits: list[str] = []
         self._state, self._run, self._mac = state, run, mac
 
     def packet(self, source: str, target: str, protocol: str, port: int) -> Packet:
-        """The packet that `[namespace/]pod` or `node//name` sends into OVN. Raises InputError."""
+        """Return the packet that `[namespace/]pod` or `node//name` sends into OVN. Raises InputError."""
         start = sender(self.topology, source)
         flow = first_flow(start, receiver(self.topology, target, protocol, port), protocol, port)
         return self._packet(first_port(self.topology, start), flow)
 
     def lines(self, packet: Packet, hops: Sequence[Hop]) -> tuple[list[str], bool]:
-        """The verdict of one run of ovn-trace, then each hop; and whether the packet leaves OVN."""
+        """Format one run of ovn-trace. Returns the verdict and hops as lines, and whether the packet is delivered."""
         leg = self._leg(Flow(packet.source, packet.target, packet.protocol, packet.target_port), hops)
         path = Path(flow=leg.flow, verdict=leg.verdict, text=leg.text or f"to {leg.port}", places=leg.places)
         return list(path_lines(str(self.topology.ports.get(packet.port, packet.port)), path)), path.arrives
@@ -69,11 +72,11 @@ class Tracer:
         hop = topology.neighbour(entry.switch, flow.target)
         if hop is None and not (entry.switch in topology.localnets and topology.on_link(entry.switch, flow.target)):
             hop = topology.gateway(entry.switch)
-        found = BROADCAST if flow.protocol == "arp" else hop.mac if hop is not None else _SOMEBODY
+        found = BROADCAST if flow.protocol == "arp" else hop.mac if hop is not None else _EXTERNAL_MAC
         return Packet(
             switch=entry.switch,
             port=entry.name,
-            source_mac=entry.mac or _SOMEBODY,
+            source_mac=entry.mac or _EXTERNAL_MAC,
             source=flow.source,
             target_mac=self._mac if self._mac and not self.packets else found,
             target=flow.target,
@@ -89,7 +92,7 @@ class Tracer:
         return read(self.texts[-1])
 
     def carry(self, entry: Port, flow: Flow) -> list[Leg]:
-        """What becomes of a packet that enters at a port. Raises InputError."""
+        """Forward a packet that enters at a port. Raises InputError."""
         packet = self._packet(entry, flow)
         hops = self._hops(packet)
         leg = self._leg(flow, hops)
@@ -100,7 +103,7 @@ class Tracer:
         steps = (step for hop in hops for step in hop.steps)
         picked = next((parse_backends(found[1]) for step in steps if (found := _BACKENDS.search(step.actions))), None)
         vip = Backend(flow.target, flow.port)
-        # ovn-trace does not read Chassis_Template_Var, and so it skips load balancers with backends by node.
+        # ovn-trace does not read Chassis_Template_Var, so it skips load balancers with per-node backends.
         backends = picked or self.topology.balanced("Logical_Switch", entry.switch, entry.node, flow.protocol, vip)
         if backends is None:
             return [leg]
@@ -117,9 +120,9 @@ class Tracer:
         return [_noted(one, entry.switch, note) for one in legs]
 
     def _untracked(self, packet: Packet, hops: Sequence[Hop], leg: Leg) -> Leg:
-        """The leg of an answer, if it also passes the ACLs of its last switch without a connection's state.
+        """Trace a routed reply through the ACLs of its last switch again, without connection state.
 
-        OVN clears the state where a packet comes from a router, and ovn-trace keeps it.
+        OVN clears that state when a packet comes from a router, but ovn-trace keeps it.
         """
         gateway = self.topology.gateway(leg.port.switch) if leg.port is not None and len(hops) > 1 else None
         if leg.port is None or gateway is None or gateway.uplink is None:
@@ -132,7 +135,10 @@ class Tracer:
     def _to_backends(
         self, entry: Port, packet: Packet, flow: Flow, backends: Iterable[Backend], first: Leg | None, *, only: bool
     ) -> Iterator[Leg]:
-        """ovn-trace picks a backend at random. A packet with the backend's address takes the same way as that one."""
+        """Yield a leg for each backend.
+
+        ovn-trace picks one at random, so each is traced with its own address instead.
+        """
         for backend in backends:
             if entry.kind == "pod" and backend.address in entry.addresses:  # ovn-trace does not simulate hairpins
                 yield Leg(flow=flow.to(backend), port=entry, because=(ITSELF,))
@@ -143,9 +149,9 @@ class Tracer:
                 if not _stopped_before_balancing(hops):
                     yield self._leg(flow.to(backend), hops)
                     continue
-                # That ACL sees the Service's address in real packets, and it has let that address pass.
+                # Real packets reach that ACL with the Service's address, which it has already allowed.
                 self.limits.append(
-                    f"an ACL of subnet {entry.switch} keeps ovn-trace from following the way to {backend}"
+                    f"an ACL of subnet {entry.switch} keeps ovn-trace from tracing the path to {backend}"
                 )
                 found = self._leg(flow.to(backend), hops) if first is None else first
                 there = found.port.addresses if found.port is not None and found.port.kind == "pod" else ()
@@ -154,9 +160,12 @@ class Tracer:
     # -- hops
 
     def _leg(self, flow: Flow, hops: Sequence[Hop]) -> Leg:
-        """Where the packet ends. ovn-trace goes on with what OVN sends in its place, which is left out here."""
+        """Convert hops into a leg.
+
+        Hops of packets that OVN generates in response, such as ARP or a reset, are omitted.
+        """
         if not hops:
-            text = "before it enters OVN, which does not know the sender's port: `ovnbridge doctor` says why"
+            text = "before it enters OVN, which does not know the sender's port: `ovnbridge doctor` shows why"
             return Leg(flow=flow, verdict="dropped", text=text)
         leg, host = Leg(flow=flow), flow.target
         for number, hop in enumerate(hops):
@@ -164,9 +173,9 @@ class Tracer:
             for at, step in enumerate(hop.steps):
                 if found := _NEXT_HOP.search(step.actions):
                     host = flow.target if found[1].endswith("dst") else found[1]
-                if step.stage == "lr_in_arp_request" and _ASKS.search(step.actions):
+                if step.stage == "lr_in_arp_request" and _RESOLVES.search(step.actions):
                     return self._unresolved(leg, hops[number + 1 :], host)
-                if _REFUSES.search(step.actions):
+                if _REJECTS.search(step.actions):
                     return self._dropped(leg, hop, hop.steps[: at + 1])
                 if step.stage == "lr_in_ip_input" and "<->" in step.actions:
                     return replace(leg, text=f"to the router of vpc {hop.datapath}")
@@ -179,13 +188,16 @@ class Tracer:
         return self._dropped(leg, hops[-1], hops[-1].steps)
 
     def _unresolved(self, leg: Leg, rest: Sequence[Hop], host: str) -> Leg:
-        """A router asks for the MAC address of its next hop. Only the physical network may still answer."""
+        """Finish a leg whose router must resolve its next hop's MAC.
+
+        Only the physical network can answer that request.
+        """
         switch = rest[0].datapath if rest else ""
         if switch in self.topology.localnets:
             place = Place("subnet", switch, (f"the router asks the physical network for the MAC address of {host}",))
             return replace(leg, port=self.topology.localnets[switch], places=(*leg.places, place))
         return replace(
-            leg, verdict="unanswered", text=nobody(host, switch) if switch else f"no port has the address {host}"
+            leg, verdict="unanswered", text=no_port(host, switch) if switch else f"no port has the address {host}"
         )
 
     def _dropped(self, leg: Leg, hop: Hop, steps: Sequence[Step]) -> Leg:
@@ -205,20 +217,20 @@ class Tracer:
         return Place("vpc" if hop.steps and hop.steps[0].stage.startswith("lr_") else "subnet", hop.datapath, rules)
 
     def _rule(self, hop: Hop, step: Step) -> str:
-        """What the ACL or router policy behind a logical flow does, and who wants it; "" for a flow of OVN's own."""
+        """Describe the ACL or router policy behind a logical flow, and its unit. Returns "" for a built-in flow."""
         table = "ACL" if "_acl" in step.stage else "Logical_Router_Policy" if step.stage == "lr_in_policy" else ""
         key = max(self._rows(table, hop.datapath, step), key=lambda key: len(str(key)), default=None) if table else None
         row = self._state.replica.find(table, key) if key is not None else None
         if key is None or row is None:
             return ""
         owner = self._state.engine.desired.row_owner(table, key)
-        whose = unit_text(owner) if owner is not None else "a rule that no object asks for"
+        origin = unit_text(owner) if owner is not None else "a rule that no object defines"
         action = row.columns["action"]
-        does = "stopped" if action in ("drop", "reject") else "allowed" if table == "ACL" else "sent on"
-        return f"{'passed on' if action == 'pass' else does} by {whose}: {row.columns['match']}"
+        does = "stopped" if action in ("drop", "reject") else "allowed" if table == "ACL" else "forwarded"
+        return f"{'passed on' if action == 'pass' else does} by {origin}: {row.columns['match']}"
 
     def _rows(self, table: str, datapath: str, step: Step) -> Iterator[Key]:
-        """The rows that a logical flow may come from. Other switches and routers may have rows with the same match."""
+        """Yield the rows that may have produced a logical flow. Other datapaths may have rows with the same match."""
         direction = "from-lport" if step.stage.startswith("ls_in") else "to-lport"
         replica = self._state.replica
         if table != "ACL":
@@ -232,7 +244,7 @@ class Tracer:
     # -- ARP
 
     def arp(self, entry: Port, flow: Flow) -> Path:
-        """What becomes of an ARP request or reply. Raises InputError."""
+        """Trace an ARP request or reply. Raises InputError."""
         hops = self._hops(self._packet(entry, flow))
         if not hops or hops[0].dropped:
             leg = self._leg(flow, hops[:1])
@@ -246,7 +258,7 @@ class Tracer:
         ports = [self._port(name, entry.switch) for name, _ in hops[0].outputs]
         owners = [port for port in ports if flow.target in port.addresses or port.kind == "localnet"]
         if not owners and not flow.reply:
-            return path.stopped("unanswered", nobody(flow.target, entry.switch))
+            return path.stopped("unanswered", no_port(flow.target, entry.switch))
         return replace(path, text=f"to {abridged([str(port) for port in owners or ports])}")
 
 
@@ -260,7 +272,7 @@ def _noted(leg: Leg, switch: str, note: str) -> Leg:
 
 
 def _own_reason(steps: Sequence[Step], flow: Flow) -> str:
-    """Why one of OVN's own flows drops a packet."""
+    """Return the reason why a built-in flow of OVN drops a packet."""
     stage = steps[-1].stage if steps else ""
     if "port_sec" in stage:
         return "port security does not allow these addresses at the port"

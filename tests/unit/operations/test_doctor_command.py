@@ -62,7 +62,7 @@ class TestOffline:
         assert {("lease-without-owner", "IP c2.cent"), ("double-lease", "IP twin.dist")} <= found
         assert ("double-lease", "IP web1.dist") in found
         remedies = {f["objects"][0]: f["action"] for f in document["findings"] if f["check"] == "lease-without-owner"}
-        assert remedies == {"IP c2.cent": "the engine will delete it"}
+        assert remedies == {"IP c2.cent": "the controller will delete it"}
 
     def test_rows_of_running_pods_are_not_called_unwanted(
         self, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -83,7 +83,7 @@ NODE_DEFECTS: list[tuple[dict[str, Any], str, tuple[str, ...], str]] = [
     ({"controller": "not connected"}, "ovn-controller-disconnected", ("Node n-1",), "ovn-remote is tcp:1.2.3.4:6642"),
     ({"controller": ""}, "ovn-controller-disconnected", ("Node n-1",), "not running"),
     ({"agent": "no answer on port 10665"}, "agent-not-ready", ("Node n-1",), "10665 see the log of kube-ovn-cni"),
-    ({"ids": {"system-id": "c-7"}}, "chassis-differs", ("Node n-1",), "chassis c-7, the node's annotation says c-1"),
+    ({"ids": {"system-id": "c-7"}}, "chassis-differs", ("Node n-1",), "chassis c-7, the node's annotation has c-1"),
     ({"ports": ()}, "pod-without-ovs-port", ("Pod app/a",), "a.app"),
     (
         {"ports": (*healthy_node().ports, Port("old_h", "old.app", "app/old"))},
@@ -93,15 +93,15 @@ NODE_DEFECTS: list[tuple[dict[str, Any], str, tuple[str, ...], str]] = [
     ),
     (with_port(netns_exists=False), "stale-netns", ("Interface abc_h",), "/run/netns/x"),
     (with_port(error="No such device"), "ovs-port-error", ("Interface abc_h", "Pod app/a"), "No such device"),
-    (without_link("abc_h"), "port-without-link", ("Interface abc_h", "Pod app/a"), "is gone, its port is not"),
+    (without_link("abc_h"), "port-without-link", ("Interface abc_h", "Pod app/a"), "but its OVS port does"),
     (with_link("abc_h", up=False), "link-down", ("Interface abc_h", "Pod app/a"), "ip link set abc_h up"),
     (with_link("0123456789ab_h"), "stale-veth", ("Link 0123456789ab_h",), "ip link del 0123456789ab_h"),
     (with_link("abc_h", 1500), "mtu-mismatch", ("Pod app/a", "Link abc_h"), "1500, ovn0 says 1400"),
     (with_link("eth0", 1450), "mtu-mismatch", ("Link ovn0", "Link eth0"), "1400, of which 1350 fit through eth0"),
     (without_link("ovn0"), "node-interface", OVN0, "does not exist"),
     (with_link("ovn0", mac=MAC, up=False), "node-interface", OVN0, "is down"),
-    (with_link("ovn0", mac="00:00:00:00:00:09"), "node-interface", OVN0, f"the node's annotation says {MAC}"),
-    ({"mtu_request": 1300}, "node-interface", OVN0, "MTU is 1400, the agent says 1300"),
+    (with_link("ovn0", mac="00:00:00:00:00:09"), "node-interface", OVN0, f"the node's annotation has {MAC}"),
+    ({"mtu_request": 1300}, "node-interface", OVN0, "MTU is 1400, the agent requested 1300"),
     (with_host(addresses=healthy_node().host.addresses[:1]), "node-interface", OVN0, "has not 100.64.0.2/16"),  # type: ignore[union-attr]
     ({"kernel": ("+ Route 254 10.20.0.0/24",)}, "kernel-differs", ("Node n-1",), "10.20.0.0/24"),
 ]

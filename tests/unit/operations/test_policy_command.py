@@ -61,7 +61,7 @@ def shop(tmp_path: Path) -> list[str]:
         ("web-v2 web 80", 0, "a pod reaches itself"),
         ("web-v2 db sql", 2, "no egress rule allows it"),
         ("client db sql", 0, "NetworkPolicy shop/trial, a dry run that would deny it: no ingress rule"),
-        ("client 192.0.2.1 udp/53", 0, "no policy is about it"),
+        ("client 192.0.2.1 udp/53", 0, "no policy applies"),
         ("client 10.96.0.7 81", 1, "10.96.0.7 is Service shop/web, which has no port tcp/81"),
         ("client db http", 1, "http: no container of shop/db has a tcp port of this name"),
         ("client nobody 80", 1, "nobody is no pod"),

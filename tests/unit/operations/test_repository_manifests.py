@@ -94,11 +94,11 @@ def test_a_pod_that_gets_no_port_is_named(repository: Path, capsys: pytest.Captu
 @pytest.mark.parametrize(
     ("place", "flags", "policy", "said"),
     [
-        ("deploy/base/policy.yaml", "", POLICY, "it takes two pods or workloads"),
+        ("deploy/base/policy.yaml", "", POLICY, "two pods or workloads with a port are required"),
         ("deploy/base/web.yaml", "--port=http", POLICY, "no container has a port called http"),
         ("chart", "", POLICY, "helm template"),
         ("", "", POLICY + "  egress: [", "policy.yaml: line"),
-        ("", "", POLICY + "  egress: 7", "no verdict without the objects that cannot be read"),
+        ("", "", POLICY + "  egress: 7", "until the unreadable objects are corrected"),
     ],
     ids=["no pods", "no such port", "only templates", "a policy is no YAML", "a policy is malformed"],
 )

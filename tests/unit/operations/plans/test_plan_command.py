@@ -242,7 +242,7 @@ async def test_every_row_and_object_can_be_explained(scenario: str) -> None:
             if row["changes"] and all(map(corrections.of_row, state.diff(table, key))):
                 continue  # corrected once
             assert row["verdict"].startswith("is foreign") == (not wanted), (table, key)
-            assert wanted == row["verdict"].endswith("is as it should be"), (table, key)
+            assert wanted == row["verdict"].endswith("is up to date"), (table, key)
     for resource, *_ in FEATURES.kinds:
         for name in state.world.keys(resource.kind):
             found = explain_object(state, resource.kind, object_key(state, resource.kind, name))
@@ -284,7 +284,7 @@ def test_natural_keys_may_be_named_by_their_parts(
         (("Subnet", "sub-dits"), "'sub-dist'"),
         (("Logical_Switch_Port", "wep1.dist"), "'web1.dist'"),
         (("Logical_Router_Policy", "ip4.dst == 10.99.0.0/16"), "no Logical_Router_Policy"),
-        (("copp", "x"), "nothing here looks at the table Copp: its rows are foreign"),
+        (("copp", "x"), "the controller does not manage the table Copp: its rows are foreign"),
         (("Nonsense", "x"), "neither a table nor a kind"),
     ],
 )
@@ -345,10 +345,10 @@ def test_the_verdict_on_a_row(tmp_path: Path, capsys: pytest.CaptureFixture[str]
         said[name] = verdict.removeprefix("verdict: ")
     assert said == {
         "web1.dist": "is missing, and will be added",
-        "web2.dist": "is not as it should be, and will be changed",
+        "web2.dist": "differs from the desired row, and will be changed",
         "c2.cent": "no object needs it: it will be deleted",
-        "other.dist": "is foreign: nothing here asks for it, and it is never touched",
-        "c1.cent": "is as it should be",
+        "other.dist": "is foreign: no object needs it, and it is never touched",
+        "c1.cent": "is up to date",
     }
 
 

@@ -144,11 +144,11 @@ def test_no_southbound_database(tmp_path: Path, capsys: pytest.CaptureFixture[st
 @pytest.mark.parametrize(
     ("name", "verdict", "owner"),
     [
-        ("chassis-node1", "is not as it should be, and will be changed", "chassis node1"),
-        ("chassis-node2", "is as it should be", "chassis node2"),
-        ("chassis-node3", "is missing, and another program's to add", "chassis node3"),
+        ("chassis-node1", "differs from the desired row, and will be changed", "chassis node1"),
+        ("chassis-node2", "is up to date", "chassis node2"),
+        ("chassis-node3", "is missing, and must be added by another program", "chassis node3"),
         ("gone", "no object needs it: it will be deleted", None),
-        ("lonely", "is foreign: nothing here asks for it, and it is never touched", None),
+        ("lonely", "is foreign: no object needs it, and it is never touched", None),
     ],
 )
 def test_explain_both_ways(
