@@ -329,7 +329,7 @@ DEFECTS: list[tuple[Callable[[Plant], None], str, tuple[str, ...], str]] = [
     (no_port, "pod-without-port", (A, "IP a.app", "Logical_Switch_Port a.app"), "will add it"),
     (port_of_no_pod, "port-without-pod", ("Logical_Switch_Port gone.app",), "will delete it"),
     (port_of_no_node, "port-without-pod", ("Logical_Switch_Port node-x",), "node x"),
-    (foreign, "foreign-rows", ("ACL pg | x",), "1 of another program leave it"),
+    (foreign, "foreign-rows", ("ACL pg | x",), "1 created by another program leave it"),
     (foreign_but_marked, "foreign-rows", ("Port_Group pg",), "1 created by Kube-OVN for features"),
     (unwanted_port_of_a_running_pod, "held-rows", ("Logical_Switch_Port a.app",), "do not delete them: running pods"),
     (drifted, "drift", ("Logical_Switch s",), "will change it"),
@@ -342,7 +342,7 @@ DEFECTS: list[tuple[Callable[[Plant], None], str, tuple[str, ...], str]] = [
     (not_ready, "failing-condition", ("Subnet s",), "Ready is False, ValidateLogicalSwitchFailed: why"),
     (erroneous, "failing-condition", ("Subnet s",), "Error is True, x"),
     (node_not_ready, "failing-condition", ("Node n-2",), "Ready is False"),
-    (no_join, "node-without-join", ("Node n-2", "IP node-n-2"), "no lease"),
+    (no_join, "node-without-join", ("Node n-2", "IP node-n-2"), "no IP object"),
     (other_join, "node-without-join", ("Node n-2", "IP node-n-2"), "100.64.9.9"),
     (
         subnet_waits,

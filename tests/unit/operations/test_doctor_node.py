@@ -96,13 +96,13 @@ NODE_DEFECTS: list[tuple[dict[str, Any], str, tuple[str, ...], str]] = [
     (without_link("abc_h"), "port-without-link", ("Interface abc_h", "Pod app/a"), "but its OVS port does"),
     (with_link("abc_h", up=False), "link-down", ("Interface abc_h", "Pod app/a"), "ip link set abc_h up"),
     (with_link("0123456789ab_h"), "stale-veth", ("Link 0123456789ab_h",), "ip link del 0123456789ab_h"),
-    (with_link("abc_h", 1500), "mtu-mismatch", ("Pod app/a", "Link abc_h"), "1500, ovn0 says 1400"),
+    (with_link("abc_h", 1500), "mtu-mismatch", ("Pod app/a", "Link abc_h"), "1500, ovn0 has 1400"),
     (with_link("eth0", 1450), "mtu-mismatch", ("Link ovn0", "Link eth0"), "1400, of which 1350 fit through eth0"),
     (without_link("ovn0"), "node-interface", OVN0, "does not exist"),
     (with_link("ovn0", mac=MAC, up=False), "node-interface", OVN0, "is down"),
     (with_link("ovn0", mac="00:00:00:00:00:09"), "node-interface", OVN0, f"the node's annotation has {MAC}"),
     ({"mtu_request": 1300}, "node-interface", OVN0, "MTU is 1400, the agent requested 1300"),
-    (with_host(addresses=healthy_node().host.addresses[:1]), "node-interface", OVN0, "has not 100.64.0.2/16"),  # type: ignore[union-attr]
+    (with_host(addresses=healthy_node().host.addresses[:1]), "node-interface", OVN0, "lacks 100.64.0.2/16"),  # type: ignore[union-attr]
     ({"kernel": ("+ Route 254 10.20.0.0/24",)}, "kernel-differs", ("Node n-1",), "10.20.0.0/24"),
 ]
 
@@ -138,7 +138,7 @@ def test_the_subnets_mtu_goes_before_the_nodes() -> None:
     at = cluster()
     at.edit("Subnet", "s", {"spec": {"mtu": 1300}})
     (found,) = doctor_node.examine(at.facts(), healthy_node())
-    assert (found.check, "1400, subnet s says 1300" in found.message) == ("mtu-mismatch", True)
+    assert (found.check, "1400, subnet s has 1300" in found.message) == ("mtu-mismatch", True)
     at.edit("Subnet", "s", {"spec": {"mtu": 1400}})
     assert doctor_node.examine(at.facts(), healthy_node()) == []
 

@@ -64,7 +64,7 @@ def shop(tmp_path: Path) -> list[str]:
         ("client 192.0.2.1 udp/53", 0, "no policy applies"),
         ("client 10.96.0.7 81", 1, "10.96.0.7 is Service shop/web, which has no port tcp/81"),
         ("client db http", 1, "http: no container of shop/db has a tcp port of this name"),
-        ("client nobody 80", 1, "nobody is no pod"),
+        ("client nobody 80", 1, "nobody is not a pod"),
         ("client db 70000", 1, "1 to 65535"),
     ],
 )

@@ -12,7 +12,7 @@ def test_a_pod() -> None:
     there, waits, nowhere = (answer(made.state, "Pod", f"a/{name}") for name in ("there", "waits", "nowhere"))
     assert there["address"] == made.get("IP", "there.a")["spec"]["v4IpAddress"]
     assert (there["subnet"], there["node"]) == ("ovn-default", "n1")
-    assert waits["address"] == "none yet; it asks for 10.99.0.1"
+    assert waits["address"] == "none yet; it requests 10.99.0.1"
     assert "is not in subnet ovn-default" in waits["problems"][0]
     assert any("scheduler" in reason for reason in nowhere["problems"])
 
