@@ -1,4 +1,4 @@
-"""OVN and Open vSwitch as metrics: their daemons asked by `control`, their databases by queries.
+"""Exports metrics of OVN and Open vSwitch, read from their control sockets (`control`) and databases (`query`).
 
-`ovs` is about one node and part of the pinger, `ovn` about the central databases and northd.
+`ovs` covers one node and runs in the pinger. `ovn` covers the central databases and northd.
 """

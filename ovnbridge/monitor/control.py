@@ -1,4 +1,4 @@
-"""Commands to the daemons of OVS and OVN, over their control sockets, through python-ovs."""
+"""Sends commands to the control sockets of OVS and OVN daemons, through python-ovs."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ SECONDS: Final = 2.0
 
 
 class ControlError(Exception):
-    """A daemon does not answer, or refuses the command."""
+    """A daemon did not respond, or rejected the command."""
 
 
 def control_socket(directory: Path, daemon: str) -> Path:
-    """The socket of a daemon: `NAME.PID.ctl` as its pid file says, or `NAME.ctl`. Raises ControlError."""
+    """Return a daemon's socket: `NAME.ctl` if it exists, else `NAME.PID.ctl` from its pid file. Raises ControlError."""
     fixed = directory / f"{daemon}.ctl"
     if fixed.exists():
         return fixed
@@ -33,12 +33,12 @@ def control_socket(directory: Path, daemon: str) -> Path:
 
 
 async def ask(path: Path, command: str, *arguments: str, seconds: float = SECONDS) -> str:
-    """The answer of a daemon. Raises ControlError."""
+    """Run a command on a daemon and return its output. Raises ControlError."""
     return await asyncio.to_thread(_ask, path, command, arguments, seconds)
 
 
 def _ask(path: Path, command: str, arguments: tuple[str, ...], seconds: float) -> str:
-    """`ovs.unixctl.client` waits for ever; this is the same exchange with an end."""
+    """Make the request of `ovs.unixctl.client`, which has no timeout, with a deadline."""
     deadline = time.monotonic() + seconds
     failure, stream = ovs.stream.Stream.open(f"unix:{path}")
     if failure not in (0, errno.EAGAIN):

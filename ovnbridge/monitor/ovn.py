@@ -1,7 +1,7 @@
-"""OVN's databases, northd, switches and chassis as metrics, by Kube-OVN's names.
+"""Exports metrics of OVN's databases, northd, logical switches and chassis, under Kube-OVN's names.
 
-The member on this machine is asked over its control socket, all members over their database connections: each has
-figures of its own, also when it is out of its cluster.
+The Raft member on this host is queried through its control socket. Every member is also watched through a database
+connection, so each has its own sample even when it has left the cluster.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.ovsdb.transport import TlsFiles
 
 DATABASES: Final = {"OVN_Northbound": "ovsdb-server-northbound", "OVN_Southbound": "ovsdb-server-southbound"}
-"""Component by database, as Kube-OVN calls them."""
+"""Kube-OVN's `component` label for each database."""
 _CONNECTIONS: Final = {
     "outbound_connections_total": re.compile(r"(?<!\()->"),
     "inbound_connections_total": re.compile(r"(?<!\()<-"),
@@ -34,11 +34,11 @@ _LITERAL: Final = frozenset({"router", "unknown", "dynamic"})
 
 
 class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to `cluster/status` of a raft member."""
+    """The parsed output of a Raft member's `cluster/status`."""
 
     fields: Mapping[str, str]
     servers: str
-    """What stands after "Servers:"."""
+    """The text after "Servers:"."""
 
     @property
     def ids(self) -> tuple[str, str]:
@@ -46,7 +46,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
         return self.fields.get("Server ID", "").partition(" ")[0], self.fields.get("Cluster ID", "").partition(" ")[0]
 
     def figures(self) -> dict[str, float]:
-        """Metrics by their name without prefix."""
+        """Return the metric values, by name without the prefix."""
         fields, (server, _) = self.fields, self.ids
         log = re.findall(r"\d+", fields.get("Log", "")) + ["0", "0"]
         connections = fields.get("Connections", "")
@@ -68,28 +68,31 @@ def _number(text: str | None) -> float:
 
 
 def read_cluster_status(text: str) -> ClusterStatus:
-    """Parse the answer to `cluster/status DATABASE`."""
+    """Parse the output of `cluster/status DATABASE`."""
     head, _, servers = text.partition("\nServers:")
     pairs = (line.partition(": ") for line in head.splitlines())
     return ClusterStatus(fields={name: value.strip() for name, found, value in pairs if found}, servers=servers.strip())
 
 
 class Member:
-    """One server of one database, followed for its role only."""
+    """A connection to one database server that watches only its Raft role."""
 
     def __init__(self, name: str, remote: str, tls: TlsFiles | None) -> None:
         self.remote = remote
         self.database = Database(name=name, remotes=[remote], columns={}, leader_only=False, tls=tls)
 
     def sample(self) -> tuple[Sequence[str], float]:
-        """Its labels; 1 while it serves."""
+        """Return the member's labels and its value, which is 1 while it serves the database."""
         server = self.database.server
         role = "" if server is None or not self.database.connected else "leader" if server.leader else "follower"
         return (self.database.name, self.remote, role or "none"), float(bool(role))
 
 
 class OvnMonitor:
-    """See the module's docstring. `controls` are control sockets by database or `northd`."""
+    """Collects the metrics of OVN's central components.
+
+    `controls` are control sockets, by database name or `northd`.
+    """
 
     def __init__(
         self,
@@ -113,20 +116,20 @@ class OvnMonitor:
             for name, found in remotes.items()
         }
         self._failures = 0
-        self._asked = -interval
+        self._last_update = -interval
 
     async def run(self) -> None:
-        """Keep the connections until cancelled."""
+        """Maintain the database connections until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             for database in (*self._readers.values(), *(member.database for member in self._members)):
                 tasks.create_task(database.run(), name=f"{database.name} {database.remote}")
 
     async def publish(self, metrics: Metrics) -> None:
-        """Put what OVN says on the page; asked at most once in `interval` seconds, however many scrape."""
+        """Update the metrics. OVN is queried at most once every `interval` seconds, regardless of the scrape rate."""
         now = asyncio.get_running_loop().time()
-        if now - self._asked < self._interval:
+        if now - self._last_update < self._interval:
             return
-        self._asked = now
+        self._last_update = now
         await self._daemons(metrics)
         labels = ("db_name", "member", "role")
         members = [member.sample() for member in self._members]
@@ -137,9 +140,9 @@ class OvnMonitor:
         except OvsdbError:
             self._failures += 1
         failed = [((self._node,), float(self._failures))]
-        await metrics.family("kube_ovn_failed_req_count", "Questions without an answer", ("hostname",), failed)
+        await metrics.family("kube_ovn_failed_req_count", "Failed requests", ("hostname",), failed)
 
-    # -- daemons -----------------------------------------------------------------------------------------------------
+    # -- daemons
 
     async def _ask(self, daemon: str, command: str, *arguments: str) -> str:
         path = self._controls.get(daemon)
@@ -152,7 +155,7 @@ class OvnMonitor:
             return ""
 
     async def _daemons(self, metrics: Metrics) -> None:
-        """Roles of the members on this machine and of northd: 1 leads, 2 follows, 0 does not answer."""
+        """Publish the roles of the local database servers and northd: 1 leader or active, 2 otherwise, 0 down."""
         status: list[tuple[Sequence[str], float]] = []
         content: list[tuple[Sequence[str], float]] = []
         healthy: list[tuple[Sequence[str], float]] = []
@@ -172,32 +175,32 @@ class OvnMonitor:
             storage = await self._ask(name, "ovsdb-server/get-db-storage-status", name)
             healthy.append(((self._node, name), float("status: ok" in storage)))
         if "northd" in self._controls:
-            said = (await self._ask("northd", "status")).removeprefix("Status:").strip()
-            status.append(((self._node, "ovn-northd"), {"active": 1.0, "standby": 2.0}.get(said, 0.0)))
-        await metrics.family("kube_ovn_ovn_status", "1 leads, 2 follows, 0 is down", ("hostname", "component"), status)
+            state = (await self._ask("northd", "status")).removeprefix("Status:").strip()
+            status.append(((self._node, "ovn-northd"), {"active": 1.0, "standby": 2.0}.get(state, 0.0)))
+        await metrics.family("kube_ovn_ovn_status", "1 leader, 2 follower, 0 down", ("hostname", "component"), status)
         labels = ("hostname", "component", "status")
-        await metrics.family("kube_ovn_ovn_status_content", "Members that a member knows", labels, content)
+        await metrics.family("kube_ovn_ovn_status_content", "Raft servers known to a member", labels, content)
         await metrics.family("kube_ovn_db_status", "Whether storage works", ("hostname", "db_name"), healthy)
         await self._clusters(metrics, clusters)
 
     async def _clusters(self, metrics: Metrics, clusters: Mapping[str, ClusterStatus]) -> None:
         enabled = [((self._node, name), float(name in clusters)) for name in DATABASES if name in self._controls]
         await metrics.family(
-            "kube_ovn_cluster_enabled", "Whether it is a raft member", ("hostname", "db_name"), enabled
+            "kube_ovn_cluster_enabled", "Whether the database is clustered", ("hostname", "db_name"), enabled
         )
         who = ("hostname", "db_name", "server_id", "cluster_id")
         for name, label, field in (("role", "server_role", "Role"), ("status", "server_status", "Status")):
             samples = [((self._node, db, *c.ids, c.fields.get(field, "")), 1.0) for db, c in clusters.items()]
             await metrics.family(f"kube_ovn_cluster_{name}", f"{field} of the member", (*who, label), samples)
-        figures = {db: status.figures() for db, status in clusters.items()}
+        values = {db: status.figures() for db, status in clusters.items()}
         for name in ClusterStatus(fields={}, servers="").figures():
-            of_all = [((self._node, db, *clusters[db].ids), found[name]) for db, found in figures.items()]
-            await metrics.family(f"kube_ovn_{name}", "As cluster/status reports", who, of_all)
+            of_all = [((self._node, db, *clusters[db].ids), found[name]) for db, found in values.items()]
+            await metrics.family(f"kube_ovn_{name}", "Value from cluster/status", who, of_all)
 
-    # -- what is in the databases --------------------------------------------------------------------------------------
+    # -- database contents
 
     async def _switches(self, metrics: Metrics) -> None:
-        """Chassis and switches with their ports. Rows are asked for and forgotten: nothing grows with the cluster."""
+        """Publish chassis, switches and ports. Rows are queried for each update and not kept in memory."""
         north, south = self._readers["OVN_Northbound"], self._readers["OVN_Southbound"]
         chassis = await select(south, "Chassis", ("_uuid", "name", "hostname", "encaps"))
         tunnels = {row["_uuid"]: row["ip"] for row in await select(south, "Encap", ("_uuid", "ip"))}
@@ -243,7 +246,7 @@ class OvnMonitor:
         labels = ("hostname", "uuid", "name", "chassis", "logical_switch_name", "datapath", "port_binding",
                   "mac_address", "ip_address")  # fmt: skip
         info = ((self._port(port, switch_of, bound, chassis), 1.0) for port in ports)
-        await metrics.family("kube_ovn_logical_switch_port_info", "Where a port is", labels, info)
+        await metrics.family("kube_ovn_logical_switch_port_info", "Chassis and addresses of a port", labels, info)
         keys = (
             (
                 (host, port["_uuid"], switch_of.get(port["_uuid"], ""), port["name"]),
@@ -274,7 +277,7 @@ class OvnMonitor:
 
 
 def port_addresses(addresses: Iterable[str]) -> tuple[str, str]:
-    """MAC and addresses of a port; words that OVN gives a meaning are told as they are."""
+    """Return a port's MAC and IP addresses. A keyword such as `router` or `unknown` is returned as both."""
     for text in sorted(addresses):
         if text in _LITERAL:
             return text, text

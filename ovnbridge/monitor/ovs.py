@@ -1,4 +1,4 @@
-"""Open vSwitch of one node as metrics, by Kube-OVN's names."""
+"""Exports metrics of one node's Open vSwitch, under Kube-OVN's names."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
 
 COLUMNS: Final = {"Open_vSwitch": ("external_ids", "ovs_version", "db_version", "system_type", "system_version")}
-"""What is followed of the local database; all else is asked for when a page is."""
+"""The monitored columns of the local database. All others are queried at each scrape."""
 _INTERFACE: Final = (
     "_uuid", "name", "external_ids", "admin_state", "link_state", "mac_in_use", "mtu", "ofport", "ifindex", "statistics"
 )  # fmt: skip
@@ -24,7 +24,7 @@ _STATISTICS: Final = {
                                "rx_multicast_packets")},
     "rx_missed_err": "rx_missed_errors",
 }  # fmt: skip
-_INTERFACE_FIGURES: Final = {
+_INTERFACE_METRICS: Final = {
     "admin_state": "admin_state",
     "link_state": "link_state",
     "mtu": "mtu",
@@ -33,7 +33,7 @@ _INTERFACE_FIGURES: Final = {
 }
 _STATES: Final = {"down": 0.0, "up": 1.0}
 _PORT: Final = re.compile(r"\s*port (\d+): (\S+)(?: \((\w+))?")
-_DATAPATH_FIGURES: Final = {
+_DATAPATH_METRICS: Final = {
     "dp_flows_total": ("flows", ""),
     "dp_flows_lookup_hit": ("lookups", "hit"),
     "dp_flows_lookup_missed": ("lookups", "missed"),
@@ -47,16 +47,16 @@ Sample = tuple[Sequence[str], float]
 
 
 class Datapath(NamedTuple):
-    """What `dpctl/show` says of one datapath."""
+    """The parsed output of `dpctl/show` for one datapath."""
 
     name: str
     figures: Mapping[str, float]
     ports: tuple[tuple[str, str, str], ...]
-    """(name, type, number) each."""
+    """The name, type and number of each port."""
 
 
 def read_datapath(text: str) -> Datapath:
-    """Parse the answer to `dpctl/show DATAPATH`."""
+    """Parse the output of `dpctl/show DATAPATH`."""
     lines = text.splitlines()
     found: dict[str, dict[str, float]] = {}
     ports = []
@@ -69,12 +69,14 @@ def read_datapath(text: str) -> Datapath:
         if not values and rest.strip().isdigit():
             values = {"": float(rest)}
         found[subject] = values
-    figures = {name: found.get(line, {}).get(field, 0.0) for name, (line, field) in _DATAPATH_FIGURES.items()}
+    figures = {name: found.get(line, {}).get(field, 0.0) for name, (line, field) in _DATAPATH_METRICS.items()}
     return Datapath(lines[0].rstrip(":") if lines else "", figures, tuple(ports))
 
 
 class SwitchMonitor:
-    """One node's switch. `directory` holds the daemons' sockets, `files` their logs by component."""
+    """Collects the metrics of Open vSwitch. `directory` holds the daemons' sockets; `files` are their logs by
+    component.
+    """
 
     def __init__(
         self, *, node: str, database: Database, directory: Path, data: Path, files: Mapping[str, Path]
@@ -87,16 +89,16 @@ class SwitchMonitor:
         self._failures = 0
 
     async def publish(self, metrics: Metrics) -> None:
-        """Put what the switch says now on the page."""
+        """Update the metrics from the daemons and the database."""
         await self._daemons(metrics)
         await self._datapaths(metrics)
         await self._interfaces(metrics)
         await publish_files(metrics, self._node, self._files, {"OVS_DB": self._data})
         samples = [((self._node,), float(self._failures))]
-        await metrics.family("kube_ovn_failed_req_count", "Questions without an answer", ("hostname",), samples)
+        await metrics.family("kube_ovn_failed_req_count", "Failed requests", ("hostname",), samples)
 
     async def _ask(self, daemon: str, command: str, *arguments: str) -> str:
-        """The answer of a daemon, "" for none."""
+        """Run a command on a daemon. Returns its output, or "" if it fails."""
         try:
             return await ask(control_socket(self._directory, daemon), command, *arguments)
         except ControlError:
@@ -130,9 +132,9 @@ class SwitchMonitor:
         await metrics.family("kube_ovn_dp_if", "A port of a datapath", labels, ports)
         totals = [((host, d.name), float(len(d.ports))) for d in found]
         await metrics.family("kube_ovn_dp_if_total", "Ports of a datapath", ("hostname", "datapath"), totals)
-        for name in _DATAPATH_FIGURES:
+        for name in _DATAPATH_METRICS:
             samples = [((host, d.name), d.figures[name]) for d in found]
-            await metrics.family(f"kube_ovn_{name}", "As dpctl/show reports", ("hostname", "datapath"), samples)
+            await metrics.family(f"kube_ovn_{name}", "Value from dpctl/show", ("hostname", "datapath"), samples)
 
     async def _interfaces(self, metrics: Metrics) -> None:
         try:
@@ -143,8 +145,8 @@ class SwitchMonitor:
         names = ("hostname", "uuid", "interfaceName")
         samples = [((self._node, row["_uuid"], row["name"]), 1.0) for row in rows]
         await metrics.family("kube_ovn_interface", "An interface", names, samples)
-        for name, column in _INTERFACE_FIGURES.items():
-            of_all = [((self._node, row["name"]), _figure(row[column])) for row in rows]
+        for name, column in _INTERFACE_METRICS.items():
+            of_all = [((self._node, row["name"]), _value(row[column])) for row in rows]
             doc = f"{column} of an interface"
             await metrics.family(f"kube_ovn_interface_{name}", doc, ("hostname", "interfaceName"), of_all)
         macs = [((self._node, row["name"], row["mac_in_use"] or ""), 1.0) for row in rows]
@@ -163,7 +165,7 @@ class SwitchMonitor:
 
 
 async def publish_files(metrics: Metrics, node: str, logs: Mapping[str, Path], data: Mapping[str, Path]) -> None:
-    """Sizes of log files by component, and of databases by name; a file that is not there has none."""
+    """Publish the sizes of log files by component, and of database files by name. Missing files are omitted."""
     labels = ("hostname", "component", "filename")
     sizes = [((node, component, str(path)), float(size)) for component, path in logs.items() if (size := _size(path))]
     await metrics.family("kube_ovn_log_file_size_bytes", "Size of a log file", labels, sizes)
@@ -171,8 +173,8 @@ async def publish_files(metrics: Metrics, node: str, logs: Mapping[str, Path], d
     await metrics.family("kube_ovn_db_file_size_bytes", "Size of a database file", ("hostname", "db_name"), found)
 
 
-def _figure(value: Any) -> float:
-    """A number as it is; a state as 0 for down, 1 for up, 2 for any other."""
+def _value(value: Any) -> float:
+    """Convert a column value to a sample value. A state becomes 0 for down, 1 for up, and 2 otherwise."""
     return _STATES.get(value, 2.0) if isinstance(value, str) else float(value or 0)
 
 

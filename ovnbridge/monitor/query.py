@@ -14,7 +14,7 @@ Row = dict[str, Any]
 
 
 async def select(database: Database, table: str, columns: Sequence[str], where: Sequence[Any] = ()) -> list[Row]:
-    """Rows with those of the columns that the server knows, in plain values. Raises OvsdbError."""
+    """Select rows and decode their values. Columns that the server's schema lacks are omitted. Raises OvsdbError."""
     schema = database.schema
     if schema is None or not schema.has_table(table):
         return []

@@ -1,1 +1,1 @@
-"""Logs, metrics and health endpoints. Fed by every layer above, read by operators."""
+"""Logging, metrics and health endpoints, shared by all roles."""

@@ -1,8 +1,8 @@
-"""Figures: metrics that a component computes at each scrape of /metrics.
+"""Publishes metrics that a component computes at each scrape of /metrics.
 
-`kube/metrics.py` and `ovsdb/metrics.py` say what there is, as plain values; `expose` puts them on the page and knows
-nothing of either. What happens at a moment (a request that ended, a connection that was lost) is not asked for but
-observed: see `observe/kubernetes.py` and `observe/ovsdb.py`.
+Modules such as `kube/metrics.py` and `ovsdb/metrics.py` yield plain samples, and `expose` registers them. Events, such
+as a finished request or a lost connection, are recorded when they occur: see `observe/kubernetes.py` and
+`observe/ovsdb.py`.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from typing import NamedTuple
 from ovnbridge.observe.metrics import Metrics
 
 
-class Figure(NamedTuple):
-    """One value. `total`: it only grows (a counter), else it is what it is now (a gauge)."""
+class Sample(NamedTuple):
+    """One value of a metric. It is a counter if `total` is true, and otherwise a gauge."""
 
     name: str
     doc: str
@@ -23,23 +23,26 @@ class Figure(NamedTuple):
     total: bool = False
 
 
-def expose(metrics: Metrics, figures: Callable[[], Iterable[Figure]]) -> Callable[[], None]:
-    """For `HealthServer.before_scrape`: publishes the figures as they are then.
+Figure = Sample
 
-    A total that went down belongs to a successor that counts anew, and is added up.
+
+def expose(metrics: Metrics, figures: Callable[[], Iterable[Sample]]) -> Callable[[], None]:
+    """Return a callback for `HealthServer.before_scrape` that publishes the current samples.
+
+    A counter that decreased has been reset by a new instance of its component. Its new value is added to the old total.
     """
     seen: dict[tuple[str, tuple[tuple[str, str], ...]], float] = {}
 
     def refresh() -> None:
-        for figure in figures():
-            if not figure.total:
-                metrics.gauge(figure.name, figure.doc, figure.value, figure.labels)
+        for sample in figures():
+            if not sample.total:
+                metrics.gauge(sample.name, sample.doc, sample.value, sample.labels)
                 continue
-            place = (figure.name, tuple(figure.labels.items()))
+            place = (sample.name, tuple(sample.labels.items()))
             before = seen.get(place, 0.0)
-            seen[place] = figure.value
+            seen[place] = sample.value
             metrics.count(
-                figure.name, figure.doc, figure.labels, figure.value - (before if before <= figure.value else 0.0)
+                sample.name, sample.doc, sample.labels, sample.value - (before if before <= sample.value else 0.0)
             )
 
     return refresh

@@ -1,7 +1,7 @@
-"""/metrics, /livez, /readyz, /healthz and /observed of a process, shared by its roles.
+"""The HTTP server for /metrics, /livez, /readyz, /healthz and /observed, shared by the roles of a process.
 
-Roles may add actions, which are asked for by POST; an action may be for this machine's own users only, and one that
-costs much is not done again at once. `secure` puts everything behind TLS, and all but health behind a token.
+A role may add POST actions. An action can be restricted to local clients and rate-limited. `secure` enables TLS, and
+requires a bearer token for metrics and for remote actions.
 """
 
 from __future__ import annotations
@@ -23,25 +23,25 @@ from ovnbridge.settings import Unusable
 log = logger(__name__)
 
 Check = Callable[[], str | None]
-"""Returns None when all is well, else what is wrong."""
+"""A health check. Returns None if healthy, and otherwise a description of the problem."""
 
 Action: TypeAlias = Callable[[], Awaitable[Mapping[str, Any]]]
-"""Does something and says as JSON what came of it."""
+"""The handler of a POST action. Returns the JSON response."""
 
 
 class Observation(msgspec.Struct, frozen=True):
-    """Something that does not work just now. `subject` is ovn-controller, ovs, agent, cluster or other."""
+    """A current problem on a node. `subject` is ovn-controller, ovs, agent, cluster or other."""
 
     subject: str
     text: str
 
 
 Observe: TypeAlias = Callable[[], Awaitable[Iterable[Observation]]]
-"""Looks at what a role sees of its node, for `GET /observed`."""
-_WITHHELD: Final = "it fails; with --secure-serving only the log has the details"
+"""Returns the problems that a role observes on its node, for `GET /observed`."""
+_WITHHELD: Final = "failing; with --secure-serving only the log has the details"
 
 Guard: TypeAlias = Callable[[str, str, str], Awaitable[int]]
-"""The HTTP status for an `Authorization` header, a path and a verb: 200, or why not."""
+"""Authorises a request from its `Authorization` header, path and verb. Returns an HTTP status, 200 to allow it."""
 
 
 class HealthServer:
@@ -56,12 +56,12 @@ class HealthServer:
         self._runners: list[web.AppRunner] = []
         self._refresh: list[Callable[[], Awaitable[None] | None]] = []
         self._busy: dict[str, float] = {}
-        """Actions → when they may be asked for again."""
+        """For each action, the earliest time at which it may run again."""
         self._tls: ssl.SSLContext | None = None
         self._guard: Guard | None = None
 
     def secure(self, tls: ssl.SSLContext, guard: Guard) -> None:
-        """Serve over TLS from now on, and metrics and actions only to whom `guard` lets in."""
+        """Use TLS for addresses added after this call, and authorise metrics and remote actions with `guard`."""
         self._tls, self._guard = tls, guard
 
     def live(self, name: str, check: Check) -> None:
@@ -73,12 +73,18 @@ class HealthServer:
         self._ready[name] = check
 
     def observer(self, observe: Observe) -> None:
-        """Add what `ovnbridge status` and `doctor` ask for. It changes neither liveness nor readiness."""
+        """Add a source of observations for `ovnbridge status` and `doctor`.
+
+        It does not affect liveness or readiness.
+        """
         self._observers.append(observe)
 
     def action(self, name: str, do: Action, *, refusal: str = "", rests: float = 0.0) -> None:
-        """Do something at `POST /name`. Other machines are answered `refusal`, which says what to do instead; when it
-        is empty they may ask too. What costs much `rests` for so many seconds before it is done again."""
+        """Serve `POST /name` with the handler `do`.
+
+        If `refusal` is set, remote clients receive it with status 403. `rests` is the minimum number of seconds between
+        two runs.
+        """
         self._actions[name] = (do, refusal, rests)
 
     def before_scrape(self, refresh: Callable[[], Awaitable[None] | None]) -> None:
@@ -114,17 +120,17 @@ class HealthServer:
             await runner.cleanup()
         self._runners.clear()
 
-    async def _admit(self, request: web.Request, verb: str) -> None:
-        """Raises the HTTP error for who may not."""
+    async def _authorise(self, request: web.Request, verb: str) -> None:
+        """Raise an HTTP error if the client is not authorised."""
         if self._guard is None:
             return
         status = await self._guard(request.headers.get("Authorization", ""), request.path, verb)
         if status != 200:
             why = {401: "a bearer token is needed", 403: f"the token's owner may not {verb} {request.path}"}
-            raise _Refused(status, why.get(status, "cannot verify the token with the API server"))
+            raise _Denied(status, why.get(status, "cannot verify the token with the API server"))
 
     async def _metrics(self, request: web.Request) -> web.Response:
-        await self._admit(request, "get")
+        await self._authorise(request, "get")
         for refresh in self._refresh:
             if (slow := refresh()) is not None:
                 await slow
@@ -139,7 +145,7 @@ class HealthServer:
         if not _local(request.remote):
             if refusal:
                 raise web.HTTPForbidden(text=f"{refusal}\n")
-            await self._admit(request, "post")
+            await self._authorise(request, "post")
         if rests and time.monotonic() < self._busy.get(name, 0.0):
             later = {"Retry-After": f"{rests:g}"}
             raise web.HTTPTooManyRequests(text=f"{name} was just done: wait {rests:g} s\n", headers=later)
@@ -151,7 +157,7 @@ class HealthServer:
             self._busy[name] = time.monotonic() + rests
 
     async def _observed(self, _: web.Request) -> web.Response:
-        """Like health, this needs no token. So a secured server tells the subjects only."""
+        """Serve the observations. No token is required, so a secured server returns only their subjects."""
         found = [one for observe in self._observers for one in await observe()]
         if self._guard is not None:
             found = [Observation(name, f"{name}: {_WITHHELD}") for name in sorted({one.subject for one in found})]
@@ -167,8 +173,8 @@ async def _metrics_disabled(_: web.Request) -> web.Response:
     raise web.HTTPNotFound(text="metrics are disabled: start with --enable-metrics=true\n")
 
 
-class _Refused(web.HTTPException):
-    """An answer with any status."""
+class _Denied(web.HTTPException):
+    """An HTTP error with an arbitrary status."""
 
     def __init__(self, status: int, text: str) -> None:
         self.status_code = status
@@ -177,7 +183,7 @@ class _Refused(web.HTTPException):
 
 
 def _local(address: str | None) -> bool:
-    """Whether a client is on this machine: loopback, also in its IPv4-mapped form."""
+    """Return whether a client address is loopback, including the IPv4-mapped form."""
     try:
         found = ipaddress.ip_address(address or "")
     except ValueError:

@@ -1,4 +1,4 @@
-"""Requests to the Kubernetes API as metrics, observed as they end; for the rest see `observe/collectors.py`."""
+"""Records each Kubernetes API request in metrics when it finishes. See `observe/collectors.py` for polled metrics."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from ovnbridge.observe.metrics import Metrics
 
 
 def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
-    """For `Connection.open(on_request=…)`: counts and times every request; code 0 is one without an answer.
+    """Return a callback for `Connection.open(on_request=…)` that counts and times requests. Code 0 means no response.
 
-    Names are client-go's, which dashboards of Kubernetes components know. Each class of answers is
-    there from the start: a panel of failures shows 0, not the absence of data, and the first failure is an increase.
-    The two `ovnbridge_kubernetes_request*` metrics report the same requests under their older names.
+    The metric names are client-go's, so dashboards for Kubernetes components work. Each class of status starts at 0, so
+    that a panel of failures shows data and the first failure is an increase. The two `ovnbridge_kubernetes_request*`
+    metrics report the same requests under their older names.
     """
     total, about = "rest_client_requests_total", "Requests to the Kubernetes API server"
     for code in ("200", "304", "404", "500"):
@@ -21,7 +21,7 @@ def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
     def observe(method: str, status: int, seconds: float) -> None:
         labels = {"method": method, "code": str(status)}
         metrics.count(total, about, labels)
-        doc = "Time until the Kubernetes API server answered"
+        doc = "Latency of requests to the Kubernetes API server"
         buckets = tuple(0.001 * 2**n for n in range(14))
         metrics.observe("rest_client_request_latency_seconds", doc, seconds, {"verb": method}, buckets)
         metrics.count("ovnbridge_kubernetes_requests_total", about, {"method": method, "status": str(status)})

@@ -1,7 +1,7 @@
-"""Logs: events with fields, `log.info("row refused", table=table, key=key)`.
+"""Structured logging: a fixed message with fields, as in `log.info("row rejected", table=table, key=key)`.
 
-`logger` makes records of the standard `logging` of them, so that levels, filters and handlers are those of everybody;
-`configure` has structlog render all records, ours and those of libraries, as console text or JSON.
+`logger` emits standard `logging` records, so the usual levels, filters and handlers apply. `configure` makes structlog
+render all records, including those of libraries, as console text or JSON.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ import structlog
 from ovnbridge.model.text import printable
 
 BURST: Final = 60
-"""Lines of one kind that are told at once."""
+"""The rate limit's burst size for each kind of message."""
 REFILL: Final = 3.0
-"""Seconds for one more."""
+"""Seconds until the rate limit allows one more line."""
 _KINDS: Final = 1000
 _OF_RECORDS: Final = {*vars(logging.makeLogRecord({})), "message", "asctime"} - {"exc_info", "stack_info"}
 
 
 def logger(name: str) -> structlog.stdlib.BoundLogger:
-    """The logger of a module. An event has a stable name; what differs from one time to the next is in its fields."""
+    """Return the logger of a module. Keep each message constant, and pass variable data as fields."""
     found: structlog.stdlib.BoundLogger = structlog.wrap_logger(
         logging.getLogger(name),
         processors=[structlog.stdlib.filter_by_level, _as_fields, structlog.stdlib.render_to_log_kwargs],
@@ -35,7 +35,7 @@ def logger(name: str) -> structlog.stdlib.BoundLogger:
 
 
 def _as_fields(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
-    """Exceptions say what is wrong, not what class they are of. `logging` refuses names that its records have."""
+    """Convert exceptions to their messages, and rename fields that would clash with `LogRecord` attributes."""
     return {
         f"{key}_" if key in _OF_RECORDS else key: str(value) if isinstance(value, Exception) else value
         for key, value in event.items()
@@ -43,24 +43,25 @@ def _as_fields(_logger: object, _method: str, event: structlog.typing.EventDict)
 
 
 def _on_one_line(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
-    """Whatever is told, whoever wrote it, is no line of its own and no command to a terminal."""
+    """Escape control characters, so that no value can forge a log line or send commands to a terminal."""
     return {key: printable(value) if isinstance(value, str) else value for key, value in event.items()}
 
 
 class Bounded(logging.Filter):
-    """Bounds how often lines of one kind (logger and text, whatever the values in it) are told, as OVS does it.
+    """Rate-limits each kind of message (logger and text, ignoring fields) with a token bucket, as Open vSwitch does.
 
-    A thousand rows that are refused are a thousand events on objects, and need not be a thousand lines. The first line
-    after a gap says how many were left out. Debugging lines are not bounded.
+    A thousand rejected rows already produce a thousand Kubernetes events, and need not fill the log. The first line
+    after a gap reports the number of dropped lines. Debug lines are not limited.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
         self._clock = clock
-        self._kinds: dict[tuple[str, str], tuple[float, float, int]] = {}  # → tokens, at what time, lines left out
+        # → tokens, time of last update, dropped lines
+        self._kinds: dict[tuple[str, str], tuple[float, float, int]] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Whether the record is told."""
+        """Return whether to log the record."""
         if record.levelno <= logging.DEBUG:
             return True
         kind, now = (record.name, str(record.msg)), self._clock()
@@ -78,7 +79,10 @@ class Bounded(logging.Filter):
 
 
 def configure(*, verbosity: int = 0, json: bool = False) -> None:
-    """Send all logs to standard error. `verbosity` as klog's -v: 3 and more is debug, -1 warnings only, -2 errors."""
+    """Send all logs to standard error.
+
+    `verbosity` is klog's -v: 3 or more for debug, -1 for warnings, -2 for errors.
+    """
     timestamper = structlog.processors.TimeStamper(fmt="iso", utc=True)
     shared: list[structlog.typing.Processor] = [
         structlog.contextvars.merge_contextvars,

@@ -1,4 +1,4 @@
-"""The event loop's health: how late it is, and the cyclic collector, which must not stop it for long."""
+"""Measures event loop lag, and tunes the cyclic garbage collector so that its pauses stay short."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from collections.abc import Callable
 from ovnbridge.observe.metrics import Metrics
 
 _INTERVAL = 0.1
-# A pod leaves dozens of containers behind; Python's own 700 would have the collector run all the time, and look at what
-# is only in flight. The last two bound what one collection looks at, and so how long it stops the loop.
+# Each pod adds dozens of Python containers. With the default threshold of 700, the collector would run constantly and
+# scan mostly short-lived objects. The other two thresholds limit the size of a collection, and so its pause.
 _THRESHOLDS = (5_000, 4, 2)
 _MOST = 5_000 * 5 * 3
-"""Objects that a full collection looks at."""
+"""The maximum number of objects that a full collection scans."""
 _FULL = 2
 _SMALL = 100_000
 _BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
 
 
 async def watch_loop(metrics: Metrics) -> None:
-    """Observe every 100 ms by how many seconds the loop wakes up too late (`ovnbridge_loop_lag_seconds`)."""
+    """Record every 100 ms how late the event loop wakes up (`ovnbridge_loop_lag_seconds`)."""
     loop = asyncio.get_running_loop()
     while True:
         due = loop.time() + _INTERVAL
@@ -30,24 +30,25 @@ async def watch_loop(metrics: Metrics) -> None:
 
 
 def settle_garbage_collector() -> None:
-    """After a load that ran with the collector off: what was loaded stays, so the collector need not look at it again.
+    """Freeze the objects of the initial load, which runs with the collector disabled, and enable the collector.
 
-    A full collection of a large cluster's objects stops the loop for hundreds of milliseconds (findings, engine.md).
-    The same holds for what survives later ones: nearly all of it is World data, which has no cycles and goes when
-    nobody refers to it. So each full collection looks only at what has come since the one before. When that has doubled
-    what is left aside, cycles may have died among it, and everything is looked at once. Even counting what is left
-    aside stops the loop (60 ns an object), so it is counted only when it may have doubled since the last time.
+    A full collection of a large cluster's objects blocks the loop for hundreds of milliseconds. Survivors of later full
+    collections are frozen too: nearly all are World data, which has no cycles and is freed by reference counting. Each
+    full collection therefore scans only new objects.
+
+    When the frozen set has doubled it may contain dead cycles, so everything is scanned once. Counting the frozen set
+    also blocks the loop (60 ns per object), so it is counted only when it may have doubled.
     """
     gc.freeze()
     gc.set_threshold(*_THRESHOLDS)
-    callback = _keeper(gc.get_freeze_count())
+    callback = _freezer(gc.get_freeze_count())
     gc.callbacks[:] = [known for known in gc.callbacks if getattr(known, "__name__", "") != callback.__name__]
     gc.callbacks.append(callback)
     gc.enable()
 
 
-def _keeper(settled: int) -> Callable[[str, dict[str, int]], None]:
-    added = 0  # at most, since it was counted
+def _freezer(settled: int) -> Callable[[str, dict[str, int]], None]:
+    added = 0  # upper bound on the objects frozen since the last count
 
     def keep_survivors(phase: str, info: dict[str, int]) -> None:
         nonlocal settled, added

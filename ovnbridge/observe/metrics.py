@@ -1,7 +1,6 @@
-"""The metrics registry: aioprometheus behind one wrapper that escapes label values.
+"""The metrics registry: a wrapper around aioprometheus that escapes label values.
 
-aioprometheus writes label values into the page as they are; a quote or a line break would corrupt the whole page
-(as measured), so every value passes `_label`.
+aioprometheus writes label values unescaped, so one quote or line break would corrupt the whole page.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from aioprometheus import Counter, Gauge, Histogram, Registry, render
 
 _SLICE = 1000
-"""Samples of a family that are written without a break."""
+"""The number of samples that `family` renders before it yields to the event loop."""
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
@@ -29,7 +28,7 @@ class Metrics:
         self._gauges: dict[str, Gauge] = {}
         self._histograms: dict[str, Histogram] = {}
         self._families: dict[str, str] = {}
-        """Name → its part of the page."""
+        """The rendered text of each metric family, by name."""
 
     def count(self, name: str, doc: str, labels: Mapping[str, str] | None = None, by: float = 1) -> None:
         """Increment a counter."""
@@ -51,7 +50,7 @@ class Metrics:
         labels: Mapping[str, str] | None = None,
         buckets: tuple[float, ...] = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30),
     ) -> None:
-        """Add one observation (seconds unless the name says otherwise) to a histogram."""
+        """Add one observation to a histogram. The unit is seconds unless the name has another."""
         if name not in self._histograms:
             self._histograms[name] = Histogram(name, doc, buckets=list(buckets), registry=self._registry)
         self._histograms[name].observe(_label(labels), value)
@@ -65,9 +64,9 @@ class Metrics:
         *,
         kind: str = "gauge",
     ) -> None:
-        """Set all values of a gauge at once, by the values of its labels; those that are not given any more are gone.
+        """Replace all samples of a metric. Each sample is a pair of label values and a number.
 
-        For gauges with a sample for each object: there may be very many, so other tasks get their turn meanwhile.
+        Use this for metrics with a sample per object. There may be many, so rendering yields to other tasks.
         """
         form = name + "{" + ",".join(f'{label}="%s"' for label in labels) + "} %s\n"
         parts = [f"# HELP {name} {doc}\n# TYPE {name} {kind}\n"]
@@ -78,6 +77,6 @@ class Metrics:
         self._families[name] = "".join(parts)
 
     def page(self) -> tuple[bytes, dict[str, str]]:
-        """The exposition page and its headers."""
+        """Render the Prometheus exposition page. Returns its body and headers."""
         body, headers = render(self._registry, [])
         return body + "".join(self._families.values()).encode(), dict(headers)

@@ -1,5 +1,4 @@
-"""Connections and transactions of an OVSDB database as metrics, observed as they happen; for the rest see
-`observe/collectors.py`."""
+"""Records OVSDB connection events and transactions in metrics. See `observe/collectors.py` for polled metrics."""
 
 from __future__ import annotations
 
@@ -25,12 +24,14 @@ _CAUSES: Final = (
     ("ConnectionReset", "closed"),
     ("BrokenPipe", "closed"),
 )
-"""Text in a reason → value of the label `cause`; anything else is `other`, or `unreachable` before a connection."""
+"""Maps a substring of a disconnect reason to the `cause` label. The default is `other`, or `unreachable` for a failed
+connect.
+"""
 _BATCHES: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500)
 
 
 def cause(state: str, reason: str) -> str:
-    """The label value for a lost or failed connection."""
+    """Return the `cause` label for a lost or failed connection."""
     for text, name in _CAUSES:
         if text in reason:
             return name
@@ -38,7 +39,7 @@ def cause(state: str, reason: str) -> str:
 
 
 def connection_observer(metrics: Metrics, database: str) -> Callable[[str, str, str], None]:
-    """For `Database.on_state`: counts losses and failures by cause, synchronisations by kind, changes of the schema."""
+    """Return a callback for `Database.on_state` that counts disconnects, synchronisations and schema changes."""
     labels = {"database": database}
 
     def observe(state: str, remote: str, reason: str) -> None:
@@ -46,7 +47,7 @@ def connection_observer(metrics: Metrics, database: str) -> Callable[[str, str, 
             doc = "Connections lost, refused or failed, by cause"
             metrics.count("ovnbridge_ovsdb_disconnects_total", doc, {**labels, "cause": cause(state, reason)})
         elif state == "synced":
-            doc = "Synchronisations: whole (loaded) or from the last transaction (resumed)"
+            doc = "Synchronisations: full (loaded) or from the last transaction (resumed)"
             metrics.count("ovnbridge_ovsdb_syncs_total", doc, {**labels, "kind": reason})
         elif state == "schema changed":
             metrics.count("ovnbridge_ovsdb_schema_changes_total", "Changes of the server's schema", labels)
@@ -55,25 +56,25 @@ def connection_observer(metrics: Metrics, database: str) -> Callable[[str, str, 
 
 
 def exchange_observer(metrics: Metrics, database: str) -> Callable[[float, str], None]:
-    """For `Database.on_exchange`: every transaction by Kube-OVN's name, which its dashboards ask for."""
+    """Return a callback for `Database.on_exchange` that times transactions, under the name in Kube-OVN's dashboards."""
 
     def observe(seconds: float, error: str) -> None:
         labels = {"db": database, "method": "transact", "code": error or "0"}
-        doc, buckets = "Time of transactions in ms", tuple(float(2**n) for n in range(10))
+        doc, buckets = "Latency of transactions in ms", tuple(float(2**n) for n in range(10))
         metrics.observe("ovs_client_request_latency_milliseconds", doc, seconds * 1000, labels, buckets)
 
     return observe
 
 
 def transaction_observer(metrics: Metrics, database: str) -> Callable[[int, float, float], None]:
-    """For `Committer.on_transaction`: sizes and latencies of what was committed."""
+    """Return a callback for `Committer.on_transaction` that records the size and latency of commits."""
     labels = {"database": database}
 
     def observe(rows: int, seconds: float, lag: float) -> None:
         doc = "Rows in a transaction"
         metrics.observe("ovnbridge_committer_batch_rows", doc, rows, labels, _BATCHES)
-        metrics.observe("ovnbridge_committer_commit_seconds", "From sending to the reply", seconds, labels)
-        doc = "From a change until the database has what follows from it, of each transaction's slowest row"
+        metrics.observe("ovnbridge_committer_commit_seconds", "Time from request to reply", seconds, labels)
+        doc = "Time from an input change to its commit, for the slowest row of each transaction"
         metrics.observe("ovnbridge_convergence_seconds", doc, lag, labels)
 
     return observe

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.observe.collectors import Figure
+from ovnbridge.observe.collectors import Sample
 
 _PAGE: Final = os.sysconf("SC_PAGE_SIZE")
 _STARTED: Final = time.time()
@@ -25,19 +25,19 @@ class CountedLines(logging.Handler):
         self.lines = dict.fromkeys(_LEVELS.values(), 0)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Count one."""
+        """Count a record under its level."""
         level = max((known for known in _LEVELS if known <= record.levelno), default=logging.INFO)
         self.lines[_LEVELS[level]] += 1
 
 
-def figures(lines: CountedLines) -> Iterator[Figure]:
-    """Time on processors, memory, tasks, open files, log lines."""
+def figures(lines: CountedLines) -> Iterator[Sample]:
+    """Yield the process's CPU time, memory, tasks, open files and log lines."""
     times = os.times()
     resident = int(Path("/proc/self/statm").read_text().split()[1]) * _PAGE
-    yield Figure("process_cpu_seconds_total", "Seconds on processors", times.user + times.system, total=True)
-    yield Figure("process_resident_memory_bytes", "Resident memory", resident)
-    yield Figure("process_start_time_seconds", "Start, in seconds since the epoch", _STARTED)
-    yield Figure("process_open_fds", "Open file descriptors", len(os.listdir("/proc/self/fd")))
-    yield Figure("go_goroutines", "Tasks of the event loop (a name that dashboards ask for)", len(asyncio.all_tasks()))
+    yield Sample("process_cpu_seconds_total", "CPU time in seconds", times.user + times.system, total=True)
+    yield Sample("process_resident_memory_bytes", "Resident memory", resident)
+    yield Sample("process_start_time_seconds", "Start time in seconds since the epoch", _STARTED)
+    yield Sample("process_open_fds", "Open file descriptors", len(os.listdir("/proc/self/fd")))
+    yield Sample("go_goroutines", "asyncio tasks (named for Kube-OVN's dashboards)", len(asyncio.all_tasks()))
     for level, count in lines.lines.items():
-        yield Figure("klog_lines_total", "Lines logged", count, {"level": level}, total=True)
+        yield Sample("klog_lines_total", "Lines logged", count, {"level": level}, total=True)

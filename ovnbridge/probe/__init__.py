@@ -1,4 +1,4 @@
-"""The pinger's network probes. `echo` and `answers` send them, `targets` lists their destinations.
+"""The pinger's network probes. `echo` and `answers` send them, `targets` lists destinations, and `rounds` runs them.
 
-Wired by `roles/pinger.py`.
+`roles/pinger.py` connects these parts.
 """

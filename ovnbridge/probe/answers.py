@@ -1,6 +1,6 @@
-"""DNS, TCP and UDP probes. `timed` gives an answer's time in ms, or None without an answer.
+"""DNS, TCP and UDP probes, and a server for the TCP and UDP ones.
 
-`python3 -m ovnbridge.probe.answers TCP-PORT UDP-PORT` answers them (`kubectl ko diagnose subnet`).
+`python3 -m ovnbridge.probe.answers TCP-PORT UDP-PORT` runs the server; `kubectl ko diagnose subnet` uses it.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from collections.abc import Awaitable
 from typing import Any, Final
 
 GREETING: Final = b"health check"
-"""What a UDP check server sends back."""
+"""The payload of a UDP probe."""
 
 
 async def timed(question: Awaitable[Any], seconds: float) -> float | None:
-    """How long an answer took; None when there was none in time."""
+    """Return the duration of a probe in ms, or None if it fails or times out."""
     loop = asyncio.get_running_loop()
     began = loop.time()
     try:
@@ -28,7 +28,7 @@ async def timed(question: Awaitable[Any], seconds: float) -> float | None:
 
 
 async def name(text: str) -> None:
-    """Resolve a name as programs in this pod do. Raises OSError."""
+    """Resolve a name with the pod's system resolver. Raises OSError."""
     await asyncio.get_running_loop().getaddrinfo(text, None, type=socket.SOCK_STREAM)
 
 
@@ -52,7 +52,7 @@ class _Echo(asyncio.DatagramProtocol):
 
 
 async def udp(address: str, port: int) -> None:
-    """Send a datagram and wait for any answer. Raises OSError."""
+    """Send a datagram and wait for any reply. Raises OSError."""
     transport, echo = await asyncio.get_running_loop().create_datagram_endpoint(_Echo, remote_addr=(address, port))
     try:
         transport.sendto(GREETING)
@@ -62,19 +62,19 @@ async def udp(address: str, port: int) -> None:
 
 
 class EchoServer(asyncio.DatagramProtocol):
-    """Sends every datagram back: what other pingers ask with `--enable-verbose-conn-check`."""
+    """Echoes each datagram. Other pingers probe it with `--enable-verbose-conn-check`."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Keep the transport."""
         self._transport: Any = transport
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        """Answer."""
+        """Send the datagram back."""
         self._transport.sendto(data, addr)
 
 
 async def answer(host: str | None, tcp_port: int, udp_port: int) -> None:
-    """Answer such questions from now on. Raises OSError."""
+    """Start the TCP and UDP servers for probes. Raises OSError."""
     await asyncio.start_server(lambda _, writer: writer.close(), host, tcp_port)
     where = (host or "0.0.0.0", udp_port)
     await asyncio.get_running_loop().create_datagram_endpoint(EchoServer, local_addr=where)

@@ -1,4 +1,4 @@
-"""ICMP echo without privileges where the kernel allows it (`net.ipv4.ping_group_range`), with CAP_NET_RAW elsewhere."""
+"""ICMP echo. It uses an unprivileged socket if `net.ipv4.ping_group_range` allows that, and otherwise CAP_NET_RAW."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ _PAUSE: Final = 0.1
 
 
 class Echoes(msgspec.Struct, frozen=True):
-    """What came of some requests: how many were sent, and the times of the answers in ms."""
+    """The result of a ping: the number of requests sent, and the round-trip time of each reply in ms."""
 
     sent: int
     times: tuple[float, ...]
 
     @property
     def lost(self) -> int:
-        """Requests without an answer."""
+        """The number of requests without a reply."""
         return self.sent - len(self.times)
 
     @property
     def average(self) -> float:
-        """Mean time of the answers in ms, 0 without any."""
+        """The mean round-trip time in ms, or 0 without replies."""
         return sum(self.times) / len(self.times) if self.times else 0.0
 
 
 def _socket(version: int) -> tuple[socket.socket, bool]:
-    """A socket for echo requests, and whether the kernel writes the identifiers and picks out the answers."""
+    """Open an ICMP socket. Also returns whether the kernel sets the identifiers and filters the replies."""
     family = socket.AF_INET6 if version == 6 else socket.AF_INET
     protocol = socket.IPPROTO_ICMPV6 if version == 6 else socket.IPPROTO_ICMP
     try:
@@ -54,9 +54,9 @@ async def _readable(sock: socket.socket) -> AsyncIterator[asyncio.Event]:
 
 
 async def echoes(address: str, *, count: int = 3, seconds: float = 1.0) -> Echoes:
-    """Send `count` requests, 0.1 s after the answer to the one before; each is waited for at most `seconds`.
+    """Send `count` echo requests in sequence, with a pause of 0.1 s. Each waits up to `seconds` for its reply.
 
-    Raises PermissionError when this process may send none.
+    Raises PermissionError if this process may not open an ICMP socket.
     """
     version = 6 if ":" in address else 4
     identifier = int.from_bytes(os.urandom(2), "big")
@@ -70,7 +70,7 @@ async def echoes(address: str, *, count: int = 3, seconds: float = 1.0) -> Echoe
                 began = asyncio.get_running_loop().time()
                 try:
                     sock.sendto(packets.echo_request(version, identifier, sequence), (address, 0))
-                except OSError:  # no route, or no neighbour answers: lost as well
+                except OSError:  # no route, or an unreachable neighbour: count it as lost
                     continue
                 if await _answered(sock, event, version, None if by_kernel else identifier, sequence, seconds):
                     times.append((asyncio.get_running_loop().time() - began) * 1000)
@@ -95,12 +95,12 @@ async def _answered(
 def _received(sock: socket.socket) -> bytes | None:
     try:
         return sock.recv(2048)
-    except OSError:  # nothing there, or an ICMP error about our request
+    except OSError:  # no packet is queued, or an ICMP error arrived for the request
         return None
 
 
 def _is_answer(version: int, packet: bytes, identifier: int | None, sequence: int) -> bool:
-    """Whether a packet answers this request. A raw IPv4 socket gives the IP header as well."""
+    """Return whether a packet is the reply to a request. A raw IPv4 socket includes the IP header."""
     if identifier is None:
         return len(packet) >= 8 and packet[0] in (0, 129) and int.from_bytes(packet[6:8], "big") == sequence
     if not packets.is_echo_reply(version, packet, identifier):

@@ -1,4 +1,4 @@
-"""One round of all probes, with their metrics, and what failed in words."""
+"""Runs one round of all probes, records their metrics, and describes the failures."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from ovnbridge.probe.targets import Port, Target
 T = TypeVar("T")
 
 AT_ONCE: Final = 64
-"""Targets that are asked at the same time: a thousand nodes neither start together nor wait for each other."""
+"""The maximum number of concurrent probes of one kind."""
 _SPREAD: Final = 1.0
-"""Seconds over which a round's first questions are spread."""
+"""Each probe starts after a random delay of up to this many seconds."""
 _LATENCY: Final = (2.0, 5.0, 10.0, 15.0, 20.0, 25.0, 30.0, 35.0, 40.0, 45.0, 50.0)
 _PING: Final = (0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0)
 _FAR: Final = (*_PING, 50.0, 100.0)
 
 
 class Here(msgspec.Struct, frozen=True, kw_only=True):
-    """Who asks."""
+    """The identity of this pinger, for metric labels."""
 
     node: str
     node_ip: str = ""
@@ -35,20 +35,20 @@ class Here(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """What is asked in a round."""
+    """The targets of one round."""
 
     pods: tuple[Target, ...] = ()
     nodes: tuple[Target, ...] = ()
     external: tuple[str, ...] = ()
     ports: tuple[Port, ...] = ()
     check_ports: tuple[Port, ...] = ()
-    """TCP and UDP servers of the other probers (`--enable-verbose-conn-check`)."""
+    """The TCP and UDP servers of the other pingers (`--enable-verbose-conn-check`)."""
     internal_name: str = ""
     external_name: str = ""
 
 
 class Prober:
-    """Asks, counts, and tells what failed."""
+    """Runs probes and records their results in metrics."""
 
     def __init__(self, here: Here, metrics: Metrics, api_server: Callable[[], Awaitable[object]]) -> None:
         self._here = here
@@ -58,9 +58,9 @@ class Prober:
         """The failures of the last round that concern the API server, other pingers and nodes."""
 
     async def round(self, plan: Plan, *, spread: float = _SPREAD) -> list[str]:
-        """All questions of a plan; what got no answer, in words."""
+        """Run all probes of a plan. Returns a message for each failure."""
         found = await asyncio.gather(
-            self._question("apiserver", "the API server", self._api_server(), 10.0),
+            self._probe("apiserver", "the API server", self._api_server(), 10.0),
             self._name("internal_dns", plan.internal_name),
             self._name("external_dns", plan.external_name),
             self._each(plan.pods, self._pod, spread),
@@ -71,33 +71,33 @@ class Prober:
         self.unreached = [*found[0], *found[3], *found[4]]
         return [problem for problems in found for problem in problems]
 
-    async def _each(self, things: Sequence[T], ask: Callable[[T], Awaitable[str]], spread: float) -> list[str]:
+    async def _each(self, targets: Sequence[T], ask: Callable[[T], Awaitable[str]], spread: float) -> list[str]:
         allowed = asyncio.Semaphore(AT_ONCE)
 
-        async def one(thing: T) -> str:
+        async def one(target: T) -> str:
             await asyncio.sleep(random.uniform(0, spread))
             async with allowed:
-                return await ask(thing)
+                return await ask(target)
 
-        return [problem for problem in await asyncio.gather(*map(one, things)) if problem]
+        return [problem for problem in await asyncio.gather(*map(one, targets)) if problem]
 
     async def _name(self, metric: str, name: str) -> list[str]:
-        return await self._question(metric, f"the name {name}", answers.name(name), 10.0) if name else []
+        return await self._probe(metric, f"the name {name}", answers.name(name), 10.0) if name else []
 
-    async def _question(self, metric: str, what: str, question: Awaitable[object], seconds: float) -> list[str]:
-        took, labels = await answers.timed(question, seconds), {"nodeName": self._here.node}
+    async def _probe(self, metric: str, what: str, request: Awaitable[object], seconds: float) -> list[str]:
+        took, labels = await answers.timed(request, seconds), {"nodeName": self._here.node}
         for state, value in (("healthy", took is not None), ("unhealthy", took is None)):
             self._metrics.gauge(f"pinger_{metric}_{state}", f"Whether {what} is {state}", int(value), labels)
         if took is None:
             return [f"{what} does not answer"]
-        self._metrics.observe(f"pinger_{metric}_latency_ms", f"Time of {metric} in ms", took, labels, _LATENCY)
+        self._metrics.observe(f"pinger_{metric}_latency_ms", f"Latency of {metric} in ms", took, labels, _LATENCY)
         return []
 
     async def _pod(self, target: Target) -> str:
         labels = {
             "src_node_name": self._here.node,
             "src_node_ip": self._here.node_ip,
-            "src_pod_ip": self._here.pod_name,  # as Kube-OVN has it
+            "src_pod_ip": self._here.pod_name,  # Kube-OVN also puts the pod's name in this label
             "target_node_name": target.node,
             "target_node_ip": target.node_ip,
             "target_pod_ip": target.address,
@@ -121,7 +121,7 @@ class Prober:
             "src_pod_ip": self._here.pod_ip,
             "target_address": address,
         }
-        return await self._ping("external", f"the outside ({address})", address, labels, buckets=_FAR)
+        return await self._ping("external", f"external address {address}", address, labels, buckets=_FAR)
 
     async def _ping(
         self, kind: str, what: str, address: str, labels: Mapping[str, str], buckets: tuple[float, ...] = _PING
@@ -129,9 +129,9 @@ class Prober:
         found, name = await echoes(address), f"pinger_{kind}_ping"
         if found.times:
             self._metrics.observe(f"{name}_latency_ms", "Round trip in ms", found.average, labels, buckets)
-        self._metrics.count(f"{name}_lost_total", "Requests without an answer", labels, found.lost)
+        self._metrics.count(f"{name}_lost_total", "Echo requests without a reply", labels, found.lost)
         if kind != "external":
-            self._metrics.count(f"{name}_count_total", "Requests", labels, found.sent)
+            self._metrics.count(f"{name}_count_total", "Echo requests sent", labels, found.sent)
         return f"{what} answered {len(found.times)} of {found.sent} pings" if found.lost else ""
 
     async def _port(self, port: Port) -> str:
@@ -141,7 +141,7 @@ class Prober:
 
 
 def problems_of_switch(answering: Mapping[str, bool], missing: Iterable[str]) -> list[str]:
-    """What is wrong with this node's daemons and ports, in words."""
+    """Return messages for this node's unresponsive daemons and unbound ports."""
     silent = [f"{daemon} does not answer" for daemon, up in answering.items() if not up]
     unbound = sorted(missing)
     return silent + ([f"ports without a binding in OVN: {', '.join(unbound)}"] if unbound else [])

@@ -1,4 +1,4 @@
-"""Lists the probes' targets: nodes and the other pingers' pods from the cluster, the rest from flags. Pure."""
+"""Lists the probe targets: nodes and other pingers from the cluster, and ports from flags."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ovnbridge.model.kube import Node, Pod
 
 
 class Target(msgspec.Struct, frozen=True, kw_only=True):
-    """An address, and whose it is."""
+    """An address to ping, and the node that it is on."""
 
     address: str
     node: str = ""
@@ -20,7 +20,7 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Port(msgspec.Struct, frozen=True):
-    """A server to be asked: `tcp` or `udp`, address, port."""
+    """A server to probe. `protocol` is `tcp` or `udp`."""
 
     protocol: str
     address: str
@@ -34,7 +34,7 @@ PROTOCOLS: Final = ("tcp", "udp")
 
 
 def read_port(text: str) -> Port:
-    """`tcp-10.0.0.1-80`, as Kube-OVN writes it. Raises ValueError."""
+    """Parse Kube-OVN's notation, such as `tcp-10.0.0.1-80`. Raises ValueError."""
     protocol, _, rest = text.partition("-")
     address, _, number = rest.rpartition("-")
     if protocol not in PROTOCOLS or host_family(address) is None or not number.isdigit() or not 0 < int(number) < 65536:
@@ -43,7 +43,7 @@ def read_port(text: str) -> Port:
 
 
 def pods(found: Iterable[Pod], nodes: dict[str, Node], families: frozenset[int]) -> Iterator[Target]:
-    """All addresses of pods, of the families that this pod has itself."""
+    """Yield the addresses of pods, in the given address families."""
     for pod in found:
         node = nodes.get(pod.spec.node_name)
         node_ip = next(iter(_internal(node)), "") if node is not None else ""
@@ -53,7 +53,7 @@ def pods(found: Iterable[Pod], nodes: dict[str, Node], families: frozenset[int])
 
 
 def nodes(found: Iterable[Node], families: frozenset[int]) -> Iterator[Target]:
-    """All internal addresses of nodes."""
+    """Yield the internal addresses of nodes, in the given address families."""
     for node in found:
         for address in _internal(node):
             if host_family(address) in families:

@@ -71,7 +71,7 @@ async def test_a_job_names_what_fails_and_ends_with_its_status() -> None:
             [
                 "FAILED the name nobody.invalid does not answer",
                 "FAILED the name nowhere.invalid does not answer",
-                f"FAILED the outside ({nobody}) answered 0 of 3 pings",
+                f"FAILED external address {nobody} answered 0 of 3 pings",
                 f"FAILED tcp {web} 81 does not answer",
                 f"FAILED udp {nobody} 53 does not answer",
                 "5 problems",
