@@ -1,4 +1,4 @@
-"""Compile cost of many subnets: everything from nothing, and one more (issue 5: under 5 s of CPU, constant)."""
+"""Measures the CPU time to compile many subnets (target: under 5 s), and then one more (target: constant)."""
 
 from __future__ import annotations
 

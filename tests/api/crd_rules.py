@@ -1,7 +1,7 @@
-"""What our CRDs refuse (spec F.1, F.2, F.7, F.8, sets of values of part A), each beside its like that they accept.
+"""Objects that the CRDs reject, each with a correction that they accept.
 
-The objects come from the spec's words, not from our rules. `spec` is the object's, on top of the least that its kind
-must say; `right` is what makes it acceptable, also on top.
+The objects are derived from Kube-OVN's validation, not from ovnbridge's rules. `spec` is merged over the minimal spec
+of the kind. `right` is merged over that, and makes the object valid.
 """
 
 from __future__ import annotations

@@ -223,7 +223,7 @@ async def test_explain_shows_every_field_and_its_description(plane: RealControlP
 
 @ANY_KIND
 async def test_columns_of_kubectl_get(plane: RealControlPlane, info: KindInfo) -> None:
-    """The header is Kube-OVN's (spec A.2 to A.18), in its order; wide ones only with -o wide."""
+    """The header is Kube-OVN's, in its order; wide ones only with -o wide."""
     name = f"row-{info.resource.plural}"
     await plane.kubectl("create", "-f", "-", stdin=json.dumps(least(info, name)))
     for short in (*info.short_names, info.singular, info.resource.plural):
@@ -240,7 +240,7 @@ async def test_cells_of_a_plain_subnet(plane: RealControlPlane) -> None:
         assert await plane.kubectl("get", "subnet", "plain", "-o", f"jsonpath={{.spec.{name}}}") == "false"
 
 
-# As the spec lists them.
+# In Kube-OVN's order.
 COLUMNS = {
     "Vpc": "EnableExternal EnableBfd Standby Subnets ExtraExternalSubnets Namespaces DefaultSubnet Age",
     "Subnet": "Provider Vpc Vlan Protocol CIDR Private NAT Default GatewayType V4Used V4Available V6Used V6Available"

@@ -397,7 +397,7 @@ BASICS = [
     crd("Vip", "vip", subnet="ovn-default", v4ip="10.1.0.50"),
 ]  # fmt: skip
 RULES: list[tuple[dict[str, Any], tuple[str, ...]]] = [
-    # spec F.1, by number
+    # validation of Subnets
     (crd("Subnet", "n", vlan="vl", gateway="10.2.0.1"), ("gateway",)),
     (crd("Subnet", "n", **C, gateway="10.3.0.1"), ("spec.gateway", "cidrBlock")),
     (crd("Subnet", "n", **C, gateway="10.2.0.255"), ("gateway", "10.2.0.255")),
@@ -434,7 +434,7 @@ RULES: list[tuple[dict[str, Any], tuple[str, ...]]] = [
     (crd("Vpc", "n", policyRoutes=[{"action": "reroute", "match": "ip", "nextHopIP": "x"}]), ("policyRoutes",)),
     (crd("Vpc", "n", vpcPeerings=[{"remoteVpc": "v1", "localConnectIP": "x"}]), ("localConnectIP",)),
     (crd("Vpc", "ovn-default"), ("metadata.name", "subnet ovn-default")),
-    # spec F.3 and the first row of F.5, in every workload
+    # validation of pod annotations, in every kind of workload
     *(
         (annotated(kind, "n", **notes), (f"[ovn.kubernetes.io/{name}]", word))
         for kind in ("Pod", "Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob")
@@ -451,7 +451,7 @@ RULES: list[tuple[dict[str, Any], tuple[str, ...]]] = [
             ({"egress_rate": "-1"}, "egress_rate", "'-1'"),
         )
     ),
-    # the rest of F.5
+    # the remaining checks of Kube-OVN's webhook
     (crd("IP", "n.default", subnet="ovn-default", v4IpAddress="10.1.0.5"), ("spec.v4IpAddress", "ip p.default")),
     (crd("IP", "n.default", subnet="ovn-default", v4IpAddress="10.9.0.5"), ("spec.v4IpAddress", "10.1.0.0/16")),
     (crd("IP", "n.default", subnet="ovn-default", v4IpAddress="10.1.0.9", podType="Job"), ("spec.podType",)),

@@ -169,7 +169,7 @@ async def hosted(cluster: Cluster) -> str:
 
 
 async def test_a_chassis_that_loses_the_gateway_gives_the_port_away(outside: Cluster) -> None:
-    """Spec E.10. Its tunnels work, so that OVN itself would leave the port where it is."""
+    """Its tunnels work, so that OVN itself would leave the port where it is."""
     lab, peer = outside.lab, Peer(outside, "fabric", FABRIC)
     await peer.start()
     bfd = vpc(enableBfd=True)

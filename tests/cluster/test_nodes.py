@@ -98,7 +98,7 @@ async def test_a_node_that_is_deleted_and_comes_back(cluster: Cluster) -> None:
 
 @pytest.mark.slow
 async def test_a_node_that_joins_again_twenty_times(cluster: Cluster) -> None:
-    """Without a pause, and with a host name that is not its name (findings, field-traps.md, group 3)."""
+    """The node returns immediately, and its host name differs from its node name."""
     lab = cluster.lab
     await lab.vsctl("node2", "set", "Open_vSwitch", ".", "external_ids:hostname=node2.example.org")
     labels = (await cluster.get("node", "node2"))["metadata"]["labels"]

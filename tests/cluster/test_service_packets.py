@@ -128,7 +128,7 @@ async def test_everybody_reaches_every_address(cluster: Cluster, addresses: dict
             ("192.0.2.77", PORT),
             (node(cluster, 1), NODE_PORT),
             (node(cluster, 3), NODE_PORT),
-            (node(cluster, 1), LONELY_PORT),  # a node's address to another node's node port: findings, fault 4
+            (node(cluster, 1), LONELY_PORT),  # from a node's address to another node's node port
         ):
             assert (await ask(cluster, who, address, port))[0] in servers, f"{who} to {address}:{port}"
     for number in (1, 2, 3):

@@ -217,7 +217,7 @@ async def test_traffic_is_counted_by_subnet(out: Cluster, family: int) -> None:
 
 @FAMILIES
 async def test_a_megabyte_passes_and_only_the_outside_sees_another_address(out: Cluster, family: int) -> None:
-    """Between pods of two subnets, nodes and the outside (findings, field-traps.md, group 3)."""
+    """Between pods of two subnets, nodes and an external host."""
     at = {name: await address_of(out, name, family) for name in ("spread", "central")}
     at |= {"node1": NODES[1][family], "node3": NODES[3][family], "outside": OUTSIDE[family]}
     translated = {("spread", "outside"): NODES[1][family], ("central", "outside"): NODES[2][family]}

@@ -41,7 +41,7 @@ from tests.support.ovsdb import free_port
     ],
 )
 def test_where_ovn_is(given: str, environment: dict[str, str], remotes: list[str]) -> None:
-    """Spec G.3; SB's port is the next one (G.6)."""
+    """SB's port is the one after NB's."""
     assert list(northbound_remotes(given, environment)) == remotes
     southern = {name.replace("_NB_", "_SB_"): value for name, value in environment.items()}
     if not given:
@@ -50,7 +50,7 @@ def test_where_ovn_is(given: str, environment: dict[str, str], remotes: list[str
 
 
 def test_tls_files_are_those_that_kube_ovn_mounts() -> None:
-    """Spec E.11 and G.2: /var/run/tls/{key,cert,cacert}."""
+    """/var/run/tls/{key,cert,cacert}."""
     settings, _ = parse(FLAGS, [], prog="x")
     files = tls_files(settings)
     assert (files.private_key, files.certificate, files.ca_certificate) == (
@@ -265,7 +265,7 @@ async def test_a_pod_that_should_have_ended_lets_its_address_go() -> None:
 def test_flags_that_cannot_be_are_said_in_words(
     flags: tuple[str, ...], words: tuple[str, ...], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Spec E.7 "Checks", F.4: the process does not start, and says what to change."""
+    """The process does not start, and its error names what to change."""
     for name in [name for name in os.environ if name.startswith("OVN_")]:
         monkeypatch.delenv(name)
     remote = () if not flags or "--ovn-nb-addr" in flags[0] else ("--ovn-nb-addr=tcp:127.0.0.1:1",)

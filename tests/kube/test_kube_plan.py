@@ -220,7 +220,7 @@ def test_a_transition_moves_both_times() -> None:
 
 
 def test_conditions_of_several_nodes_are_told_apart() -> None:
-    """A.8: those of a ProviderNetwork are about one node each; others it would be written for ever."""
+    """Those of a ProviderNetwork are about one node each; others it would be written for ever."""
     ready = [NodeNetworkCondition(type="Ready", status="True", node=node, last_update_time=OLD) for node in "ab"]
     actual = ProviderNetwork(
         metadata=ObjectMeta(name="n", uid="u1"), status=ProviderNetworkStatus(conditions=(*ready,))

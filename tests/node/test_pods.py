@@ -449,8 +449,8 @@ async def test_fifty_at_once(switch: Switch, sandboxes: New, capsys: pytest.Capt
             print(f"\n50 ADDs at once: {seconds:.2f} s, {written} OVS transactions")
 
 
-async def test_how_long_an_add_takes(switch: Switch, sandboxes: New, capsys: pytest.CaptureFixture[str]) -> None:
-    """Printed, not asserted: the whole, and without the time between our OVS write and `ovn-installed`."""
+async def test_an_add_has_no_fixed_delay(switch: Switch, sandboxes: New, capsys: pytest.CaptureFixture[str]) -> None:
+    """The bound excludes the time between the OVS write and `ovn-installed`, which depends on OVN."""
     async with Rig(switch) as rig:
         whole, own = [], []
         written_at: dict[str, float] = {}
@@ -473,6 +473,7 @@ async def test_how_long_an_add_takes(switch: Switch, sandboxes: New, capsys: pyt
             await rig.service.delete(rig.request(sandbox, "p", "DEL"))
         whole.sort()
         own.sort()
+        assert own[15] < 0.5, "a sleep or a polling interval is on the path of every ADD"
         with capsys.disabled():
             print(
                 f"\nADD p50 {whole[15] * 1e3:.1f} ms, p90 {whole[27] * 1e3:.1f} ms; "

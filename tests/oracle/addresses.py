@@ -1,4 +1,4 @@
-"""Addresses, CIDRs and ranges as the spec has them (H.1, C.2). Ranges are sorted lists of inclusive (first, last)."""
+"""Addresses, CIDRs and ranges as Kube-OVN treats them. Ranges are sorted lists of inclusive (first, last)."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ def text(value: int, version: int) -> str:
 
 
 def usable(cidr: str) -> Range:
-    """First and last usable address (H.1)."""
+    """First and last usable address."""
     net = network(cidr)
     first, size = int(net.network_address), net.num_addresses
     return (first, first + 1) if size == 2 else (first + 1, first + size - 2)
 
 
 def count(cidr: str) -> int:
-    """Address count (H.1)."""
+    """Address count."""
     size = network(cidr).num_addresses
     return size - 2 if size > 2 else size
 
@@ -104,12 +104,12 @@ def holds(ranges: Iterable[Range], value: int) -> bool:
 
 
 def excluded(entries: Iterable[str], cidr: str) -> list[Range]:
-    """What excludeIps take from a CIDR (C.2)."""
+    """What excludeIps take from a CIDR."""
     return clip((expand(e) for e in entries if family(e) == family(cidr)), usable(cidr))
 
 
 def range_text(ranges: Iterable[Range], version: int) -> str:
-    """`a-b,c`, as in statuses (C.1)."""
+    """`a-b,c`, as in statuses."""
     return ",".join(text(a, version) if a == b else f"{text(a, version)}-{text(b, version)}" for a, b in merge(ranges))
 
 

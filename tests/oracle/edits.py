@@ -290,7 +290,7 @@ def bound_namespaces(world: World, rng: random.Random) -> str:
     held = {name(p): pods.primary_subnet(p, world) for p in world.gone}
     subnet["spec"]["namespaces"] = []
     spaces = {name(n): n for n in world.of("namespaces")}
-    world.gone = [  # C.9: not kept when the namespace has lost the subnet
+    world.gone = [  # not kept when the namespace has lost the subnet
         p for p in world.gone if held[name(p)] in pods.namespace_subnets(spaces[p["metadata"]["namespace"]], world)
     ]
     return f"{name(subnet)} namespaces=[]"

@@ -1,6 +1,6 @@
-"""Random worlds: objects as users write them, correct ones, of every kind that the spec's tables speak of.
+"""Generates random worlds: valid objects, as users write them, of every kind that the oracle models.
 
-`world(seed)` is the same for the same seed. What users may write but Kube-OVN refuses is not here.
+`world(seed)` is deterministic. It produces no object that Kube-OVN rejects.
 """
 
 from __future__ import annotations
@@ -521,7 +521,7 @@ class _Maker:
                 told[f"{OVN}/vip"] = name(own[0])
 
     def _reservations(self) -> None:
-        """IP objects by hand, for a pod that is there and for one to come (C.10)."""
+        """IP objects by hand, for a pod that is there and for one to come."""
         spaces = [name(n) for n in self.world.of("namespaces")]
         own = [s for s in self.usual() if not any(spec(p)["subnet"] == name(s) for p in self.world.of("ippools"))]
         if not own or self.chance(0.8):

@@ -15,7 +15,7 @@ from tests.oracle.world import Json, World, chassis, name, spec, status
 
 
 def shuffle_namespaces(world: World, rng: random.Random) -> None:
-    """The order of a namespace's subnets (B.5 says none), before anything is made of it."""
+    """Vary the order of a namespace's subnets, which Kube-OVN does not define, before anything is derived from it."""
     for namespace in world.of("namespaces"):
         found = pods.namespace_subnets(namespace, world)
         world.orders[name(namespace)] = rng.sample(found, len(found))
@@ -34,7 +34,7 @@ def age(world: World, rng: random.Random) -> None:
         if subnets.centralized(subnet, world.flags) and rng.random() < 0.3:
             for condition in subnet["status"]["conditions"][:2]:
                 condition["reason"] = "ReconcileCentralizedGatewaySuccess"
-        if rng.random() < 0.1:  # repaired since; Kube-OVN never takes it back (E.1)
+        if rng.random() < 0.1:  # repaired since; Kube-OVN never takes it back
             subnet["status"]["conditions"][2] |= {"status": "True", "reason": "NoReadyGateway", "message": "once"}
     for vip in world.of("vips"):
         if rng.random() < 0.5:
@@ -42,7 +42,7 @@ def age(world: World, rng: random.Random) -> None:
 
 
 def _ready(network: Json, world: World) -> Json:
-    """What a network's agents report, by labels of their nodes, and the status that comes of it (D.17)."""
+    """What a network's agents report, by labels of their nodes, and the status that comes of it."""
     prefix, excluded = f"{name(network)}.provider-network.kubernetes.io", spec(network).get("excludeNodes", ())
     for node in world.nodes():
         own = {"exclude": "true"} if name(node) in excluded else {"ready": "true", "interface": "eth1", "mtu": "1500"}
@@ -54,7 +54,7 @@ def _ready(network: Json, world: World) -> Json:
 
 
 def weather(rows: list[Row], world: World, rng: random.Random) -> list[Row]:
-    """Rows: columns of northd, the order of lists, options of live migrations (D.22)."""
+    """Rows: columns of northd, the order of lists, options of live migrations."""
     machines = {
         pods.port_name(p, net, world)
         for p in pods.served(world)
@@ -86,7 +86,7 @@ def _weathered(row: Row, machines: set[str], world: World, rng: random.Random) -
 
 
 def group(rows: list[Row], world: World, rng: random.Random) -> list[Row]:
-    """The members of nodes' groups: as they are when pods are routed (D.3), or a minute later (D.4)."""
+    """The members of nodes' groups: as they are when pods are routed, or a minute later."""
     ports = {row.columns["name"] for row in rows if row.table == "Logical_Switch_Port"}
     rule, found = rng.choice([_routed, _probed]), []
     for row in rows:

@@ -78,7 +78,7 @@ def _switches(namespace: Json) -> list[str]:
 
 
 def _actives(users: World, mine: Drawn) -> Iterator[str]:
-    """What is wrong with the choice of nodes (D.2.4, D.5)."""
+    """What is wrong with the choice of nodes."""
     for subnet in users.of("subnets"):
         central = subnets.centralized(subnet, users.flags)
         able = subnets.gateway_nodes(subnet, users) if central else [""]
@@ -134,7 +134,7 @@ def _wrong(claim: ledger.Claim, version: int, address: str) -> str:
 
 def _not_lowest(users: World, mine: Drawn) -> Iterator[str]:
     """What is wrong with the draw in a cluster in which nothing was ever released: addresses are given from the lowest
-    one up (C.3), so those that were drawn of one range are its lowest."""
+    one up, so those that were drawn of one range are its lowest."""
     drawn_of: dict[tuple[str, tuple[addresses.Range, ...]], list[int]] = {}
     fixed: dict[str, set[int]] = {}
     for claim in ledger.claims(users):
@@ -185,7 +185,7 @@ def _told(kind: str, obj: Json) -> Json:
     told = copy.deepcopy(statement(PLURALS[kind], obj))
     if kind == "IP":
         told.pop("finalizers")  # docs/differences.md
-        # Its node as far as it is known when the address is given (C.10); of one made by hand nobody's business.
+        # Its node as far as it is known when the address is given; of one made by hand nobody's business.
         told["labels"].pop(f"{OVN}/node-name", None)
         told["spec"].pop("nodeName", None)
     if kind == "Vip":  # the parity data has none, the specification has no rule

@@ -1,4 +1,4 @@
-"""Who holds addresses, which ones are allowed (C.2–C.9), and a draw of them."""
+"""Who holds addresses, which ones are allowed, and a draw of them."""
 
 from __future__ import annotations
 
@@ -78,7 +78,6 @@ def draw(world: World, rng: random.Random, *, lowest: bool = False) -> Drawn:
 
 
 def mac(rng: random.Random) -> str:
-    """C.4."""
     octets = rng.randbytes(6)
     return ":".join(f"{o:02x}" for o in ((octets[0] | 2) & 0xFE, *octets[1:]))
 
@@ -92,7 +91,7 @@ def _pick(version: int, allowed: list[Range], used: set[str], rng: random.Random
 
 
 def default_pool(subnet: Json, cidr: str, world: World) -> list[Range]:
-    """What a holder without an IPPool may get: no excluded address, none of a named pool (C.6)."""
+    """What a holder without an IPPool may get: no excluded address, none of a named pool."""
     left = addresses.minus([addresses.usable(cidr)], subnets.reserved(subnet, cidr))
     for pool in world.of("ippools"):
         if spec(pool)["subnet"] == name(subnet):
@@ -117,7 +116,7 @@ def _nodes(world: World) -> Iterator[Claim]:
 
 
 def _subnets_own(world: World) -> Iterator[Claim]:
-    """Addresses of underlay-to-overlay routers and of multicast queriers (D.2)."""
+    """Addresses of underlay-to-overlay routers and of multicast queriers."""
     for subnet in world.of("subnets"):
         allowed = _anything(subnet, world)
         if subnets.u2o(subnet):
@@ -143,7 +142,7 @@ def _pods(world: World) -> Iterator[Claim]:
             key = pods.port_name(pod, net, world)
             yield _pod(pod, net, key, world, lists.setdefault(name(net.subnet), set()))
     held = {pods.port_name(p, n, world) for p in [*pods.served(world), *gone] for n in pods.nets(p, world)}
-    for ip in world.of("ips"):  # reserved by hand for pods to come (C.10)
+    for ip in world.of("ips"):  # reserved by hand for pods to come
         if name(ip) not in held:
             subnet = world.subnet(spec(ip)["subnet"])
             yield Claim(name(ip), subnet, _anything(subnet, world), _by_hand(ip), spec(ip).get("macAddress") or None)
@@ -154,7 +153,6 @@ def _by_hand(ip: Json) -> dict[int, str]:
 
 
 def _pod(pod: Json, net: pods.Net, key: str, world: World, listed: set[str]) -> Claim:
-    """C.8."""
     told, subnet = notes(pod), net.subnet
     own_mac: str | None = told.get(net.note("mac_address"))
     if not subnets.is_ovn(subnet):
@@ -205,7 +203,7 @@ def _listed(pod: Json, given: str, taken: set[str]) -> dict[int, str]:
 
 
 def _without_nodes(allowed: dict[int, list[Range]], world: World) -> dict[int, list[Range]]:
-    """No pod has the address of a node (C.3)."""
+    """No pod has the address of a node."""
     found = {}
     for version, ranges in allowed.items():
         own = [addresses.number(ip) for node in world.nodes() if (ip := internal_ip(node, version))]

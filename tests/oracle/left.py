@@ -1,4 +1,4 @@
-"""The objects as Kube-OVN leaves them: defaults, annotations, IP objects, statuses, finalizers (A, B, C.10, E.1)."""
+"""The objects as Kube-OVN leaves them: defaults, annotations, IP objects, statuses and finalizers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PENDING = {"lastTransitionTime": "2026-11-24T00:00:00Z", "lastUpdateTime": "2026
 
 
 def complete(world: World) -> World:
-    """The world with what Kube-OVN creates at start (D.1), and with the specs that it completes."""
+    """The world with what Kube-OVN creates at start, and with the specs that it completes."""
     world, flags = world.copy(), world.flags
     _create(world, "Vpc", flags.cluster_router, {})
     first = {"gateway": addresses.default_gateway(flags.node_switch_cidr), "cidrBlock": flags.node_switch_cidr}
@@ -90,7 +90,7 @@ def leave(world: World, drawn: Drawn) -> World:
     return world
 
 
-def _node(node: Json, lease: Lease, world: World) -> None:  # B.4
+def _node(node: Json, lease: Lease, world: World) -> None:
     join = world.subnet(world.flags.node_switch)
     told = {
         "allocated": "true",
@@ -108,7 +108,7 @@ def _annotate(obj: Json, told: dict[str, str]) -> None:
     obj["metadata"]["annotations"] = {**notes(obj), **told}
 
 
-def _ips(world: World, drawn: Drawn) -> list[Json]:  # C.10
+def _ips(world: World, drawn: Drawn) -> list[Json]:
     found = []
     given = {name(ip): ip for ip in world.of("ips")}
     join = world.flags.node_switch
@@ -153,7 +153,7 @@ def _ip(key: str, subnet: str, lease: Lease, holder: dict[str, str], owner: Json
     return {"apiVersion": "kubeovn.io/v1", "kind": "IP", "metadata": meta, "spec": body}
 
 
-def _pod(pod: Json, drawn: Drawn, world: World) -> None:  # B.2
+def _pod(pod: Json, drawn: Drawn, world: World) -> None:
     told: dict[str, str] = {}
     for net in pods.nets(pod, world):
         key, own = pods.port_name(pod, net, world), spec(net.subnet)
@@ -179,7 +179,7 @@ def _pod(pod: Json, drawn: Drawn, world: World) -> None:  # B.2
     _annotate(pod, told)
 
 
-def _vip(vip: Json, lease: Lease, world: World) -> None:  # D.13
+def _vip(vip: Json, lease: Lease, world: World) -> None:
     user = _user_of(vip, world)
     own = labels(vip) | {f"{OVN}/ip_reserved": user, f"{OVN}/subnet": spec(vip)["subnet"]}
     vip["metadata"] |= {"labels": own, "finalizers": [FINALIZER]}
@@ -199,7 +199,7 @@ def _user_of(vip: Json, world: World) -> str:
     return ""
 
 
-def _namespace(namespace: Json, world: World) -> None:  # B.5
+def _namespace(namespace: Json, world: World) -> None:
     own = [world.subnet(called) for called in pods.namespace_subnets(namespace, world)]
     told = {
         f"{OVN}/logical_switch": ",".join(map(name, own)),
@@ -219,7 +219,7 @@ def leases_in(subnet: Json, drawn: Drawn, world: World) -> list[Lease]:
     return list(found)
 
 
-def _subnet_status(subnet: Json, drawn: Drawn, world: World) -> Json:  # A.3, E.1
+def _subnet_status(subnet: Json, drawn: Drawn, world: World) -> Json:
     found: Json = {"activateGateway": drawn.active.get(name(subnet), ""), "conditions": subnets.conditions(subnet)}
     rules = spec(subnet).get("natOutgoingPolicyRules") or [] if spec(subnet).get("natOutgoing") else []
     found["natOutgoingPolicyRules"] = [_rule(subnet, i, rule) for i, rule in enumerate(rules)]
@@ -237,7 +237,7 @@ def _subnet_status(subnet: Json, drawn: Drawn, world: World) -> Json:  # A.3, E.
 
 
 def _rule(subnet: Json, index: int, rule: Json) -> Json:
-    """D.2.4: the id is a digest of the subnet's name, the rule's number and the rule as Go writes it."""
+    """The id is a digest of the subnet's name, the rule's number and the rule as Go writes it."""
     match = {k: rule.get("match", {})[k] for k in ("srcIPs", "dstIPs") if rule.get("match", {}).get(k)}
     text = json.dumps({"match": match, "action": rule.get("action", "")}, separators=(",", ":"))
     digest = hashlib.sha256(f"{name(subnet)}{index}{text}".encode()).hexdigest()
@@ -245,7 +245,6 @@ def _rule(subnet: Json, index: int, rule: Json) -> Json:
 
 
 def _counts(subnet: Json, drawn: Drawn, world: World) -> Json:
-    """E.1."""
     used = leases_in(subnet, drawn, world)
     found: Json = {}
     blocks = {addresses.family(c): c for c in cidrs(subnet)}
@@ -297,7 +296,7 @@ def stored(count: int) -> int:
     return min(count, 2**53 - 1)
 
 
-def _pool(pool: Json, drawn: Drawn, world: World) -> None:  # A.5, E.1, C.6
+def _pool(pool: Json, drawn: Drawn, world: World) -> None:
     subnet = world.subnet(spec(pool)["subnet"])
     found: Json = {"conditions": [{**PENDING, "reason": "UpdateIPAMSucceeded", "status": "True", "type": "Ready"}]}
     blocks = {addresses.family(c): c for c in cidrs(subnet)}
@@ -317,7 +316,7 @@ def _pool(pool: Json, drawn: Drawn, world: World) -> None:  # A.5, E.1, C.6
     pool["status"] = found
 
 
-def _vpc_status(vpc: Json, drawn: Drawn, world: World) -> Json:  # A.2, D.5
+def _vpc_status(vpc: Json, drawn: Drawn, world: World) -> Json:
     default = name(vpc) == world.flags.cluster_router
     found: Json = {
         "bfdPort": {},

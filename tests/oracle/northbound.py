@@ -1,7 +1,7 @@
-"""The rows of the OVN NB database, for objects as Kube-OVN left them (D.1–D.5, D.13, D.17, H.3).
+"""The rows that Kube-OVN writes to OVN NB for a set of objects.
 
-One function for each table of the spec: `switches` (D.2), `ways` (D.2.3, D.2.4), `ports` (D.3, D.4, D.13), `routers`
-(D.5), and what the whole database has here. Values are as in `nb.json`: text, numbers, maps, and lists for sets.
+`switches`, `ways`, `ports` and `routers` produce the rows of each subject, and this module the global ones. Values have
+the form of `nb.json`: strings, numbers, maps, and lists for sets.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def _global(world: World) -> Iterator[Row]:
     yield Row("NB_Global", {"options": options})
 
 
-def _balancers(world: World) -> Iterator[Row]:  # D.9
+def _balancers(world: World) -> Iterator[Row]:
     for vpc in world.of("vpcs") if world.flags.enable_lb else ():
         for kind, called in vpcs.balancer_names(name(vpc), world).items():
             protocol, _, session = kind.partition("-")

@@ -1,4 +1,4 @@
-"""What Kube-OVN writes for features that are not compiled here (D.6–D.16, D.18–D.22), and what others write.
+"""What Kube-OVN writes for features that are not compiled here, and what others write.
 
 Each function adds to a `Site` the objects, rows and column values of one feature, as the specification says that they
 look. Whoever takes over must leave all of it alone.
@@ -71,7 +71,7 @@ class Site:
             self.add("BFD", ids=ids, logical_port=port, dst_ip=target, min_rx=1000, min_tx=1000, detect_mult=3)
 
 
-def services(site: Site) -> None:  # D.9, D.11
+def services(site: Site) -> None:
     balancers = site.labels("Load_Balancer")
     if not balancers:
         return
@@ -85,7 +85,7 @@ def services(site: Site) -> None:  # D.9, D.11
     site.change("Load_Balancer", site.rng.choice(balancers), filled)
 
 
-def destination_nat(site: Site) -> None:  # D.12, D.14
+def destination_nat(site: Site) -> None:
     router = site.rng.choice(site.labels("Logical_Router"))
     site.add("Load_Balancer", name="dnat-1", protocol="udp", vips={"192.0.2.50:53": "10.16.0.9:53"})
     attached = [Ref("Load_Balancer", "dnat-1")]
@@ -93,7 +93,7 @@ def destination_nat(site: Site) -> None:  # D.12, D.14
     site.change("Logical_Router", router, lambda columns: columns.update(load_balancer=attached))
 
 
-def nat(site: Site) -> None:  # D.14, H.3
+def nat(site: Site) -> None:
     router = site.rng.choice(site.labels("Logical_Router"))
     place = ("Logical_Router", router, "nat")
     site.add("NAT", place, vendor=False, type="snat", external_ip="192.0.2.60", logical_ip="10.55.0.0/24")
@@ -104,7 +104,7 @@ def nat(site: Site) -> None:  # D.14, H.3
     site.add("Logical_Router_Static_Route", place, **columns)
 
 
-def external_gateway(site: Site) -> None:  # D.18
+def external_gateway(site: Site) -> None:
     router = site.world.flags.cluster_router
     site.add("Logical_Switch", name="external")
     place = ("Logical_Switch", "external", "ports")
@@ -124,7 +124,7 @@ def external_gateway(site: Site) -> None:  # D.18
         site.add("Logical_Switch_Port", ("Logical_Switch", "external", "ports"), ids={"ls": "external"}, **columns)
 
 
-def translated_pods(site: Site) -> None:  # D.3, D.14
+def translated_pods(site: Site) -> None:
     """The policies and NAT rows of pods with the annotations `eip` and `snat`."""
     world = site.world
     for pod in pods.served(world) if world.flags.enable_eip_snat else ():
@@ -140,7 +140,7 @@ def translated_pods(site: Site) -> None:  # D.3, D.14
             site.add("NAT", place, vendor=False, type=kind, external_ip=f"192.0.2.{len(site.added)}", logical_ip=own)
 
 
-def nat_gateways(site: Site) -> None:  # D.15
+def nat_gateways(site: Site) -> None:
     router = site.rng.choice(site.labels("Logical_Router"))
     ids = {"vpc-nat-gateway": "gw-1", "af": "4"}
     site.policy(router, 29200, "ip4.src == 10.77.0.0/24", ["10.77.0.4", "10.77.0.5"], **ids)
@@ -148,7 +148,7 @@ def nat_gateways(site: Site) -> None:  # D.15
     site.bfd(f"bfd@{router}", "10.77.0.4", "10.77.0.5", **ids)
 
 
-def egress_gateways(site: Site) -> None:  # D.16
+def egress_gateways(site: Site) -> None:
     router, key = site.rng.choice(site.labels("Logical_Router")), "ns-0/veg"
     name_of = "VEG." + hashlib.sha256(key.encode()).hexdigest()[:12]
     ids = {"vpc-egress-gateway": key, "af": "4"}
@@ -165,7 +165,7 @@ def egress_gateways(site: Site) -> None:  # D.16
     site.bfd(f"bfd@{router}", "10.78.0.4", **ids)
 
 
-def interconnection(site: Site) -> None:  # D.19
+def interconnection(site: Site) -> None:
     router = site.world.flags.cluster_router
     for switch in ("ts", "ts0"):
         site.add("Logical_Switch", vendor=False, name=switch, other_config={"interconn-ts": switch})
@@ -231,7 +231,7 @@ def mixed_in(world: World, rows: list[Row], rng: random.Random) -> Site:
 
 
 def eips(world: World, rng: random.Random) -> None:
-    """OvnEips of NAT rules and of nodes, which have addresses of a subnet (D.14); before anything is made of it."""
+    """OvnEips of NAT rules and of nodes, which have addresses of a subnet; before anything is made of it."""
     places = [s for s in world.of("subnets") if name(s) == "ext-1"]
     for number in range(rng.randint(0, 3)) if places else ():
         told = {"v4Ip": f"10.240.0.{100 + number}", "macAddress": f"02:00:00:00:05:{number:02x}"}

@@ -1,4 +1,4 @@
-"""Pods: which networks they have, who holds their addresses, and their aliveness (B.0, B.1, C.8, C.9)."""
+"""Pods: which networks they have, who holds their addresses, and their aliveness."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ class Net(NamedTuple):
     subnet: Json
 
     def note(self, suffix: str) -> str:
-        """An annotation's name for this network (B.0)."""
+        """An annotation's name for this network."""
         return f"{self.provider}.kubernetes.io/{suffix}"
 
 
 def alive(pod: Json) -> bool:
-    """C.9; nobody is past the grace of its deletion here."""
+    """Whether a pod is alive. No generated pod is past its deletion grace period."""
     phase, policy = status(pod).get("phase"), spec(pod).get("restartPolicy", "Always")
     if phase == "Succeeded":
         return bool(policy == "Always")
@@ -38,13 +38,13 @@ def owner(pod: Json, kind: str) -> str:
 
 
 def holder(pod: Json, world: World) -> str:
-    """In whose name addresses are held: the virtual machine's, else the pod's (C.1)."""
+    """In whose name addresses are held: the virtual machine's, else the pod's."""
     machine = owner(pod, "VirtualMachineInstance") if world.flags.keep_vm_ip else ""
     return machine or name(pod)
 
 
 def kind_of_holder(pod: Json, world: World) -> str:
-    """podType of its IP objects (C.10)."""
+    """podType of its IP objects."""
     if holder(pod, world) != name(pod):
         return "VirtualMachine"
     return "StatefulSet" if owner(pod, "StatefulSet") else ""
@@ -60,13 +60,13 @@ def served(world: World) -> list[Json]:
 
 
 def port_name(pod: Json, net: Net, world: World) -> str:
-    """The name of the port, and of the IP object (C.1)."""
+    """The name of the port, and of the IP object."""
     own = f"{holder(pod, world)}.{pod['metadata']['namespace']}"
     return own if net.provider == "ovn" else f"{own}.{net.provider}"
 
 
 def nets(pod: Json, world: World) -> list[Net]:
-    """The networks of a pod, primary first (B.0)."""
+    """The networks of a pod, primary first."""
     found = []
     if DEFAULT_NETWORK not in notes(pod):
         found.append(Net("ovn", world.subnet(primary_subnet(pod, world))))
@@ -108,7 +108,7 @@ def _provider(definition: Json) -> str:
 
 
 def namespace_subnets(namespace: Json, world: World) -> list[str]:
-    """The subnets of a namespace, in order (B.5)."""
+    """The subnets of a namespace, in order."""
     own, first, found = name(namespace), [], []
     for subnet in sorted(world.of("subnets"), key=name):
         chosen = own in (spec(subnet).get("namespaces") or ())
@@ -132,7 +132,7 @@ def _fallback(namespace: str, world: World) -> str:
 
 
 def default_switch(vpc: Json, world: World) -> str:
-    """status.defaultLogicalSwitch (D.5)."""
+    """status.defaultLogicalSwitch."""
     own = subnets.of_vpc(world, name(vpc))
     if name(vpc) == world.flags.cluster_router:
         return next((name(s) for s in own if spec(s).get("default")), "")
@@ -149,7 +149,7 @@ def named_pool(pod: Json, net: Net, world: World) -> Json | None:
 
 
 def primary_subnet(pod: Json, world: World) -> str:
-    """C.8; no subnet and no pool is full here."""
+    """No generated subnet or pool is full."""
     if given := notes(pod).get(f"{OVN}/logical_switch"):
         return given
     pool = world.one("ippools", notes(pod).get(f"{OVN}/ip_pool", ""))
@@ -163,7 +163,7 @@ def primary_subnet(pod: Json, world: World) -> str:
 
 
 def virtual_addresses(pod: Json, net: Net, world: World) -> list[str]:
-    """Addresses that a port may have besides its own (D.3): those of `aaps`, then `port_vips`."""
+    """Addresses that a port may have besides its own: those of `aaps`, then `port_vips`."""
     found: list[str] = []
     for called in addresses.parts(notes(pod).get(f"{OVN}/aaps", "")):
         vip = world.one("vips", called)

@@ -1,4 +1,4 @@
-"""Ports of pods, nodes and Vips, and address sets of IPPools (D.3, D.4, D.13, E.1)."""
+"""Ports of pods, nodes and Vips, and address sets of IPPools."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def _parents(vip: Json, subnet: Json, world: World) -> Iterator[str]:
             yield from (pods.port_name(pod, n, world) for n in pods.nets(pod, world) if n.subnet is subnet)
 
 
-def pool(pool: Json) -> Iterator[Row]:  # E.1, H.2
+def pool(pool: Json) -> Iterator[Row]:
     if spec(pool).get("enableAddressSet"):
         own = [(family(e), addresses.expand(e)) for e in spec(pool)["ips"]]
         held = [b for v in (4, 6) for b in addresses.blocks([r for f, r in own if f == v], v)]

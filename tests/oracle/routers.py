@@ -1,4 +1,4 @@
-"""Routers of VPCs: D.5."""
+"""The logical routers of VPCs."""
 
 from __future__ import annotations
 

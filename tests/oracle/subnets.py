@@ -1,4 +1,4 @@
-"""Subnets: defaults (D.2.0), what kind a subnet is, and its gateway nodes (D.2.4)."""
+"""Subnets: defaults, what kind a subnet is, and its gateway nodes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.oracle.world import Flags, Json, World, labels, name, ready, selected
 
 
 def complete(subnet: Json, flags: Flags) -> None:
-    """Fill in what every reconcile fills in first (D.2.0), in place."""
+    """Fill in what every reconcile fills in first, in place."""
     body = subnet["spec"]
     if block := body.get("cidrBlock", ""):
         block = body["cidrBlock"] = ",".join(str(addresses.network(part)) for part in addresses.parts(block))
@@ -23,7 +23,7 @@ def complete(subnet: Json, flags: Flags) -> None:
         body["vpc"] = body.get("vpc") or flags.cluster_router
     join = name(subnet) == flags.node_switch
     if distributed(subnet, flags):
-        body["gatewayNode"] = ""  # D.2.4
+        body["gatewayNode"] = ""
     if body.get("vpc") == flags.cluster_router and not join:
         body["gatewayType"] = body.get("gatewayType") or "distributed"
         body["default"] = name(subnet) == flags.default_ls
@@ -36,7 +36,7 @@ def complete(subnet: Json, flags: Flags) -> None:
     if not body.get("u2oInterconnection"):
         body.pop("u2oInterconnectionIP", None)
     if flags.enable_ecmp and body.get("gatewayType") == "centralized":
-        body["enableEcmp"] = True  # D.1, 9
+        body["enableEcmp"] = True
     for field in ("default", "natOutgoing", "private"):
         body.setdefault(field, False)
     body.setdefault("gatewayNode", "")
@@ -76,7 +76,7 @@ def _excludes(entries: list[str], gateway: str, block: str) -> list[str]:
 
 
 def is_ovn(subnet: Json) -> bool:
-    """Whether the subnet has a switch, or only hands out addresses (B.0)."""
+    """Whether the subnet has a switch, or only hands out addresses."""
     provider = spec(subnet).get("provider") or "ovn"
     return provider == "ovn" or provider.endswith(".ovn")
 
@@ -109,7 +109,7 @@ def overlay_only(subnet: Json) -> bool:
 
 
 def routed(subnet: Json) -> bool:
-    """needRouter of D.2."""
+    """Whether the subnet needs a router port (Kube-OVN's `needRouter`)."""
     return is_ovn(subnet) and (logical(subnet) or u2o(subnet))
 
 
@@ -118,7 +118,7 @@ def in_default_vpc(subnet: Json, flags: Flags) -> bool:
 
 
 def distributed(subnet: Json, flags: Flags) -> bool:
-    """Whether its traffic leaves through each pod's own node (D.2.4)."""
+    """Whether its traffic leaves through each pod's own node."""
     own = logical(subnet) and in_default_vpc(subnet, flags) and name(subnet) != flags.node_switch
     return own and spec(subnet).get("gatewayType") == "distributed"
 
@@ -129,17 +129,17 @@ def centralized(subnet: Json, flags: Flags) -> bool:
 
 
 def balanced(subnet: Json, flags: Flags) -> bool:
-    """Whether the VPC's load balancers are on the switch (D.2)."""
+    """Whether the VPC's load balancers are on the switch."""
     return flags.enable_lb and name(subnet) != flags.node_switch and bool(spec(subnet).get("enableLb"))
 
 
 def u2o_without_balancers(subnet: Json, flags: Flags) -> bool:
-    """Whether services are reached through the nodes (D.2.3)."""
+    """Whether services are reached through the nodes."""
     return u2o(subnet) and in_default_vpc(subnet, flags) and not balanced(subnet, flags)
 
 
 def gateway_nodes(subnet: Json, world: World) -> list[str]:
-    """Ready gateway nodes in order of preference (D.2.4)."""
+    """Ready gateway nodes in order of preference."""
     wanted = [entry.partition(":")[0] for entry in addresses.parts(spec(subnet).get("gatewayNode", ""))]
     if not wanted:
         selectors = spec(subnet).get("gatewayNodeSelectors") or ()
@@ -172,7 +172,7 @@ def of_vpc(world: World, vpc: str) -> list[Json]:
 
 
 def condition_reason(subnet: Json) -> str:
-    """The reason of the last condition that a good reconcile writes (E.1)."""
+    """The reason of the last condition that a good reconcile writes."""
     if not is_ovn(subnet):
         return "SetNonOvnSubnetSuccess"
     return "SetPrivateLogicalSwitchSuccess" if spec(subnet).get("private") else "ResetLogicalSwitchAclSuccess"

@@ -1,4 +1,4 @@
-"""Switches of subnets: D.2, D.2.1, D.2.2."""
+"""The logical switches of subnets, with their ACLs."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def mtu(subnet: Json, world: World) -> int:
     return int(own) if own else world.flags.tunnel_mtu() if subnets.overlay(subnet) else 1500
 
 
-def private(subnet: Json, world: World) -> Iterator[Row]:  # D.2.1
+def private(subnet: Json, world: World) -> Iterator[Row]:
     if not spec(subnet).get("private"):
         return
     join = world.subnet(world.flags.node_switch)
@@ -141,7 +141,7 @@ def private(subnet: Json, world: World) -> Iterator[Row]:  # D.2.1
                 yield acl(*place, 1001, " || ".join(ways), "allow-related")
 
 
-def user_acls(subnet: Json) -> Iterator[Row]:  # D.2.2
+def user_acls(subnet: Json) -> Iterator[Row]:
     acls, ids = spec(subnet).get("acls") or (), {"subnet": name(subnet)}
     place = ("Logical_Switch", name(subnet))
     for one in acls:

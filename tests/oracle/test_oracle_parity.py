@@ -68,7 +68,7 @@ def test_the_real_kube_ovn_agrees(scenario: str) -> None:
 
 
 def _of_a_policy(table: str, row: Any) -> bool:
-    """Rows of NetworkPolicies (D.6)."""
+    """Rows of NetworkPolicies."""
     ids = row.get("external_ids", {})
     if table == "ACL":
         return bool(re.match(r"(np|dist)/", row.get("name") or ""))

@@ -1,4 +1,4 @@
-"""VPCs: what a spec stands for, names of balancers, nodes of BFD ports (D.5, D.9, F.2)."""
+"""VPCs: what a spec stands for, names of balancers, nodes of BFD ports."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def complete(vpc: Json) -> None:
 
 
 def balancer_names(vpc: str, world: World) -> dict[str, str]:
-    """Kind → name of a VPC's load balancers (D.9)."""
+    """Kind → name of a VPC's load balancers."""
     if vpc == world.flags.cluster_router:
         names = {kind: f"cluster-{kind}-loadbalancer" for kind in BALANCERS}
         return names | {"tcp": world.flags.cluster_tcp_loadbalancer}
@@ -25,15 +25,17 @@ def balancer_names(vpc: str, world: World) -> dict[str, str]:
 
 
 def external_subnets(vpc: Json) -> list[str]:
-    """The external subnets to which a custom VPC's router is attached (D.5)."""
+    """The external subnets to which a custom VPC's router is attached."""
     if not spec(vpc).get("enableExternal"):
         return []
     return list(spec(vpc).get("extraExternalSubnets") or ["external"])
 
 
 def bfd_nodes(vpc: Json, world: World) -> tuple[list[str], int]:
-    """The nodes on which a VPC's BFD port may be, and how many it is on: with a selector all that match, else three
-    (D.5; that they are ready: docs/differences.md)."""
+    """The candidate nodes for a VPC's BFD port, and how many it uses: all that match a selector, otherwise three.
+
+    The nodes must be ready; see docs/differences.md.
+    """
     port = spec(vpc).get("bfdPort") or {}
     if not port.get("enabled"):
         return [], 0

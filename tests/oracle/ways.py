@@ -1,4 +1,4 @@
-"""What leads traffic out of subnets: policies, their sets and groups (D.2.3, D.2.4)."""
+"""What leads traffic out of subnets: policies, their sets and groups."""
 
 from __future__ import annotations
 
@@ -55,7 +55,6 @@ def u2o(subnet: Json, world: World) -> Iterator[Row]:
 
 
 def service_cidrs(world: World) -> list[str]:
-    """E.12."""
     found = parts(world.flags.service_cluster_ip_range)
     return list(dict.fromkeys(found + [c for s in world.of("servicecidrs") for c in spec(s)["cidrs"]]))
 
@@ -134,7 +133,7 @@ def centralized(subnet: Json, world: World) -> Iterator[Row]:
 
 
 def members(world: World, group: str) -> list[Ref]:
-    """Ports of a node's group or of a distributed subnet's (D.3, second stage)."""
+    """Ports of a node's group or of a distributed subnet's."""
     found = []
     for pod in pods.served(world):
         node = spec(pod).get("nodeName", "")
@@ -159,9 +158,10 @@ def _groups(pod: Json, net: pods.Net, node: str, world: World) -> Iterator[str]:
 
 
 def probed(pod: Json, world: World) -> bool:
-    """Whether all ports of a pod are put into its node's group every minute (D.4); those of others are taken out.
+    """Whether Kube-OVN adds all ports of a pod to its node's group every minute. It removes those of other pods.
 
-    Only ports that also D.3 puts there are in it from the start (parity 07): the others are there or are not.
+    Only ports that are also added when the pod is routed are members from the start (recording 07). The others may or
+    may not be members.
     """
     first = pods.nets(pod, world)[0]
     own = subnets.in_default_vpc(first.subnet, world.flags) or bool(spec(first.subnet).get("vlan"))

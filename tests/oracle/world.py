@@ -34,7 +34,7 @@ PLURALS = {
 
 @dataclass
 class Flags:
-    """Controller flags that change what is written, with their defaults (E.7)."""
+    """Controller flags that change what is written, with their defaults."""
 
     cluster_router: str = "ovn-cluster"
     default_ls: str = "ovn-default"
@@ -68,7 +68,7 @@ class Flags:
         return [f"--{n.replace('_', '-')}={str(v).lower() if isinstance(v, bool) else v}" for n, v in given]
 
     def tunnel_mtu(self) -> int:
-        """MTU of overlay subnets (D.2)."""
+        """MTU of overlay subnets."""
         return 1500 - {"geneve": 100, "vlan": 100, "vxlan": 50, "stt": 72}[self.network_type]
 
 
@@ -106,7 +106,7 @@ class World:
     flags: Flags = field(default_factory=Flags)
     objects: dict[str, list[Json]] = field(default_factory=lambda: {plural: [] for plural in PLURALS.values()})
     gone: list[Json] = field(default_factory=list)
-    """Pods that were deleted and whose addresses are kept (C.9)."""
+    """Pods that were deleted and whose addresses are kept."""
     orders: dict[str, list[str]] = field(default_factory=dict)
     """The order of a namespace's subnets where it was another than by name: any is right that has the VPC's default
     subnet first."""
@@ -172,7 +172,7 @@ def status(obj: Json) -> Json:
 
 
 def ready(node: Json) -> bool:
-    """Ready=True and NetworkUnavailable≠True (D.2.4)."""
+    """Ready=True and NetworkUnavailable≠True."""
     told = {c["type"]: c["status"] for c in status(node).get("conditions") or ()}
     return told.get("Ready") == "True" and told.get("NetworkUnavailable") != "True"
 

@@ -1,7 +1,7 @@
-"""`kubectl ko` while leaders change, pods fail and names differ (traps group 5: kube-ovn#6351, #2650, #1778).
+"""`kubectl ko` while leaders change, pods fail and names differ (kube-ovn#6351, #2650, #1778).
 
-Pods are objects of an API server without kubelets. What `kubectl exec` would run in them runs here, with real servers'
-sockets in place of the pod's; all other words go to the real kubectl.
+Pods are objects of an API server without kubelets. A command of `kubectl exec` runs locally, with the sockets of real
+servers in place of the pod's. All other commands go to the real kubectl.
 """
 
 from __future__ import annotations

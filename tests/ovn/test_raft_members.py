@@ -1,6 +1,6 @@
-"""Raft clusters of real ovsdb-servers that lose members, disks, their quorum and their power (spec G5, traps group 5).
+"""Raft clusters of real ovsdb-servers that lose members, disks, their quorum or their power.
 
-What a user would do is done here: nothing, or the one command that the documentation names.
+Each test does what a user would do: nothing, or the one command that the documentation names.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Address management written down again, slowly and obviously, from the words of spec part C (C.1–C.7) and E.1.
+"""A slow and simple model of Kube-OVN's address management, independent of `ovnbridge.ipam`.
 
-Addresses are `ipaddress` objects in sets and sorted lists; nothing is shared with `ovnbridge.ipam` but the values that
-go in and out. Where docs/differences.md says that we do something else on purpose, a comment says so.
+Addresses are `ipaddress` objects in sets and sorted lists. Only the input and output types are shared with the product.
+A comment marks each deliberate difference from Kube-OVN that docs/differences.md lists.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from ovnbridge.ipam import AddressRequest, Lease, PoolFacts, SubnetFacts
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 DEFAULT = ""
-"""C.1: the default pool has name "" and always exists."""
+"""The default pool has name "" and always exists."""
 
 
 class Refused(Exception):
-    """One of C.5's errors."""
+    """An allocation error."""
 
 
 class Pool:
-    """C.1: membership, Free and Released of one pool in one family (Using and Reserved are the family's)."""
+    """Membership, Free and Released of one pool in one family (Using and Reserved are the family's)."""
 
     def __init__(self, members: set[Address]) -> None:
         self.members = members
@@ -39,12 +39,12 @@ class FamilyModel:
         self.range: set[Address] = set()
         self.reserved: set[Address] = set()
         self.holders: dict[Address, list[str]] = {}
-        """C.1, IPToPod: a list where an address is shared. Also outside the CIDR, whose users stay (differences)."""
+        """The owners of each address; a shared address has several. Owners outside the CIDR are kept (a difference)."""
         self.wanted: dict[str, set[Address]] = {}
         self.pools: dict[str, Pool] = {DEFAULT: Pool(set())}
 
     def configure(self, cidr: str, gateway: str, excludes: tuple[str, ...]) -> None:
-        """C.2, C.7: "on CIDR, gateway or excludeIps change of a family"."""
+        """Recompute the pools after a change of the family's CIDR, gateway or excludeIps."""
         reserved = expanded(excludes, cidr)
         if (self.cidr, self.gateway, self.reserved) == (cidr, gateway, reserved):
             return
@@ -54,7 +54,7 @@ class FamilyModel:
         self.divide(self.wanted)
 
     def divide(self, wanted: dict[str, set[Address]]) -> None:
-        """C.6. Of pools that intersect the first by name has the addresses; the caller lets none do so."""
+        """Of pools that intersect the first by name has the addresses; the caller lets none do so."""
         self.wanted = wanted
         rest = set(self.range)
         shares: dict[str, set[Address]] = {}
@@ -68,7 +68,7 @@ class FamilyModel:
                 self.pools[name] = before[name]
                 continue
             # "Free = range∩IPs − Using − Reserved"; "default pool Released cleared". An edited or deleted pool's
-            # released addresses are free at once (differences). The gateway is never free (C.2, C.5).
+            # released addresses are free at once (differences). The gateway is never free.
             self.pools[name] = Pool(members)
             self.pools[name].free = members - self.reserved - set(self.holders) - self.gateways()
 
@@ -76,7 +76,6 @@ class FamilyModel:
         return {ipaddress.ip_address(self.gateway)} if self.gateway else set()
 
     def random(self, pool: str, skip: set[Address]) -> Address:
-        """C.3."""
         if pool not in self.pools:
             raise Refused("NoAvailableAddress")
         found = self.pools[pool]
@@ -89,7 +88,6 @@ class FamilyModel:
         return min(found.free - skip, key=int)
 
     def static(self, text: str, owner: str, shares: str) -> Address:
-        """C.5."""
         address = ipaddress.ip_address(text)
         if address not in self.range:
             raise Refused("AddressOutOfRange")
@@ -106,8 +104,10 @@ class FamilyModel:
             pool.released.discard(address)
 
     def release(self, address: Address, owner: str) -> None:
-        """C.3: "address goes to pool.Released … (not Free) unless outside CIDR or reserved. With IPs shared by several
-        pods only the pod is removed from the list"."""
+        """Release an address. It becomes Released, not Free, unless it is outside the CIDR or reserved.
+
+        A shared address is released only with its last owner.
+        """
         holders = self.holders[address]
         holders.remove(owner)
         if holders:
@@ -133,7 +133,7 @@ class SubnetModel:
 
 
 class Model:
-    """C.1: IPAM, all subnets."""
+    """IPAM, all subnets."""
 
     def __init__(self) -> None:
         self.subnets: dict[str, SubnetModel] = {}
@@ -181,8 +181,10 @@ class Model:
     # -- decisions
 
     def allocate(self, owner: str, request: AddressRequest) -> Lease | str:
-        """The lease that C.8, points 5 to 9, gives to an owner who has none, its MAC "?" where it is made; else the
-        error. Nothing is taken yet."""
+        """Return the lease for an owner that has none, or the error.
+
+        A generated MAC is "?". Nothing is allocated yet.
+        """
         errors = []
         named = (request.pool,) if request.pool else request.pools
         if request.addresses or not named:
@@ -218,7 +220,7 @@ class Model:
             if version in static:
                 chosen[version] = str(family.static(static[version], owner, request.shares))
             else:
-                # "the other family is taken randomly from the default pool" (C.5)
+                # "the other family is taken randomly from the default pool"
                 skip = {ipaddress.ip_address(text) for text in request.skip}
                 chosen[version] = str(family.random(pool, skip))
         mac = "?" if request.want_mac else ""
@@ -228,7 +230,7 @@ class Model:
                 raise Refused("AddressConflict")
         return Lease(name, chosen[4], chosen[6], mac)
 
-    # -- figures (E.1)
+    # -- figures
 
     def using(self, name: str) -> int:
         """IP objects but those inside excludeIps; Vips and EIPs (`kind/name`) but those whose address a pod has."""
@@ -256,13 +258,13 @@ def of(version: int, text: str) -> str:
 
 
 def usable(cidr: str) -> set[Address]:
-    """C.2: network+1 .. broadcast-1; both addresses of a /31 or /127."""
+    """Network+1 .. broadcast-1; both addresses of a /31 or /127."""
     every: list[Address] = list(ipaddress.ip_network(cidr)) if cidr else []
     return set(every if len(every) == 2 else every[1:-1])
 
 
 def expanded(items: Iterable[str], cidr: str) -> set[Address]:
-    """C.2: "each `ip` kept only if in a same-family CIDR and ≠ network/broadcast; `a..b` clipped"."""
+    """Keep the excluded addresses that are usable in the CIDR, and clip ranges to it."""
     found: set[Address] = set()
     for item in items:
         low, _, high = item.partition("..")
@@ -277,7 +279,7 @@ def within(pool: PoolFacts, version: int) -> set[Address]:
 
 
 def listed(addresses: set[Address]) -> str:
-    """C.1: "textual output a-b,c,…"."""
+    """Format addresses as `a-b,c`."""
     ordered = enumerate(sorted(addresses, key=int))
     runs = [[a for _, a in run] for _, run in groupby(ordered, key=lambda pair: int(pair[1]) - pair[0])]
     return ",".join(str(run[0]) if len(run) == 1 else f"{run[0]}-{run[-1]}" for run in runs)

@@ -45,7 +45,7 @@ NODES = (node("n-1", "192.168.0.11", "fd01::11"), node("n-2", "192.168.0.12", "f
 JOINS = (ip("n-1", "join", "100.64.0.2"), ip("n-2", "join", "100.64.0.3"))
 OUTSIDE = "198.51.100.1"
 
-# The distribution's OVN has not Kube-OVN's patches: spec H.5.
+# The distribution's OVN lacks Kube-OVN's patches.
 UNPATCHED = Options(vpc_source_routes=False)
 
 _QUESTIONS = re.compile(r"^( *)(?:arp|nd_ns)[^\n]*\{\n.*?^\1\};\n", re.MULTILINE | re.DOTALL)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from importlib.metadata import entry_points
 from pathlib import Path
 
 import pytest
@@ -15,12 +16,12 @@ from ovnbridge.roles import cni_flags, controller_flags
 from ovnbridge.settings import KLOG_FLAGS, Flag
 
 PACKAGE = Path(__file__).parents[2] / "ovnbridge"
-ROLES = ("cni", "controller", "monitor", "pinger", "speaker", "webhook")
+ROLES = sorted(entry_points(group="ovnbridge.roles").names)
 
 
 def read_by(role: str) -> set[str]:
     """Names of the flags that a role's own module, or one that all roles share, looks at."""
-    others = tuple(other for other in ROLES if other != role)
+    others = tuple(other.replace("-", "_") for other in ROLES if other != role)
     paths = (path for path in PACKAGE.rglob("*.py") if path.parent.name != "roles" or not path.name.startswith(others))
     text = "\n".join(path.read_text() for path in paths)
     return {

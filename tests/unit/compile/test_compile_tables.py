@@ -1,6 +1,6 @@
-"""Objects in, rows and annotations out, in the words of the spec: part I, and the tables of B, D and E.
+"""Objects in, rows and annotations out, for subnets, VPCs, namespaces, nodes and pods.
 
-Expected values are typed from the spec, never from our output.
+Expected values are derived from Kube-OVN's behaviour, never from our output.
 """
 
 from __future__ import annotations
@@ -343,7 +343,7 @@ def test_a_v4_node_in_a_dual_stack_cluster() -> None:
     }
 
 
-# -- D.1: options and objects that every cluster has
+# -- options and objects that every cluster has
 
 
 @pytest.mark.parametrize(
@@ -433,7 +433,7 @@ def test_without_load_balancers() -> None:
     assert cluster.row("Logical_Switch", "ovn-default")["load_balancer"] == frozenset()
 
 
-# -- D.2: subnets
+# -- subnets
 
 
 S1 = {"cidrBlock": "10.17.0.0/24"}
@@ -483,7 +483,7 @@ def test_a_subnet_of_another_provider_is_addresses_only() -> None:
     assert conditions(cluster, "s1")["Ready"] == ("True", "SetNonOvnSubnetSuccess")
 
 
-# -- D.2.0: defaulting
+# -- defaulting
 
 
 @pytest.mark.parametrize(
@@ -592,7 +592,7 @@ def test_defaults_are_written_back_and_nothing_else() -> None:
     assert cluster.get("Subnet", "s1")["metadata"]["finalizers"] == ["kubeovn.io/kube-ovn-controller"]
 
 
-# -- F.1: what is refused
+# -- what is refused
 
 
 @pytest.mark.parametrize(
@@ -652,7 +652,7 @@ def test_accepted(spec: Json) -> None:
     )
 
 
-# -- D.2.4: gateways
+# -- gateways
 
 
 def test_centralized_leaves_through_the_first_ready_node() -> None:
@@ -753,7 +753,7 @@ def test_pods_with_their_own_way_out(name: str) -> None:
     assert ports(cluster, "ovn.default.n.1") == set()
 
 
-# -- D.5: VPCs
+# -- VPCs
 
 
 def test_static_routes_and_policies() -> None:
@@ -839,7 +839,7 @@ def test_default_switch_of_a_custom_vpc(spec: Json, of_subnet: Json, expected: s
     assert cluster.get("Vpc", "v1")["status"]["defaultLogicalSwitch"] == expected
 
 
-# -- B.5: namespaces
+# -- namespaces
 
 
 A = subnet("a-net", cidrBlock="10.31.0.0/24", namespaces=["ns"], excludeIps=["10.31.0.5..10.31.0.9"])
@@ -888,7 +888,7 @@ def test_annotations_of_a_namespace() -> None:
     }
 
 
-# -- B.4: nodes
+# -- nodes
 
 
 def test_annotations_of_a_node() -> None:
@@ -926,7 +926,7 @@ def test_pods_do_not_get_a_nodes_address() -> None:
     assert notes(cluster, "Pod", "app/p")["ip_address"] == "10.16.0.4"
 
 
-# -- B.2: pods
+# -- pods
 
 
 def test_a_pod_that_is_not_scheduled_is_allocated_but_not_routed() -> None:
@@ -1004,7 +1004,7 @@ def test_evicted_and_host_network_pods() -> None:
     assert notes(cluster, "Pod", "app/h") == {}
 
 
-# -- E.1: status
+# -- status
 
 
 def test_status_of_a_subnet() -> None:

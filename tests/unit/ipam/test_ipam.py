@@ -1,4 +1,4 @@
-"""Address management against simple models: no address twice, nothing leaks, the order of spec part C."""
+"""Address management against simple models: no duplicate address, no leak, and Kube-OVN's allocation order."""
 
 from __future__ import annotations
 
@@ -71,7 +71,6 @@ def test_walks_forward_and_reuses_only_after_the_whole_range() -> None:
 
 
 def test_static_addresses() -> None:
-    """Spec C.5."""
     book = ledger(exclude=("10.0.0.3",))
     assert taken(book.allocate("a", request("10.0.0.3"))).v4 == "10.0.0.3", "excluded ones may be asked for"
     assert refused(book.allocate("b", request("10.0.0.3"))) == "AddressConflict"
@@ -101,7 +100,6 @@ def test_a_refusal_takes_nothing() -> None:
 
 
 def test_node_addresses_are_skipped_but_can_be_asked_for() -> None:
-    """Spec E.14 first point."""
     book = ledger()
     skip = frozenset({"10.0.0.2", "10.0.0.3"})
     assert taken(book.allocate("a", request(skip=skip))).v4 == "10.0.0.4"
@@ -120,7 +118,6 @@ def test_macs_are_unique_local_and_stable() -> None:
 
 
 def test_a_changed_subnet_keeps_its_leases() -> None:
-    """Spec C.7."""
     book = ledger()
     first = taken(book.allocate("a", request()))
     book.set_subnet("s", SubnetFacts("s", "10.0.0.0/24", "10.0.0.1", ("10.0.0.3..10.0.0.9",)))

@@ -1,4 +1,4 @@
-"""The ledger against an independent model of spec part C: the same random history, every answer and figure compared."""
+"""The ledger against an independent model: both run one random history, and all results and counts are compared."""
 
 from __future__ import annotations
 
@@ -123,11 +123,11 @@ class Histories(RuleBasedStateMachine):
             return
         assert isinstance(answer, Lease), (answer, expected)
         assert plain(answer, expected) == expected
-        if expected.mac == "?":  # C.4: locally administered unicast, in no use
+        if expected.mac == "?":  # locally administered unicast, in no use
             assert int(answer.mac[:2], 16) & 3 == 2
             assert answer.mac not in self.model.subnet(answer.subnet).macs()
         self.model.restore(owner, answer)
-        assert self.book.allocate(owner, request) == answer, "C.3: asked again, the same is returned"
+        assert self.book.allocate(owner, request) == answer, "a repeated request returns the same lease"
 
     @rule(owners=st.permutations(OWNERS), count=st.integers(1, 6), request=PLAIN)
     def allocate_some(self, owners: list[str], count: int, request: AddressRequest) -> None:
@@ -145,7 +145,7 @@ class Histories(RuleBasedStateMachine):
 
     @rule(owners=st.permutations(OWNERS[:-2]))
     def take_over(self, owners: list[str]) -> None:
-        """A pod takes the address of a Vip (C.8, point 3); another one that tries as well does not."""
+        """A pod takes the address of a Vip; another one that tries as well does not."""
         lease = self.book.lease("vip/v1")
         if lease is not None and (lease.v4 or lease.v6):
             wish = AddressRequest((lease.subnet,), (",".join(filter(None, (lease.v4, lease.v6))),), shares="vip/v1")
@@ -190,7 +190,7 @@ class Histories(RuleBasedStateMachine):
 
     @rule(random=st.randoms(use_true_random=False))
     def restart(self, random: Any) -> None:
-        """C.11: from subnets, pools and leases, in any order."""
+        """From subnets, pools and leases, in any order."""
         model = Model()
         work: list[Any] = [("set_subnet", ("s", self.model.subnet("s").facts)), ("set_subnet", ("t", OTHER))]
         work += [("set_pool", (name, facts)) for name, facts in self.model.pools.items()]

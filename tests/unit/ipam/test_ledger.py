@@ -1,4 +1,4 @@
-"""The ledger: spec C.2–C.5, C.7 and E.1 by example, and a model test over random histories with crashes."""
+"""The ledger: its allocation rules by example, and a model test over random histories with crashes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def refusal(decision: Decision) -> str:
     return decision.reason
 
 
-# -- order (C.3)
+# -- order
 
 
 def test_lowest_first_and_freed_ones_only_after_the_walk() -> None:
@@ -117,7 +117,7 @@ def test_addresses_that_one_skips_are_not_lost_to_others() -> None:
 
 
 def test_an_address_is_shared_with_one_only() -> None:
-    """A pod may have a Vip's address; not while another pod has it (C.8, point 3)."""
+    """A pod may have a Vip's address; not while another pod has it."""
     book = ledger()
     book.restore("vip/v", Lease("s", "10.0.0.5", mac="02:00:00:00:00:01"))
     wish = ask("10.0.0.5", shares="vip/v", mac="02:00:00:00:00:01")
@@ -127,7 +127,7 @@ def test_an_address_is_shared_with_one_only() -> None:
     assert lease(book.allocate("q", wish)).v4 == "10.0.0.5"
 
 
-# -- static (C.5)
+# -- static
 
 
 @pytest.mark.parametrize(
@@ -197,7 +197,7 @@ def test_family_requests() -> None:
     assert (bare.v4, bare.v6, bool(bare.mac)) == ("", "", True)
 
 
-# -- MAC (C.4)
+# -- MAC
 
 
 def test_macs_are_unique_local_and_stable() -> None:
@@ -225,7 +225,7 @@ def test_a_derived_mac_that_is_taken_is_avoided() -> None:
     assert lease(book.allocate("p", ask())).mac not in ("", wanted)
 
 
-# -- changing subnets (C.7)
+# -- changing subnets
 
 
 def test_growing_and_shrinking() -> None:
@@ -261,7 +261,7 @@ def test_changed_excludes() -> None:
 
 
 def test_a_change_of_one_family_leaves_the_walk_of_the_other_alone() -> None:
-    """Spec C.7: "on CIDR, gateway or excludeIps change of a family … Released cleared"."""
+    """A change of a family's CIDR, gateway or excludeIps clears its released addresses."""
     book = ledger(facts(DUAL))
     assert lease(book.allocate("p0", ask())).v6 == "fd00::2"
     assert lease(book.allocate("p1", ask())).v6 == "fd00::3"
@@ -345,7 +345,7 @@ def test_leases_with_strange_addresses_do_no_harm(text: str) -> None:
     assert book.usage("s") is not None
 
 
-# -- figures (E.1)
+# -- figures
 
 
 def test_usage() -> None:

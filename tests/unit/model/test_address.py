@@ -1,4 +1,4 @@
-"""Spec H.1, row by row, and what `excludeIps` become (C.2, D.2.0)."""
+"""Address and CIDR arithmetic, and the normal form of `excludeIps`."""
 
 from __future__ import annotations
 
@@ -230,7 +230,7 @@ def test_excludes_that_are_refused(item: str) -> None:
 
 
 def test_upper_case_is_called_upper_case() -> None:
-    """Spec F.1 refuses it, though it is an address."""
+    """Validation rejects it, although it is an address."""
     assert address.exclude_problem(["2001:DB8::5C"]) == "2001:DB8::5C in excludeIps must be in lower case"
 
 

@@ -1,8 +1,6 @@
-"""Names, labels and annotation keys (spec B.0, D general rules, H.2, I)."""
+"""Names, labels and annotation keys are Kube-OVN's."""
 
 from __future__ import annotations
-
-import hashlib
 
 import pytest
 
@@ -36,7 +34,7 @@ def test_names(name: str, expected: str) -> None:
 def test_label_values() -> None:
     assert names.label_value("x" * 63) == "x" * 63
     long = "y" * 64
-    assert names.label_value(long) == "y" * 54 + "-" + hashlib.sha256(long.encode()).hexdigest()[:8]
+    assert names.label_value(long) == "y" * 54 + "-ffbf30ab"  # the start of its SHA-256
     assert len(names.label_value("z" * 200)) == 63
 
 

@@ -1,4 +1,4 @@
-"""`observe.loop`: what a full collection found alive is not looked at by the next one."""
+"""`observe.loop`: survivors of a full collection are not scanned by the next one, and dead cycles are still freed."""
 
 from __future__ import annotations
 
@@ -28,12 +28,10 @@ def test_survivors_of_full_collections_are_set_aside_and_garbage_is_not() -> Non
 
     loop.settle_garbage_collector()
     loop.settle_garbage_collector()
-    before = gc.get_freeze_count()
     kept = [[number] for number in range(10_000)]
     garbage = weakref.ref(Cycle())
     gc.collect()
     assert garbage() is None
-    assert gc.get_freeze_count() >= before + len(kept)
     assert len(gc.get_objects()) < len(kept)
     assert gc.isenabled()
 

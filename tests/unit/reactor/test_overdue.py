@@ -1,4 +1,4 @@
-"""Pods that should have ended (spec C.9, "Alive test", E.15): "not past deletion grace", on nodes that are lost."""
+"""Pods on lost nodes that are past their deletion grace period."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def test_a_node_that_is_found_again() -> None:
 @pytest.mark.parametrize("happens", [silent, shut_down, removed])
 @pytest.mark.parametrize("restart", [False, True])
 def test_the_address_of_a_pod_on_a_lost_node(restart: bool, happens: Callable[[Cluster], None]) -> None:
-    """Spec E.15: "terminating ⇒ delete after deletionTimestamp + grace"."""
+    """A terminating pod's address is released after deletionTimestamp plus the grace period."""
     cluster = ready(pod("a/p", "n-1", ip_address="10.21.0.9"))
     cluster.apply(pod("a/next", "n-2", ip_address="10.21.0.9")).run()
     terminating(cluster, "a/p")

@@ -1,6 +1,6 @@
-"""The judge behind the webhook: reviews in, verdicts out, in the terms of spec part F.
+"""The validator behind the webhook: admission reviews in, verdicts out.
 
-Objects are what users write; expected refusals are typed from spec F.1–F.6.
+Objects are as users write them. The expected rejections are derived from Kube-OVN's validation.
 """
 
 from __future__ import annotations
@@ -267,7 +267,7 @@ class TestLedger:
         refused(review(judge(self.s, self.held), "CREATE", wish), field, word)
 
     def test_the_last_address_of_an_ipv6_network_is_not_given(self) -> None:
-        """The last usable one is before it; that a gateway may have it is another matter (F.1)."""
+        """The last usable one is before it; that a gateway may have it is another matter."""
         at = judge(subnet("d", cidrBlock="10.21.0.0/24,fd21::/112"))
         refused(review(at, "CREATE", vip("v", "d", v6ip="fd21::ffff")), "spec.v6ip", "broadcast")
         accepted(review(at, "CREATE", vip("v", "d", v6ip="fd21::fffe")))

@@ -22,7 +22,7 @@ B = at("b", "s1", "10.17.0.12,fd17::12", "n-2")
 FOUR = (at("a", "s1", "10.17.0.11"), at("b", "s1", "10.17.0.12", "n-2"))
 
 
-# -- DHCP and router advertisements (D.2)
+# -- DHCP and router advertisements
 
 
 def test_dhcp(ovn: Ovn) -> None:
@@ -91,7 +91,7 @@ def test_router_advertisements(ovn: Ovn, given: Json, actions: tuple[str, ...]) 
     assert not any("put_nd_ra_opts(" in f["actions"] for f in ovn.flows("ovn-cluster"))
 
 
-# -- Vips (D.13), virtual ports of subnets (D.2)
+# -- Vips, virtual ports of subnets
 
 
 def claims(ovn: Ovn, port: str, address: str) -> Verdict:
@@ -150,7 +150,7 @@ def test_the_switch_answers_for_a_vip(ovn: Ovn, kind: str) -> None:
     assert not ovn.asks("a.app", "10.17.0.50").reaches("a.app")
 
 
-# -- port security, unknown addresses (D.3)
+# -- port security, unknown addresses
 
 
 def sends(ovn: Ovn, port: str, source: str, mac: str = "") -> Verdict:
@@ -181,7 +181,7 @@ def test_a_pod_with_addresses_that_nobody_knows(ovn: Ovn) -> None:
     assert ovn.inject("a.app", packet).dropped
 
 
-# -- multicast (D.2)
+# -- multicast
 
 
 def test_multicast_snooping(ovn: Ovn) -> None:

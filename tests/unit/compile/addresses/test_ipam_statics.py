@@ -1,4 +1,4 @@
-"""Static addresses and MACs, recovery (C.11), and IP objects that people edit (C.10)."""
+"""Static addresses and MACs, recovery, and IP objects that people edit."""
 
 from __future__ import annotations
 
@@ -219,7 +219,7 @@ def test_a_north_gateway() -> None:
     ("gateway", "left"), [("10.22.0.60", "ip4.src == 10.22.0.61"), ("fd22::60", "ip6.src == fd22::61")]
 )
 def test_a_north_gateway_is_for_addresses_of_its_family(gateway: str, left: str) -> None:
-    """D.2.3: the match is `ipX.src`."""
+    """The match is `ipX.src`."""
     cluster = ready(pod("b/q", "n-2", ip_address="10.22.0.61,fd22::61", north_gateway=gateway))
     made = {key: row for (table, key), (row,) in cluster.memory.snapshot().items() if table == "Logical_Router_Policy"}
     ways = {key[2]: row["nexthops"] for key, row in made.items() if key[1] == 29250}
@@ -235,7 +235,7 @@ def test_a_north_gateway_without_an_address_of_its_family() -> None:
 
 
 def test_a_north_gateway_is_nothing_to_a_physical_gateway() -> None:
-    """D.3, second stage: only where the gateway is a router's (vlan == "" or logicalGateway)."""
+    """Only where the gateway is a router's (vlan == "" or logicalGateway)."""
     place = subnet("u1", cidrBlock="10.60.0.0/24", vlan="v", u2oInterconnection=True)
     cluster = ready(*underlay(), place, pod("a/q", "n-2", logical_switch="u1", north_gateway="10.60.0.9"))
     assert cluster.row("Logical_Switch_Port", "q.a")
@@ -338,7 +338,7 @@ def test_the_gateways_mac() -> None:
 
 @pytest.mark.parametrize("enabled", [True, False])
 def test_external_addresses_matter_with_their_flag_only(enabled: bool) -> None:
-    """Spec D.3: `eip` and `snat` with --enable-eip-snat."""
+    """`eip` and `snat` with --enable-eip-snat."""
     cluster = ready(pod("a/p", "n-1", eip="192.0.2.9"), options=Options(enable_eip_snat=enabled))
     assert (("Logical_Switch_Port", "p.a") in cluster.row("Port_Group", "s1.n.1")["ports"]) is not enabled
     assert ("Logical_Switch_Port", "p.a") in cluster.row("Port_Group", "node.n.1")["ports"]

@@ -1,4 +1,4 @@
-"""IPPool objects; expected values typed from the spec and tests/data/kube-ovn/06."""
+"""IPPool objects; expected values derived from Kube-OVN's behaviour and tests/data/kube-ovn/06."""
 
 from __future__ import annotations
 
@@ -177,7 +177,7 @@ def test_a_namespaces_pools() -> None:
         cluster.apply(pod(f"a/{name}", "n-1")).run()
     assert [address(cluster, f"{n}.a") for n in ("one", "two", "three")] == ["10.21.0.50", "10.21.0.60", ""]
     assert "NoAvailableAddress" in events(cluster, "Pod", "a/three")[0]
-    # b's subnet is not the pools': they cannot be used there (spec C.8, point 6).
+    # b's subnet is not the pools': they cannot be used there.
     cluster.apply(pod("b/one", "n-1")).run()
     assert not address(cluster, "one.b")
     cluster.apply(ippool("p2", "s1", "10.21.0.60"), ippool("p1", "s1", "10.21.0.50")).run()
@@ -187,7 +187,7 @@ def test_a_namespaces_pools() -> None:
 
 
 def test_the_first_pool_counts_whichever_subnet_it_is_in() -> None:
-    """C.8, point 6: the first of the namespace's pools with an address whose subnet is a candidate."""
+    """The first of the namespace's pools with an address whose subnet is a candidate."""
     cluster = ready(
         subnet("s3", cidrBlock="10.23.0.0/24", namespaces=["a"]),
         ippool("elsewhere", "s2", "10.22.0.50", namespaces=["a"]),
@@ -209,7 +209,7 @@ def test_the_pods_own_choice_beats_the_namespaces() -> None:
 
 @pytest.mark.parametrize(("place", "wanted"), [("s1", "10.21.0.7"), ("s2", "10.22.0.7")])
 def test_a_static_address_counts_before_a_pool(place: str, wanted: str) -> None:
-    """Spec C.8, points 7 to 9, and C.5: it may be of any pool; the other family comes from the default pool."""
+    """It may be of any pool; the other family comes from the default pool."""
     pool = ippool("p", "s1", "10.21.0.50") if place == "s1" else ippool("p", "s2", "10.22.0.50", "fd22::50")
     cluster = ready(pool, pod("a/p", "n-1", ip_pool="p", ip_address=wanted))
     assert address(cluster, "p.a") == (wanted if place == "s1" else f"{wanted},fd22::2")
@@ -223,7 +223,7 @@ def test_dual_stack() -> None:
     assert counts(cluster, "p", 6) == (9, "fd22::51-fd22::59", 1, "fd22::50")
 
 
-# -- lists of addresses (spec C.8, point 9)
+# -- lists of addresses
 
 
 @pytest.mark.parametrize(

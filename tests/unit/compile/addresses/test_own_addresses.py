@@ -1,5 +1,4 @@
-"""Addresses of nodes, routers and queriers follow their subnet: exchanged in place, only what does not fit (spec C.5,
-C.7, D.1 point 7, D.2).
+"""Addresses of nodes, routers and queriers follow their subnet: exchanged in place, only what does not fit.
 
 Kube-OVN's rules say what must be there in the end; on the way no router port may be without its address.
 """
@@ -125,7 +124,7 @@ def _addresses(cluster: Cluster) -> list[str]:
 
 
 def test_a_cluster_becomes_dual_stack() -> None:
-    """D.1 point 7: with flags of both families the join and the default subnet get what they lack."""
+    """With flags of both families the join and the default subnet get what they lack."""
     cluster = ready(pod("app/p", "n-1", phase="Running"))
     joins = {name: lease(cluster, f"node-{name}") for name in ("n-1", "n-2")}
     cluster.options = Options(

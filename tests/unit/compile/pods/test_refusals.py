@@ -76,7 +76,7 @@ def set_in(kind: str, key: str, **spec: Any) -> Callable[[Cluster], object]:
 
 Q = pod("a/q", "n-1")
 CASES = {
-    # no address left (C.3)
+    # no address left
     "subnet full, a pod goes": Case(
         (FOUR, Q), {}, "no available IPv4 address in subnet s1", gone("Pod", "a/q"), "10.21.0.6"
     ),
@@ -105,7 +105,7 @@ CASES = {
         space="b",
     ),
     "full of vips": Case((FOUR, vip("v", "s1")), {}, "NoAvailableAddress", gone("Vip", "v"), "10.21.0.6"),
-    # pools (C.6, C.8 points 6 and 9)
+    # pools
     "pool full": Case(
         (ippool("p1", "s1", "10.21.0.50"), pod("a/q", "n-1", ip_pool="p1")),
         {"ip_pool": "p1"},
@@ -175,7 +175,7 @@ CASES = {
         gone("Pod", "a/q"),
         "10.21.0.70",
     ),
-    # where (C.8 point 5)
+    # where
     "subnet missing": Case(
         (),
         {"logical_switch": "s5"},
@@ -207,7 +207,7 @@ CASES = {
         set_in("Subnet", "s1", cidrBlock="10.21.0.0/24,fd21::/112", protocol="Dual", gateway=""),
         "fd21::2",
     ),
-    # static addresses and MACs (C.4, C.5)
+    # static addresses and MACs
     "taken by a pod": Case((Q,), {"ip_address": "10.21.0.2"}, "already used by q.a", gone("Pod", "a/q"), "10.21.0.2"),
     "taken by a vip": Case(
         (vip("v", "s1", v4ip="10.21.0.9"),),
@@ -255,7 +255,7 @@ CASES = {
     "MAC taken": Case(
         (pod("a/q", "n-1", mac_address=MAC),), {"mac_address": MAC}, f"MAC {MAC}", gone("Pod", "a/q"), "10.21.0.3"
     ),
-    # Vips (C.8 point 3)
+    # Vips
     "vip missing": Case((), {"vip": "v"}, "vip v does not exist", put(vip("v", "s1", v4ip="10.21.0.9")), "10.21.0.9"),
     "vip refused itself": Case(
         (vip("v", "s1", v4ip="10.21.1.9"),),
@@ -271,7 +271,7 @@ CASES = {
         gone("Pod", "a/q"),
         "10.21.0.9",
     ),
-    # annotations that cannot be meant (F.3)
+    # annotations that cannot be meant
     "no address": Case(
         (), {"ip_address": "x"}, "'x'", annotated(ip_address="10.21.0.9"), "10.21.0.9", "ValidatePodNetworkFailed"
     ),
@@ -287,7 +287,7 @@ CASES = {
     "no rate": Case(
         (), {"egress_rate": "x"}, "'x'", annotated(egress_rate="5"), "10.21.0.2", "ValidatePodNetworkFailed"
     ),
-    # further networks (B.0)
+    # further networks
     "network missing": Case(
         (subnet("s9", cidrBlock="10.29.0.0/24", provider="net.a.ovn"),),
         {NETWORKS: "net"},
@@ -382,14 +382,14 @@ def test_refusals(case: Case, restart: bool) -> None:
 
 
 def test_an_excluded_address_may_be_asked_for() -> None:
-    """Spec C.5: "accepted if in Reserved (excludeIps may be used statically)"."""
+    """An address in excludeIps may be requested statically."""
     cluster = ready(FOUR, pod("a/p", "n-1", ip_address="10.21.0.4"))
     assert address(cluster, "p.a") == "10.21.0.4"
     assert not events(cluster, "Pod", "a/p")
 
 
 def test_an_ordinal_beyond_the_list() -> None:
-    """Spec C.8, point 9: "none if index ≥ len"; a longer list in a new pod."""
+    """A pod whose index is beyond the list gets no address; a new pod with a longer list does."""
     cluster = ready(stateful_set("a/web", 2))
     cluster.apply(*(set_pod(f"a/web-{n}", ip_pool="10.21.0.70") for n in (0, 1))).run()
     (said,) = events(cluster, "Pod", "a/web-1", "AcquireAddressFailed")

@@ -117,7 +117,7 @@ def test_one_that_says_that_it_is_not_reserved() -> None:
 
 
 def test_for_an_attached_network_of_another_cni() -> None:
-    """It has no MAC (spec C.8, point 4)."""
+    """It has no MAC."""
     macvlan = attachment("a/mv", {"type": "macvlan", "ipam": {"type": "kube-ovn", "provider": "mv.a"}})
     cluster = ready(
         macvlan,
@@ -130,7 +130,6 @@ def test_for_an_attached_network_of_another_cni() -> None:
 
 
 def test_node_addresses_are_not_given_by_chance() -> None:
-    """Spec E.14."""
     inside = subnet("s3", cidrBlock="172.30.0.0/29", excludeIps=["172.30.0.1"])
     cluster = ready(inside)
     cluster.apply(node("n-9", "172.30.0.2")).run()  # a node that joins does not break a subnet (docs/differences.md)
@@ -263,7 +262,7 @@ def test_leases_without_the_mark(kind: str) -> None:
 @pytest.mark.parametrize("kind", ["IP", "IPPool", "Vip", "Subnet"])
 @pytest.mark.parametrize("deleted", [False, True])
 def test_the_finalizer_under_its_old_name(kind: str, deleted: bool) -> None:
-    """Spec B.8: `kube-ovn-controller`; it is replaced, and keeps nothing that goes."""
+    """`kube-ovn-controller`; it is replaced, and keeps nothing that goes."""
     objects = {
         "IP": wish(v4IpAddress="10.21.0.77"),
         "IPPool": ippool("p", "s1", "10.21.0.50"),

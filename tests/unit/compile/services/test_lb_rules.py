@@ -30,7 +30,7 @@ def found_by_kubernetes(service: str, address: str, name: str) -> Json:
 
 
 def test_a_rule_becomes_a_service() -> None:
-    """Names, annotations and columns of kubectl as D.11 has them; with the rule goes all that came with it."""
+    """Names, annotations and kubectl columns are Kube-OVN's. Deleting the rule deletes all that it created."""
     cluster = ready(*TENANT)
     before = cluster.memory.snapshot()
     cluster.apply(rule("r", vip="192.0.2.9", selector=["app:web"], sessionAffinity="ClientIP")).run()
@@ -70,7 +70,7 @@ def test_health_checks() -> None:
 
 
 def test_a_subnets_health_check_vip_goes_with_its_last_rule() -> None:
-    """Spec D.11. A rule of another subnet does not keep it."""
+    """A rule of another subnet does not keep it."""
     other = (subnet("b-2", vpc="b", cidrBlock="10.21.0.0/24"), pod("t/q", "n-1", logical_switch="b-2"))
     cluster = ready(*TENANT, *other, ip("t/q", "b-2", "10.21.0.5"))
     for number, (address, backend) in enumerate((("10.20.0.5", "p"), ("10.20.0.5", "p"), ("10.21.0.5", "q"))):
@@ -92,7 +92,7 @@ def test_an_annotated_service_without_a_rule_gets_its_vip_once() -> None:
 
 
 def test_listed_endpoints_are_an_endpoints_object_too() -> None:
-    """Spec D.11. One that Kube-OVN or Kubernetes left is replaced, or Kubernetes would mirror its old addresses."""
+    """One that Kube-OVN or Kubernetes left is replaced, or Kubernetes would mirror its old addresses."""
     old = {"kind": "Endpoints", "metadata": {"name": "slr-r", "namespace": "t"}, "subsets": [{"addresses": []}]}
     cluster = ready(*TENANT, old)
     for listed in (["10.20.0.6", "10.20.0.7"], ["10.20.0.8"]):

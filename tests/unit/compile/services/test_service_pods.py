@@ -1,4 +1,4 @@
-"""Services whose address is that of a pod with a second interface (spec D.10, --enable-lb-svc)."""
+"""Services whose address is that of a pod with a second interface (--enable-lb-svc)."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ def test_a_bad_edit_that_names_another_vpc_tears_nothing_down(of_vpc: str, bad: 
 
 
 def test_a_network_cannot_go_while_its_addresses_are_in_use() -> None:
-    """C.7: converting a CIDR to none is refused."""
+    """Converting a CIDR to none is refused."""
     cluster = ready(subnet("s1", **S1, vlan="v"), pod("app/p", "n-1", phase="Running", logical_switch="s1"))
     before = cluster.memory.snapshot()
     cluster.apply(subnet("s1", vlan="v")).run()
@@ -95,7 +95,7 @@ def test_a_vip_where_there_are_no_addresses_says_so() -> None:
 )
 @pytest.mark.parametrize("before", [S1, {**S1, "vlan": "v"}])
 def test_annotations_of_pods_follow_their_subnet(before: Json, spec: Json, notes: dict[str, str]) -> None:
-    """B.2: the node's agent believes them when it makes a sandbox anew."""
+    """The node's agent believes them when it makes a sandbox anew."""
     cluster = ready(subnet("s1", **before), pod("app/p", "n-1", phase="Running", logical_switch="s1"))
     cluster.apply(subnet("s1", **spec)).run()
     found = cluster.get("Pod", "app/p")["metadata"]["annotations"]

@@ -1,6 +1,6 @@
-"""What Kube-OVN leaves on Subnets, Vlans and VPCs in each phase, and that it stands.
+"""What Kube-OVN leaves on Subnets, Vlans and VPCs in each phase is preserved.
 
-Expected values are typed from the spec; `written` is what a new controller would write to what Kube-OVN left.
+Expected values are derived from Kube-OVN's behaviour. `written` is what a new controller would write to those objects.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def condition(kind: str, status: str, reason: str, message: str = "") -> Json:
     return {"type": kind, "status": status, "reason": reason, **({"message": message} if message else {})}
 
 
-# -- E.1: conditions
+# -- conditions
 
 
 def test_what_kube_ovn_said_of_a_subnet_that_works_becomes_true() -> None:
@@ -65,7 +65,7 @@ def test_the_active_gateway_of_a_subnet_that_has_ecmp_now() -> None:
 
 
 def test_the_global_flag_for_ecmp() -> None:
-    """Spec D.1 point 9: centralized subnets get enableEcmp=true; others do not."""
+    """Centralized subnets get enableEcmp=true; others do not."""
     cluster = ready(subnet("s1", **CENTRAL), subnet("s2", cidrBlock="10.18.0.0/24"), options=Options(enable_ecmp=True))
     assert cluster.get("Subnet", "s1")["spec"]["enableEcmp"] is True
     assert "enableEcmp" not in cluster.get("Subnet", "s2")["spec"]
@@ -97,7 +97,7 @@ def test_what_is_wrong_is_said_while_rows_wait() -> None:
     assert "NoReadyGateway" in str(write.body)
 
 
-# -- D.2: the order of a reconcile: defaults, vlan gate, validation, finalizer
+# -- the order of a reconcile: defaults, vlan gate, validation, finalizer
 
 
 def test_a_subnet_that_waits_has_its_defaults_but_no_finalizer() -> None:
@@ -138,7 +138,7 @@ def test_keys_of_others_in_the_configuration_of_a_switch(snoop: bool) -> None:
     assert ("mcast_snoop" in found) is snoop
 
 
-# -- D.1 point 6, D.17
+# -- Vlans
 
 
 def test_the_start_objects_of_a_cluster_on_a_vlan() -> None:
@@ -163,7 +163,7 @@ def test_a_vlan_without_provider_gets_the_default_one() -> None:
 
 
 def test_untagged_vlans_of_one_network_are_not_in_conflict() -> None:
-    """D.17: the same provider and the same id, unless that is 0."""
+    """The same provider and the same id, unless that is 0."""
     subnets = subnet("s1", **S1, vlan="a"), subnet("s2", cidrBlock="10.18.0.0/24", vlan="b")
     cluster = ready(*underlay("a", 0), underlay("b", 0)[1], *subnets)
     assert [cluster.get("Vlan", name)["status"]["conflict"] for name in "ab"] == [False, False]
@@ -171,7 +171,7 @@ def test_untagged_vlans_of_one_network_are_not_in_conflict() -> None:
     assert [conditions(cluster, name)["Ready"][0] for name in ("s1", "s2")] == ["True", "True"]
 
 
-# -- D.5
+# -- VPCs
 
 
 def test_the_order_of_the_nodes_that_host_a_bfd_port_stands() -> None:
@@ -184,7 +184,7 @@ def test_the_order_of_the_nodes_that_host_a_bfd_port_stands() -> None:
     assert rows == {"c5": 100, "c2": 99, "c4": 98}
 
 
-# -- D.2: spec.vips
+# -- spec.vips
 
 
 def test_parents_of_a_virtual_port_by_allowed_address_pairs() -> None:
@@ -215,9 +215,6 @@ def test_parents_of_a_virtual_port_by_allowed_address_pairs() -> None:
     assert options == {"virtual-ip": "10.17.0.100", "virtual-parents": "a.app,b.app"}
 
 
-# -- E.12
-
-
 def test_services_of_servicecidr_objects() -> None:
     """Merged with the flag's; a change is followed."""
     more = {"kind": "ServiceCIDR", "metadata": {"name": "more"}, "spec": {"cidrs": ["10.112.0.0/16", "fd96::/112"]}}
@@ -245,7 +242,7 @@ def test_services_of_servicecidr_objects() -> None:
 
 @pytest.mark.parametrize("dual", [False, True])
 def test_names_with_dots_and_dashes(dual: bool) -> None:
-    """D.2.4, H.2: dashes become dots in names of groups and sets, nothing else does."""
+    """Dashes become dots in names of groups and sets, nothing else does."""
     cidr = "10.17.0.0/24,fd17::/64" if dual else "10.17.0.0/24"
     given = Options(node_switch_cidr="100.64.0.0/16,fd00:100:64::/112") if dual else Options()
     here = node("n-a.example.com", "192.168.9.9", *(["fd09::9"] if dual else []))

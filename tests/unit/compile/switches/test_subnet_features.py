@@ -1,6 +1,6 @@
-"""Subnet features, one table each: objects in, exact NB rows and status out, in the words of spec D.2 and its parts.
+"""Subnet features, one table each: objects in, exact NB rows and status out.
 
-Expected values are typed from the spec or from `tests/data/kube-ovn`, never from our output.
+Expected values are derived from Kube-OVN's behaviour or from `tests/data/kube-ovn`, never from our output.
 """
 
 from __future__ import annotations
@@ -270,7 +270,7 @@ def test_the_vpc_of_an_underlay_subnet_changes() -> None:
 
 
 def test_a_subnet_with_an_external_address_cannot_go() -> None:
-    """E.1: OvnEips are among the users that keep a subnet (D.2)."""
+    """OvnEips are among the users that keep a subnet."""
     eip = {
         "kind": "OvnEip",
         "metadata": {"name": "e"},
@@ -305,7 +305,7 @@ def test_a_broken_subnet_keeps_its_own_addresses() -> None:
     assert {k for k in cluster.api.objects if k[0] == "IP"} == objects
 
 
-# -- D.2.1, D.2.2: ACLs
+# -- ACLs
 
 
 def test_a_private_subnet() -> None:
@@ -588,7 +588,7 @@ def test_a_distributed_subnet_has_no_gateway_node() -> None:
     assert status(cluster, "s1")["activateGateway"] == ""
 
 
-# -- F.1: validation
+# -- validation
 
 VALID: Json = {**DUAL, "gateway": "10.17.0.1,fd17::1"}
 

@@ -1,4 +1,4 @@
-"""What OVN makes of a subnet's rows: `ovn-trace` verdicts on a real NB with northd (spec D.2 and its parts)."""
+"""What OVN makes of a subnet's rows: `ovn-trace` verdicts on a real NB with northd."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_a_subnet_with_ipv6_only(ovn: Ovn) -> None:
     assert ovn.trace("a.app", "2001:db9::1").dropped
 
 
-# -- ACLs (D.2.1, D.2.2)
+# -- ACLs
 
 
 def strangers(**spec: Any) -> tuple[Json, ...]:
@@ -134,7 +134,7 @@ def test_acls_of_the_user_on_a_private_subnet(ovn: Ovn) -> None:
     assert ovn.trace("friend.app", "10.17.0.11").dropped, "below the drop of priority 1000"
 
 
-# -- ways out (D.2.3, D.2.4)
+# -- ways out
 
 
 @pytest.mark.parametrize("form", [PER_SUBNET, PER_NODE])
@@ -163,7 +163,7 @@ def test_ways_out(ovn: Ovn, form: str) -> None:
 
 @pytest.mark.parametrize("name", ["1st", "10-17-0-0", "s.1"])
 def test_ways_out_of_a_subnet_whatever_its_name(ovn: Ovn, name: str) -> None:
-    """OVN wants no digit first in the name of a group (H.2), which Kubernetes allows."""
+    """OVN wants no digit first in the name of a group, which Kubernetes allows."""
     cluster_of(ovn, subnet(name, **S1), at("a", name, "10.17.0.11"), at("b", name, "10.17.0.12", "n-2"))
     assert ovn.trace("a.app", OUTSIDE).reaches("node-n-1")
     assert ovn.trace("b.app", OUTSIDE).reaches("node-n-2")
@@ -246,7 +246,7 @@ def test_node_local_dns(ovn: Ovn) -> None:
     assert ovn.trace("a.app", OUTSIDE).reaches("node-n-2"), "anything else: through the gateway"
 
 
-# -- underlay (D.2 localnet, D.2.3 u2o)
+# -- underlay: localnet ports and u2o
 
 
 def test_an_underlay_subnet(ovn: Ovn) -> None:

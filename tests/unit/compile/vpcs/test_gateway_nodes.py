@@ -109,7 +109,7 @@ CENTRAL = {"cidrBlock": "10.17.0.0/24", "gatewayType": "centralized", "gatewayNo
     ],
 )
 def test_which_subnets_have_an_active_gateway(spec: dict[str, Any], active: str) -> None:
-    """D.2.4: those that leave through nodes; a pure underlay is not one of them."""
+    """Those that leave through nodes; a pure underlay is not one of them."""
     cluster = ready(vpc("v1"), subnet("s1", **CENTRAL, **spec))
     assert cluster.get("Subnet", "s1")["status"]["activateGateway"] == active
     assert bool([match for match in policies(cluster, 29000) if "10.17" in match and "reroute"]) is bool(
@@ -169,7 +169,7 @@ def test_the_policy_of_a_pod_is_held_by_its_key(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_with_no_gateway_ready_the_last_working_ones_stay() -> None:
-    """Field traps, group 3: a node that failed earlier does not get its share of the connections back."""
+    """A node that failed earlier does not get its share of the connections back."""
     cluster = ready(subnet("s1", **{**CENTRAL, "cidrBlock": "10.17.0.0/24,fd17::/112"}, enableEcmp=True))
     down = {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}
 

@@ -163,7 +163,6 @@ def test_subnets_of_other_providers_do_not_keep_a_vpc() -> None:
 
 
 def test_the_default_vpcs_external_gateway_is_another_features() -> None:
-    """Spec D.18."""
     cluster = ready(G1, EXTERNAL, vpc("ovn-cluster", enableExternal=True))
     put, name = cluster.memory.put, "ovn-cluster-external"
     put("Logical_Router_Port", Ref("Logical_Router", "ovn-cluster"), "ports", name=name, mac="00:00:00:00:00:01",
@@ -229,7 +228,7 @@ def gateways(cluster: Cluster) -> list[str]:
 
 
 def test_a_chassis_that_loses_the_external_gateway_goes_last() -> None:
-    """Spec E.10, as a walk: it is lost on one chassis after the other, and found again."""
+    """The session is lost on one chassis after the other, and then recovers."""
     nodes = [gateway(f"n-{n}", f"192.168.0.1{n}", f"chassis-{n}", external_gw="true") for n in (1, 2, 3)]
     bfd = vpc("v1", enableExternal=True, enableBfd=True)
     cluster = ready(*nodes, EXTERNAL, eip("v1-external"), bfd)

@@ -1,6 +1,6 @@
-"""VPCs: objects in, NB rows and status out, in the terms of spec A.2, D.5, F.2, F.6 and H.3.
+"""VPCs: objects in, NB rows and status out.
 
-Expected values are typed from the spec, never from our output.
+Expected values are derived from Kube-OVN's behaviour, never from our output.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ S1 = {"cidrBlock": "10.17.0.0/24"}
         (
             {"cidr": "0.0.0.0/0", "nextHopIP": "10.17.0.9", "ecmpMode": "ecmp_symmetric_reply"},
             ("", "dst-ip", "0.0.0.0/0", "10.17.0.9"),
-            {},  # spec D, general rules: only with a BFD id
+            {},  # only with a BFD id
         ),
     ],
 )
@@ -61,7 +61,7 @@ def test_several_next_hops_are_ecmp() -> None:
 
 
 def test_a_route_with_a_bfd_session_waits_for_it() -> None:
-    """Spec D, general rules: with a BFD id, options ecmp_symmetric_reply=true and bfd set."""
+    """A route with a BFD id has the option ecmp_symmetric_reply=true and the column bfd."""
     session = "00000001-0000-4000-8000-000000000000"
     route = {"cidr": "0.0.0.0/0", "nextHopIP": "10.17.0.9", "bfdId": session}
     cluster = ready(vpc("v1", staticRoutes=[route]))

@@ -1,4 +1,4 @@
-"""Several networks per pod; expected values typed from the spec."""
+"""Several networks per pod; expected values derived from Kube-OVN's behaviour."""
 
 from __future__ import annotations
 
@@ -234,7 +234,7 @@ def test_hot_unplug() -> None:
 
 @pytest.mark.parametrize("keeper", ["set", "machine"])
 def test_hot_unplug_from_who_keeps_addresses(keeper: str) -> None:
-    """Port, IP object and lease go; C.9: what is attached stays for the next pod."""
+    """The port, the IP object and the lease are deleted. What is still attached stays for the next pod."""
     made = set_pod("a/web-0") if keeper == "set" else machine_pod("a/web-0", "web-0")
     made = with_notes(made, {NETWORKS: "net,mv"})
     cluster = ready(*SETUP, stateful_set("a/web", 1), machine("a/web-0"), made)
@@ -327,7 +327,7 @@ def test_a_family_and_rates_are_checked_for_every_network() -> None:
 
 @pytest.mark.parametrize("note", ["eip", "snat", "north_gateway"])
 def test_no_port_of_a_pod_with_its_own_way_out_leaves_through_its_node(note: str) -> None:
-    """D.3, second stage: the pod is not in `<subnet>.<node>` groups, whatever network it is."""
+    """The pod is not in `<subnet>.<node>` groups, whatever network it is."""
     attached = subnet("s9", cidrBlock="10.29.0.0/24", provider="net.a.ovn")
     here = networked("a/p", "net", **{f"ovn.kubernetes.io__{note}": "10.21.0.9"})
     cluster = ready(attached, NET, here)
@@ -338,7 +338,7 @@ def test_no_port_of_a_pod_with_its_own_way_out_leaves_through_its_node(note: str
 
 
 def test_a_pod_of_a_vlan_is_in_the_group_of_its_node() -> None:
-    """D.4: what a node reaches without a router. The port moves with its pod."""
+    """What a node reaches without a router. The port moves with its pod."""
     place = subnet("u1", cidrBlock="10.60.0.0/24", vlan="v")
     here = set_pod("a/web-0", "n-1", logical_switch="u1")
     cluster = ready(*underlay(), place, stateful_set("a/web", 1, logical_switch="u1"), here)

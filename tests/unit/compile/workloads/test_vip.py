@@ -1,4 +1,4 @@
-"""Vip objects; expected values typed from the spec and tests/data/kube-ovn/06."""
+"""Vip objects; expected values derived from Kube-OVN's behaviour and tests/data/kube-ovn/06."""
 
 from __future__ import annotations
 
@@ -238,7 +238,7 @@ def test_a_pod_takes_the_address_over() -> None:
 
 @pytest.mark.parametrize("restart", [False, True])
 def test_a_stateful_set_keeps_a_vips_address(restart: bool) -> None:
-    """Spec C.8, point 3: "must be unused by another, STS/VM may reuse"; C.9: the lease stays without its pod."""
+    """No other pod may use the Vip, but a StatefulSet or VM may reuse it. The lease outlives its pod."""
     made = set_pod("a/web-0", vip="v")
     cluster = ready(vip("v", "s1", v4ip="10.21.0.50"), stateful_set("a/web", 1), made)
     mac = status(cluster, "v")["mac"]
@@ -363,7 +363,7 @@ def test_addresses_of_ovn_eips_are_used() -> None:
 
 
 def test_addresses_of_iptables_eips_are_used() -> None:
-    """As Kube-OVN leaves them (D.15: spec, status and label filled in), though we do not serve them."""
+    """The objects are as Kube-OVN leaves them, with spec, status and label filled in."""
     eip = {
         "kind": "IptablesEIP",
         "metadata": {"name": "e", "labels": {"ovn.kubernetes.io/subnet": "s1"}},
@@ -409,7 +409,7 @@ def test_counts_of_a_dual_stack_subnet() -> None:
 
 
 def test_a_load_balancers_address_waits_for_the_router_of_an_interconnected_underlay() -> None:
-    """D.13: it answers with the router's MAC, which is drawn with the router's address (D.2)."""
+    """It answers with the router's MAC, which is drawn with the router's address."""
     place = subnet("u1", cidrBlock="10.60.0.0/24", vlan="v", u2oInterconnection=True)
     cluster = ready(vip("lb", "u1", type="switch_lb_vip"), *underlay(), place)
     told = cluster.get("Vip", "lb")

@@ -1,7 +1,7 @@
-"""Every field of the kinds that are built has its effect, or a reason why not; the list of fields is the types' own.
+"""Every field of the implemented kinds has an effect, or a stated reason why not. The fields come from the types.
 
-Each row edits one field of one object and looks at one place, before and after. Expected values come from the spec's
-tables, never from our output. What a feature does in full is tested where the feature is.
+Each row edits one field of one object and compares one output before and after. Expected values are derived from
+Kube-OVN's behaviour, never from our output. Each feature has its full tests elsewhere.
 """
 
 from __future__ import annotations
@@ -452,7 +452,7 @@ _RECORD = "what an IP object records of its holder; for those made by hand, see 
 _BRIDGE = "which nodes set up a bridge, and how: the node agents', whose say is in the status"
 _OLD = "not used by Kube-OVN any more"
 ELSEWHERE: dict[str, str] = {
-    "Vpc.staticRoutes.ecmpMode": "what every route with a bfdId is, and no other (spec D, general rules)",
+    "Vpc.staticRoutes.ecmpMode": "what every route with a bfdId is, and no other",
     "Subnet.protocol": "derived from cidrBlock",
     "Subnet.policyRoutingPriority": "the nodes' ip rules; not built",
     "Subnet.disableGatewayCheck": "the node's: ovnbridge/node/cni/attachment.py, tests/node/test_attachment.py",

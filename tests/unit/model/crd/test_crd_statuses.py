@@ -1,7 +1,6 @@
-"""Every field of the statuses of the kinds that are built is written, or there is a reason why not.
+"""Every status field of the implemented kinds is written, or has a stated reason why not.
 
-The list of fields is the types' own. Expected values come from the spec (A.2 to A.8, D.2, D.5, D.13, E.1), never from
-our output.
+The fields come from the types. Expected values are derived from Kube-OVN's behaviour, never from our output.
 """
 
 from __future__ import annotations

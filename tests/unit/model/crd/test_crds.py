@@ -27,9 +27,9 @@ ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
 
 RULES = "x-kubernetes-validations"
 
-# What our schema says beyond the reference: path → keyword. Each is a rule of spec part F (validation), or a set of
-# values that part A names. Rules are counted (tests/api/crd_rules.py tries each), all other keywords listed. Nothing in
-# a status: what Kube-OVN writes is accepted.
+# What our schema adds to Kube-OVN's: path → keyword. Each is a rule that Kube-OVN checks in code, or a set of allowed
+# values. Rules are counted (tests/api/crd_rules.py tries each); all other keywords are listed. A status has no
+# additions, so that whatever Kube-OVN writes is accepted.
 ADDRESS = {"maxLength": 49, RULES: 1}
 LOWER_CASE_ADDRESS = {"maxLength": 49, RULES: 2}
 PORT = {"minimum": 0, "maximum": 65535}

@@ -1,7 +1,7 @@
-"""Rows that Kube-OVN writes for features that are not compiled here stay as they are (spec part D, table by table).
+"""Rows that Kube-OVN writes for features that ovnbridge does not compile are preserved.
 
-Each case adds to what Kube-OVN really wrote (`tests/data/kube-ovn/01-basics`) the rows, column values and objects of
-one feature, as the spec says that they look, and plans: nothing may be changed or removed, and new rows are foreign.
+Each case adds the rows, column values and objects of one feature to a recording (`tests/data/kube-ovn/01-basics`), and
+runs `plan`. Nothing may be changed or removed, and the new rows are foreign.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from ovnbridge.cli import main
 from tests.support.scenarios.takeover import Site
 
 
-def default_security_group(site: Site) -> None:  # D.3: a pod of a custom VPC that names it
+def default_security_group(site: Site) -> None:  # a pod of a custom VPC that names it
     (vpc_port,) = [
         p for p in site.nb["Logical_Switch_Port"] if "associated_sg_default-securitygroup" in p["external_ids"]
     ]
@@ -27,7 +27,7 @@ def default_security_group(site: Site) -> None:  # D.3: a pod of a custom VPC th
     }
 
 
-def balancers(site: Site) -> None:  # D.14 (DNAT)
+def balancers(site: Site) -> None:  # DNAT
     site.add("Load_Balancer", {"name": "dnat1", "protocol": "tcp", "vips": {"192.0.2.50:80": "10.16.0.9:80"}})
     router = site.row("Logical_Router", "vpc1")
     router["load_balancer"] = ["Load_Balancer:dnat1"]
@@ -35,13 +35,13 @@ def balancers(site: Site) -> None:  # D.14 (DNAT)
     site.row("Load_Balancer", "dnat1")["health_check"] = "Load_Balancer_Health_Check:192.0.2.50:80"
 
 
-def layer2_forward(site: Site) -> None:  # B.1, D.3
+def layer2_forward(site: Site) -> None:
     port = site.row("Logical_Switch_Port", "web1.dist")
     port["addresses"] = [port["addresses"], "unknown"]
     site.annotate("web1", layer2_forward="true")
 
 
-def external_gateway(site: Site) -> None:  # D.18, D.14
+def external_gateway(site: Site) -> None:
     site.add("Logical_Switch", {"name": "external"})
     site.port("external", "localnet.external", "localnet", {"network_name": "external"})
     site.port("external", "external-ovn-cluster", "router", {"router-port": "ovn-cluster-external"})
@@ -63,7 +63,7 @@ def external_gateway(site: Site) -> None:  # D.18, D.14
     site.add("Logical_Router_Static_Route", route, ("Logical_Router", "ovn-cluster", "static_routes"))
 
 
-def gateways(site: Site) -> None:  # D.15, D.16
+def gateways(site: Site) -> None:
     site.policy(29200, "ip4.src == 10.20.0.0/24", "vpc1", **{"vpc-nat-gateway": "gw1", "af": "4"})
     site.policy(29190, "ip4.src == 10.20.0.0/24", "vpc1", **{"vpc-nat-gateway": "gw1", "af": "4"})
     site.group("VEG.0123456789ab", **{"vpc-egress-gateway": "ns/veg", "af": "4"})
@@ -72,7 +72,7 @@ def gateways(site: Site) -> None:  # D.15, D.16
     site.address_set("VEG.0123456789ab.ipv4", **{"vpc-egress-gateway": "ns/veg", "af": "4"})
 
 
-def interconnection(site: Site) -> None:  # D.19
+def interconnection(site: Site) -> None:
     site.nb["Logical_Switch"].append({"name": "ts", "other_config": {"interconn-ts": "ts"}})
     site.add("Logical_Switch", {"name": "ts0"})
     for switch in ("ts", "ts0"):
@@ -88,7 +88,7 @@ def interconnection(site: Site) -> None:  # D.19
     site.row("Logical_Router", "ovn-cluster")["static_routes"] = [routes, "Logical_Router_Static_Route:10.98.0.0/24"]
 
 
-def rows_of_others(site: Site) -> None:  # D.17, foreign users
+def rows_of_others(site: Site) -> None:
     site.nb["Logical_Switch"].append({"name": "somebody-elses", "ports": "Logical_Switch_Port:their-port"})
     site.nb["Logical_Switch_Port"].append({"name": "their-port"})
     site.nb["Logical_Router"].append({"name": "their-router"})

@@ -1,7 +1,6 @@
-"""What Kube-OVN 1.17 writes for pods, Vips and pools: a takeover plans nothing.
+"""A takeover of what Kube-OVN 1.17 writes for pods, Vips and pools plans nothing.
 
-What is there is spelled out from the spec; each case adds to what Kube-OVN really wrote
-(`tests/data/kube-ovn/01-basics`).
+Each case adds rows and objects, derived from Kube-OVN's behaviour, to a recording (`tests/data/kube-ovn/01-basics`).
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ class Written(Site):
         return found
 
     def ip(self, name: str, pod: str, subnet: str, v4: str, v6: str = "", mac: str = "", **spec: str) -> None:
-        """The IP object of a port in namespace dist (C.10)."""
+        """The IP object of a port in namespace dist."""
         labels = {"ovn.kubernetes.io/subnet": subnet, subnet: "", "ovn.kubernetes.io/ip_reserved": "false"}
         labels["ovn.kubernetes.io/node-name"] = spec.get("nodeName", "node1")
         self.objects["ips"].append(
@@ -131,7 +130,7 @@ class Written(Site):
         return port
 
     def vip(self, name: str, v4: str, *, mac: str = "", taken: str = "", **spec: Any) -> None:
-        """A Vip in sub-dist with its address (D.13)."""
+        """A Vip in sub-dist with its address."""
         mac = mac or self.mac()
         said = {"type": spec.get("type", ""), "v4ip": v4, "v6ip": "", "mac": mac}
         if "selector" in spec:
@@ -144,7 +143,7 @@ class Written(Site):
         )
 
     def finish(self, directory: Path) -> tuple[str, str]:
-        """Write everything down, with the statuses that spec E.1 says."""
+        """Write all files, with the statuses that Kube-OVN would set."""
         for subnet in self.objects["subnets"]:
             subnet["status"] |= self.status(subnet)
         (directory / "objects.json").write_text(json.dumps(self.objects))
@@ -197,7 +196,7 @@ def owned_by(kind: str, name: str, version: str) -> Json:
 
 
 def attachments(site: Written) -> None:
-    """B.0, B.2: one OVN attachment, one whose addresses alone are managed (dual-stack)."""
+    """One OVN attachment, one whose addresses alone are managed (dual-stack)."""
     networks = '[{"name": "net", "namespace": "dist"}, {"name": "mv", "namespace": "dist", "interface": "eth2"}]'
     site.serve("multi", "10.17.0.20")
     notes = site.objects["pods"][-1]["metadata"]["annotations"]
@@ -277,7 +276,7 @@ def attachments(site: Written) -> None:
 
 
 def stateful_sets(site: Written) -> None:
-    """C.9: one pod runs; the other one is gone, its port stays with all that it said, without groups."""
+    """One pod runs; the other one is gone, its port stays with all that it said, without groups."""
     owner = owned_by("StatefulSet", "db", "apps/v1")
     site.serve("db-0", "10.17.0.30", kind="StatefulSet", owner=owner)
     mac = site.mac()
@@ -296,7 +295,7 @@ def stateful_sets(site: Written) -> None:
 
 
 def machines(site: Written) -> None:
-    """C.9, D.22: a machine that has migrated (the source pod has completed) and one that is stopped."""
+    """A machine that has migrated (the source pod has completed) and one that is stopped."""
     owner = owned_by("VirtualMachineInstance", "vm1", "kubevirt.io/v1")
     notes = {"virtualmachine": "vm1"}
     site.serve("virt-launcher-vm1-a", "10.17.0.40", holder="vm1", kind="VirtualMachine", owner=owner, **notes)
@@ -321,7 +320,7 @@ def machines(site: Written) -> None:
 
 
 def vips(site: Written) -> None:
-    """D.13: pairs, both kinds with a port of their own, one in excludeIps, one that a pod has taken over."""
+    """Pairs, both kinds with a port of their own, one in excludeIps, one that a pod has taken over."""
     site.serve("pair-a", "10.17.0.50", ids={"vips": "10.17.0.60", "attach-vips": "true"}, aaps="pair")
     site.serve("pair-b", "10.17.0.51", ids={"vips": "10.17.0.60", "attach-vips": "true"}, aaps="pair")
     site.vip("pair", "10.17.0.60", namespace="dist")
@@ -360,7 +359,7 @@ def vips(site: Written) -> None:
 
 
 def pools(site: Written) -> None:
-    """A.5, B.5, C.6: a namespace's pool, one address of it outside its CIDRs' borders."""
+    """A namespace's pool, one address of it outside its CIDRs' borders."""
     site.serve("pooled", "10.17.0.101")
     for space in site.objects["namespaces"]:
         if space["metadata"]["name"] == "dist":
@@ -394,7 +393,7 @@ def pools(site: Written) -> None:
 
 
 def lists_of_a_namespace(site: Written) -> None:
-    """B.5: bound subnets and pools come in whatever order; cidr and exclude_ips in that of the subnets."""
+    """Bound subnets and pools come in whatever order; cidr and exclude_ips in that of the subnets."""
     for name in ("sub-cent", "sub-dist"):
         site.subnet(name)["spec"]["namespaces"].append("bench")
     (space,) = [n for n in site.objects["namespaces"] if n["metadata"]["name"] == "bench"]
@@ -423,7 +422,7 @@ def lists_of_a_namespace(site: Written) -> None:
 
 
 def reservations(site: Written) -> None:
-    """C.10: made by hand for a pod to come, filled in by the controller."""
+    """Made by hand for a pod to come, filled in by the controller."""
     site.ip("later.dist", "later", "sub-dist", "10.17.0.70", mac=site.mac(), nodeName="")
     site.objects["ips"][-1]["metadata"]["labels"]["ovn.kubernetes.io/ip_reserved"] = "true"
     site.serve("came", "10.17.0.71")
@@ -431,7 +430,7 @@ def reservations(site: Written) -> None:
 
 
 def pods_without_network(site: Written) -> None:
-    """C.9 alive test, E.14."""
+    """Which pods count as alive."""
     site.pod("host", spec={"hostNetwork": True})
     for name, phase, restart, reason in (
         ("done", "Succeeded", "Never", ""),
@@ -443,7 +442,7 @@ def pods_without_network(site: Written) -> None:
 
 
 def unscheduled(site: Written) -> None:
-    """E.14: allocated, not routed."""
+    """Allocated, not routed."""
     site.serve("pending", "10.17.0.81")
     pod = site.objects["pods"][-1]
     pod["spec"].pop("nodeName")
@@ -456,13 +455,13 @@ def unscheduled(site: Written) -> None:
 
 
 def terminating(site: Written) -> None:
-    """C.9: served until it is gone."""
+    """Served until it is gone."""
     site.serve("leaving", "10.17.0.82")
     site.objects["pods"][-1]["metadata"] |= {"deletionTimestamp": META["creationTimestamp"]}
 
 
 def ways_out(site: Written) -> None:
-    """D.3: eip and snat; their policies are another feature's, the ports are not in the subnet's group."""
+    """Eip and snat; their policies are another feature's, the ports are not in the subnet's group."""
     for number, kind in enumerate(("eip", "snat")):
         name, v4 = f"out-{kind}", f"10.17.0.{90 + number}"
         site.serve(name, v4, **{kind: f"192.0.2.{10 + number}"})
@@ -476,7 +475,7 @@ def ways_out(site: Written) -> None:
 
 
 def notes_of_the_port(site: Written) -> None:
-    """B.1, D.3: everything that a port's external_ids and port_security may say."""
+    """Everything that a port's external_ids and port_security may say."""
     ids = {"security_groups": "a/b", "associated_sg_a": "true", "associated_sg_b": "true"}
     ids |= {"vips": "10.17.0.98,10.17.0.99", "attach-vips": "true"}
     notes = {"security_groups": "a,b", "port_vips": "10.17.0.98,10.17.0.99", "port_security": "true"}

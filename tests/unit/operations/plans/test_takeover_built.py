@@ -1,9 +1,7 @@
-"""Databases with features that are compiled here, in the form in which the spec says that Kube-OVN writes them: a plan
-for them is empty.
+"""The plan is empty for databases in which Kube-OVN wrote features that ovnbridge compiles.
 
-Rows and objects are typed from the spec (D.2 and its parts, D.4, D.5, E.1) and added to what Kube-OVN really wrote
-(`tests/data/kube-ovn/01-basics`); each case also shows that its rows are looked at: without one of them the plan has
-it.
+Rows and objects are derived from Kube-OVN's behaviour and added to a recording (`tests/data/kube-ovn/01-basics`). Each
+case also shows that its rows are compared: if one is removed, the plan adds it.
 """
 
 from __future__ import annotations
@@ -153,7 +151,7 @@ ALLOW4, ALLOW6 = "ip4.dst == 10.70.0.0/24", "ip6.dst == fd70::/112"
 ONLY_V4 = {node: [hop] for node, hop in JOINS.items()}
 
 
-def dual_stack_on_an_ipv4_cluster(site: Built) -> None:  # D.2, D.2.4: nodes have no way for IPv6
+def dual_stack_on_an_ipv4_cluster(site: Built) -> None:  # nodes have no way for IPv6
     site.subnet("ds", [V4, V6])
     site.uplink("ds", ["10.70.0.1/24", "fd70::1/112"])
     site.rule(31000, ALLOW4, subnet="ds")
@@ -168,7 +166,7 @@ def ipv6_alone(site: Built) -> None:
     site.distributed("v6", joins={node: [] for node in JOINS})
 
 
-def private_with_acls(site: Built) -> None:  # D.2.1, D.2.2
+def private_with_acls(site: Built) -> None:
     acl = {"direction": "from-lport", "priority": 1111, "match": "ip4.dst == 10.9.0.0/16", "action": "drop"}
     site.subnet(
         "pr", [V4, V6], private=True, allowSubnets=["10.88.0.0/16", "fd88::/64"], allowEWTraffic=True, acls=[acl]
@@ -192,7 +190,7 @@ def private_with_acls(site: Built) -> None:  # D.2.1, D.2.2
     site.switch_acl("pr", "from-lport", 1111, "ip4.dst == 10.9.0.0/16", "drop", ids={"subnet": "pr"})
 
 
-def centralized_with_ecmp(site: Built) -> None:  # D.2.4, with an egress address for a node
+def centralized_with_ecmp(site: Built) -> None:  # with an egress address for a node
     spec = {"gatewayType": "centralized", "gatewayNode": "node1:192.0.2.101,node3", "enableEcmp": True}
     site.subnet("ec", [V4], **spec)
     site.uplink("ec", ["10.70.0.1/24"])
@@ -210,7 +208,7 @@ def centralized_by_selectors(site: Built) -> None:
     site.rule(29000, "ip4.src == 10.70.0.0/24", JOINS["node2"], subnet="se", node2=JOINS["node2"])
 
 
-def dhcp_and_router_advertisements(site: Built) -> None:  # D.2
+def dhcp_and_router_advertisements(site: Built) -> None:
     spec = {"enableDHCP": True, "enableIPv6RA": True, "dhcpV4Options": "dns_server={10.0.0.1;10.0.0.2}", "mtu": 1380}
     site.subnet("dh", [V4, V6], **spec)
     configs = "address_mode=dhcpv6_stateful,max_interval=30,min_interval=5,send_periodic=true"
@@ -230,7 +228,7 @@ def dhcp_and_router_advertisements(site: Built) -> None:  # D.2
     site.one("subnets", "dh")["status"].update(uuids)
 
 
-def nat_outgoing_rules(site: Built) -> None:  # D.2.4
+def nat_outgoing_rules(site: Built) -> None:
     rule = {"match": {"srcIPs": "10.70.0.4", "dstIPs": "10.99.0.0/24"}, "action": "forward"}
     text = 'nr0{"match":{"srcIPs":"10.70.0.4","dstIPs":"10.99.0.0/24"},"action":"forward"}'
     told = {**rule, "ruleID": hashlib.sha256(text.encode()).hexdigest()[:12]}
@@ -279,7 +277,7 @@ MARK = {"isU2ORoutePolicy": "true"}
 ONLY = {**MARK, "isU2OOverlayOnlyRoutePolicy": "true"}
 
 
-def u2o_for_overlay_only(site: Built) -> None:  # D.2.3
+def u2o_for_overlay_only(site: Built) -> None:
     _u2o(site, "uo", u2oFeatures={"overlayOnlyRouting": True})
     own, hop = "ip4.src == 10.70.0.0/24", "10.70.0.1"
     site.rule(31000, f"ip4.dst == $uo.u2o_exclude_ip.ip4 && {own}", hop, subnet="uo", **ONLY)
@@ -289,14 +287,14 @@ def u2o_for_overlay_only(site: Built) -> None:  # D.2.3
     site.rule(29400, f"{overlay} && ip4.dst == 10.70.0.0/24", subnet="uo", **ONLY)
 
 
-def u2o_in_a_custom_vpc(site: Built) -> None:  # D.2.3, D.2.4
+def u2o_in_a_custom_vpc(site: Built) -> None:
     _u2o(site, "uc", vpc="vpc1")
     site.rule(31000, ALLOW4, vpc="vpc1", subnet="uc")
     site.rule(29000, "ip4.src == 10.70.0.0/24", "10.70.0.1", vpc="vpc1", subnet="uc", **MARK)
     site.route("10.70.0.0/24", "10.70.0.1", "src-ip", vpc="vpc1")
 
 
-def u2o_without_load_balancer(site: Built) -> None:  # D.2.3
+def u2o_without_load_balancer(site: Built) -> None:
     _u2o(site, "ul", enableLb=False)
     own, hop = "ip4.src == 10.70.0.0/24", "10.70.0.1"
     site.rule(31000, f"ip4.dst == $ul.u2o_exclude_ip.ip4 && {own}", hop, subnet="ul", **MARK)
@@ -308,7 +306,7 @@ def u2o_without_load_balancer(site: Built) -> None:  # D.2.3
         site.rule(29400, f"ip4.src == $ul.{node}_ip4 && ip4.dst == 10.96.0.0/12", join, subnet="ul", **more)
 
 
-def custom_vpc_with_externals(site: Built) -> None:  # D.5, H.3
+def custom_vpc_with_externals(site: Built) -> None:
     _underlay(site, "ext")
     status = {"v4usingIPs": 1, "v4availableIPs": 252, "v4usingIPrange": "10.70.0.9"}
     status["v4availableIPrange"] = "10.70.0.2-10.70.0.8,10.70.0.10-10.70.0.254"
@@ -337,14 +335,14 @@ def custom_vpc_with_externals(site: Built) -> None:  # D.5, H.3
     site.row("Logical_Router_Port", "vpc1-ext")["gateway_chassis"] = [f"Gateway_Chassis:vpc1-ext-{c}" for c in chassis]
 
 
-def default_routes_in_several_tables(site: Built) -> None:  # D.5
+def default_routes_in_several_tables(site: Built) -> None:
     given = {"policy": "policyDst", "cidr": "198.51.100.0/24", "nextHopIP": "100.64.0.9", "routeTable": "rt"}
     site.one("vpcs", DEFAULT)["spec"]["staticRoutes"] = [given]
     site.route("198.51.100.0/24", "100.64.0.9", "dst-ip", table="rt")
     site.route("0.0.0.0/0", "100.64.0.1", "dst-ip", table="rt")
 
 
-def a_whole_cluster_of_two_families(site: Built) -> None:  # D.1, D.4, D.2.4
+def a_whole_cluster_of_two_families(site: Built) -> None:
     join = site.one("subnets", "join")
     v6 = {"cidrBlock": "100.64.0.0/16,fd00:100:64::/112", "gateway": "100.64.0.1,fd00:100:64::1", "protocol": "Dual"}
     join["spec"] |= {**v6, "excludeIps": ["100.64.0.1", "fd00:100:64::1"]}
@@ -380,7 +378,7 @@ def a_whole_cluster_of_two_families(site: Built) -> None:  # D.1, D.4, D.2.4
         site.rule(29000, f"ip{family}.src == {cidr}", hop, subnet="ce", node2=hop)
 
 
-def multicast(site: Built) -> None:  # D.2
+def multicast(site: Built) -> None:
     status = {"v4usingIPs": 1, "v4availableIPs": 252, "v4usingIPrange": "10.70.0.2"}
     status |= {"v4availableIPrange": "10.70.0.3-10.70.0.254"}
     status |= {"mcastQuerierIP": "10.70.0.2", "mcastQuerierMAC": MAC.format(6)}
@@ -396,7 +394,7 @@ def multicast(site: Built) -> None:  # D.2
     site.add("Logical_Switch_Port", columns, ("Logical_Switch", "mc", "ports"))
 
 
-def virtual_addresses(site: Built) -> None:  # D.2
+def virtual_addresses(site: Built) -> None:
     site.subnet("vi", [V4, V6], vips=["10.70.0.200", "fd70::200"])
     site.uplink("vi", ["10.70.0.1/24", "fd70::1/112"])
     site.rule(31000, ALLOW4, subnet="vi")
@@ -407,7 +405,7 @@ def virtual_addresses(site: Built) -> None:  # D.2
         site.add("Logical_Switch_Port", {**columns, "external_ids": {"ls": "vi"}}, ("Logical_Switch", "vi", "ports"))
 
 
-def peered_vpcs_and_bfd(site: Built) -> None:  # D.5, H.3
+def peered_vpcs_and_bfd(site: Built) -> None:
     vpc = site.one("vpcs", "vpc1")
     vpc["spec"]["vpcPeerings"] = [{"remoteVpc": "vpc.2", "localConnectIP": "169.254.9.1/30,fd99::1/126"}]
     vpc["spec"]["bfdPort"] = {"enabled": True, "ip": "10.255.255.255"}

@@ -1,4 +1,4 @@
-"""The conformance tests of the network-policy-api: `python -m ovnbridge_lab.cluster_policies` runs them."""
+"""The parser for the output of the network-policy-api's conformance tests."""
 
 from __future__ import annotations
 
