@@ -4,8 +4,8 @@
 #   make fuzz          builds the fuzz targets and runs them (FUZZ_RUNS, FUZZ_SEED)
 #   make clean
 #
-# OUT is the directory for what is built. LIBC=1 goes through libc instead of start.c and bare system calls; it is
-# chosen by itself on architectures that sys_linux.h does not know.
+# OUT is the output directory. LIBC=1 uses libc instead of start.c and direct system calls. It is
+# the default on architectures that sys_linux.h does not support.
 
 OUT ?= ../build/cni-shim
 CC ?= cc
@@ -20,13 +20,13 @@ WARNINGS := -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-pr
 WERROR ?= -Werror=implicit-function-declaration -Werror=return-type -Werror=incompatible-pointer-types \
   -Werror=int-conversion -Werror=strict-prototypes -Werror=vla
 COMMON := -std=c11 -D_GNU_SOURCE $(WARNINGS) $(WERROR)
-# Several of these are there for size; none of the code relies on unwinding or on separate sections being kept.
+# Several of these reduce the size. No code relies on unwinding or on unused sections.
 CFLAGS_SHIM := $(COMMON) -Os -U_FORTIFY_SOURCE -fPIE -fvisibility=hidden -fno-asynchronous-unwind-tables -fno-unwind-tables \
   -ffunction-sections -fdata-sections -fno-common -fstack-protector-strong
 LDFLAGS_SHIM := -static-pie -s -Wl,--gc-sections -Wl,--build-id=none -Wl,-z,noexecstack
 
-# Without libc the guard of the stack protector cannot live in thread-local storage. The memory functions of start.c
-# must not be compiled into calls of themselves.
+# Without libc, the stack guard cannot be in thread-local storage. The memory functions of start.c
+# must not be compiled into calls to themselves.
 BARE := -ffreestanding -mstack-protector-guard=global
 START := -fno-stack-protector -fno-builtin
 
@@ -55,7 +55,7 @@ $(OBJECTS): $(OUT)/%.o: %.c $(HEADERS) Makefile | $(OUT)
 $(OUT)/start.o: start.c $(HEADERS) Makefile | $(OUT)
 	$(CC) $(CFLAGS_SHIM) $(CFLAGS_START) -c $< -o $@
 
-# Linked under another name first: what is called kube-ovn is always whole.
+# Link under a temporary name, so that kube-ovn is never a partial file.
 $(OUT)/kube-ovn: $(OBJECTS) $(OUT)/start.o
 	$(CC) $(LDFLAGS_SHIM) $^ -o $@.new
 	mv $@.new $@
@@ -70,7 +70,7 @@ $(OUT)/fuzz: fuzz.c fuzz_driver.c $(PURE) $(HEADERS) Makefile | $(OUT)
 $(OUT)/fuzz-libfuzzer: fuzz.c $(PURE) $(HEADERS) Makefile | $(OUT)
 	$(CLANG) $(FUZZ_FLAGS) -fsanitize=fuzzer,address,undefined fuzz.c $(PURE) -o $@
 
-# libFuzzer is used where there is a clang with its run-time; what it finds new goes to $(OUT)/corpus.
+# libFuzzer is used if clang has its runtime. New inputs that it finds go to $(OUT)/corpus.
 HAVE_LIBFUZZER = printf 'int LLVMFuzzerTestOneInput(const char *d, long n) { return d && n > 0 ? 0 : 0; }' \
   | $(CLANG) -fsanitize=fuzzer,address -x c - -o $(OUT)/probe 2>/dev/null
 

@@ -1,8 +1,8 @@
-/* The fuzz target: everything but the system calls. It links only the pure files.
+/* The fuzz target. It links only the files that make no system calls.
  *
- * The first byte chooses what the rest is: stdin, a reply of the daemon, or the environment with stdin. Each run checks,
- * besides what the sanitizers see, what must hold for any input: what we print is one line of valid JSON, what we send
- * has the header lines that we meant and no other, and a reply is judged the same however it was cut into pieces. */
+ * The first byte selects what the rest is: stdin, a reply of the daemon, or the environment with stdin. Besides the
+ * sanitizers' checks, each run verifies three invariants: the output is one line of valid JSON, the request has
+ * exactly the intended header lines, and a reply is parsed the same however it is fragmented. */
 #include "http.h"
 #include "shim.h"
 
@@ -23,7 +23,7 @@ static _Noreturn void broken(const char *condition, int line)
 
 static struct shim shim;
 
-/* A heap copy of exactly the size, so that the address sanitizer sees a read of one byte too many. */
+/* Copy to a heap block of the exact size, so that the address sanitizer detects a one-byte overread. */
 static char *exact_copy(const void *bytes, size_t length)
 {
     char *copy = malloc(length ? length : 1);
@@ -97,7 +97,7 @@ static void fuzz_input(const uint8_t *data, size_t size)
     free(input);
 }
 
-/* The pieces: all of it, and its first part. Parts may be undecided; what is decided must stay. */
+/* Parse the whole reply and a prefix of it. A prefix may be incomplete, but a complete result must not change. */
 static void fuzz_reply(const uint8_t *data, size_t size)
 {
     static const char conf[] = "{\"cniVersion\":\"1.0.0\",\"type\":\"kube-ovn\",\"server_socket\":\"/s\"}";
@@ -126,7 +126,7 @@ static void fuzz_reply(const uint8_t *data, size_t size)
     free(reply);
 }
 
-/* Entries of the environment, each ended by a NUL (at most ENTRIES), then stdin. */
+/* The input is at most ENTRIES environment entries, each ended by a NUL, followed by stdin. */
 static void fuzz_environment(const uint8_t *data, size_t size)
 {
     enum { ENTRIES = 8 };

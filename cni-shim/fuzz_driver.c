@@ -1,5 +1,5 @@
-/* A driver for fuzz.c where there is no libFuzzer: runs the corpus as it is, then mutations of it. The same seed gives
- * the same runs. A failure leaves its input in the file that --crash names. */
+/* A driver for fuzz.c on systems without libFuzzer. It runs the corpus and then mutations of it, reproducibly for a
+ * given seed. After a failure, the input is in the file that --crash names. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -83,7 +83,7 @@ static void load(const char *path)
         return;
     }
     struct dirent **entries;
-    int count = scandir(path, &entries, NULL, alphasort); /* sorted: the runs do not depend on the file system */
+    int count = scandir(path, &entries, NULL, alphasort); /* sorted, for reproducible runs */
     closedir(directory);
     for (int i = 0; i < count; i++) {
         char file[4096];

@@ -4,7 +4,7 @@
 
 struct head {
     const char *at;
-    const char *end; /* of the head, its last empty line excluded */
+    const char *end; /* the end of the headers, before the empty line */
     bool has_length;
     size_t content_length;
 };
@@ -38,7 +38,7 @@ static bool name_is(const char *name, size_t length, const char *wanted)
     return wanted[length] == 0;
 }
 
-/* "HTTP/1.x NNN[ reason]" up to the line's end. */
+/* Parse the status line, "HTTP/1.x NNN[ reason]". */
 static bool status_line(const char *line, size_t length, unsigned *status)
 {
     static const char start[] = "HTTP/1.";
@@ -73,7 +73,7 @@ static const char *content_length(struct head *head, const char *digits, size_t 
     return NULL;
 }
 
-/* One header line, without its line end. Returns the fault, NULL if there is none. */
+/* Parse one header line, without its line ending. Returns an error message, or NULL. */
 static const char *header(struct head *head, const char *line, size_t length)
 {
     size_t name = 0;
@@ -93,7 +93,7 @@ static const char *header(struct head *head, const char *line, size_t length)
     return NULL;
 }
 
-/* The next line of the head; false if a control character is in it. Every line ends with CR LF: read_head saw to it. */
+/* Get the next header line. Returns false if it has a control character. read_head has checked the CR LF endings. */
 static bool next_line(struct head *head, const char **line, size_t *length)
 {
     *line = head->at;
@@ -125,7 +125,7 @@ static const char *read_head(struct head *head, unsigned *status)
     return NULL;
 }
 
-/* Offset of the first byte after the empty line, 0 if it has not come. */
+/* Return the offset of the first byte after the empty line, or 0 if that has not arrived. */
 static size_t find_body(const char *bytes, size_t length)
 {
     size_t limit = length < HTTP_HEAD_MAX ? length : HTTP_HEAD_MAX;

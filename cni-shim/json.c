@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <string.h>
 
-/* The members we look for, as a property of the value that comes next. */
+/* The extracted member that the next value belongs to. */
 enum field { FIELD_NONE, FIELD_CNI_VERSION, FIELD_TYPE, FIELD_SERVER_SOCKET, FIELD_IPAM, FIELD_IPAM_SERVER_SOCKET };
 
 enum step { STEP_KEY, STEP_VALUE, STEP_AFTER, STEP_BAD };
@@ -194,7 +194,7 @@ static bool literal(struct scanner *s, const char *word)
     return true;
 }
 
-/* ---- the members we look for ---- */
+/* ---- the extracted members ---- */
 
 static enum field field_of_key(const struct scanner *s)
 {
@@ -229,14 +229,14 @@ static struct json_text *text_of_field(struct netconf *conf, enum field field)
     }
 }
 
-/* Called with the kind of each value before it is scanned; returns where its text goes. */
+/* Called with the kind of each value before it is scanned. Returns where to store its text. */
 static struct json_text *begin_value(struct scanner *s, enum json_kind kind)
 {
     enum field field = s->field;
-    s->field = FIELD_NONE; /* what is nested in this value has no key of ours */
+    s->field = FIELD_NONE; /* values nested in this one are not extracted */
     if (field == FIELD_IPAM) {
         s->conf->ipam = kind;
-        sink_start(&s->conf->ipam_server_socket, JSON_ABSENT); /* that of an earlier `ipam` is void */
+        sink_start(&s->conf->ipam_server_socket, JSON_ABSENT); /* discard that of an earlier `ipam` */
         s->in_ipam = kind == JSON_OBJECT;
         return NULL;
     }

@@ -1,6 +1,6 @@
-/* The JSON scanner: checks a document and picks the four members of a network configuration that the plug-in itself
- * needs. It keeps no tree, has no recursion and allocates nothing. Strict RFC 8259: UTF-8 only, no lone surrogates,
- * nothing after the document. Of equal keys the last wins, as in the daemon. */
+/* The JSON scanner validates a network configuration and extracts the four members that the plug-in needs. It builds
+ * no tree, does not recurse and does not allocate. It follows RFC 8259 strictly: UTF-8 only, no lone surrogates, and
+ * no trailing data. Of duplicate keys the last wins, as in the daemon. */
 #ifndef OVNBRIDGE_JSON_H
 #define OVNBRIDGE_JSON_H
 
@@ -9,7 +9,7 @@
 
 enum {
     JSON_DEPTH_MAX = 64,
-    JSON_TEXT_MAX = 107, /* sun_path without its NUL: the longest value that any of the members may usefully have */
+    JSON_TEXT_MAX = 107, /* the size of sun_path without its NUL; no extracted value needs more */
 };
 
 enum json_kind {
@@ -22,7 +22,7 @@ enum json_kind {
 struct json_text {
     enum json_kind kind;
     bool has_nul;
-    size_t length; /* of the whole unescaped string; `bytes` holds the first JSON_TEXT_MAX of it, then a NUL */
+    size_t length; /* of the whole unescaped string; `bytes` holds its first JSON_TEXT_MAX bytes and a NUL */
     char bytes[JSON_TEXT_MAX + 1];
 };
 
@@ -34,12 +34,12 @@ struct netconf {
     struct json_text ipam_server_socket;
 };
 
-/* False, with *conf empty, if the bytes are not one JSON object. */
+/* Returns false, and leaves *conf empty, if the bytes are not exactly one JSON object. */
 bool json_read_netconf(const char *bytes, size_t length, struct netconf *conf);
 
 bool json_is_object(const char *bytes, size_t length);
 
-/* A string that is whole in `bytes` and that C can handle. */
+/* Returns whether the value is a string that fits into `bytes` and contains no NUL. */
 bool json_text_usable(const struct json_text *text);
 bool json_text_equals(const struct json_text *text, const char *string);
 

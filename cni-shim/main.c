@@ -1,5 +1,5 @@
-/* The plug-in's outer half: moves bytes between stdin, the daemon's socket and stdout, within the time. What they mean
- * is decided in shim.c. All memory is static; there is no heap. */
+/* The plug-in's I/O: moves bytes between stdin, the daemon's socket and stdout before the deadline. shim.c
+ * interprets them. All memory is static. */
 #include "main.h"
 
 #include "http.h"
@@ -26,7 +26,7 @@ struct exchange {
     size_t received;
 };
 
-/* 1 if something can be done with the descriptor, 0 if the time is over, -errno. */
+/* Wait for a descriptor. Returns 1 if it is ready, 0 on timeout, or -errno. */
 static long wait_for(int fd, short events, long deadline, short *happened)
 {
     for (;;) {
@@ -47,7 +47,8 @@ static bool is_passing(long result)
 
 /* ---- stdin and stdout ---- */
 
-/* False: shim.answer says why. One byte more than allowed is read, so that shim_prepare sees that there is more. */
+/* Read stdin. On failure, returns false and sets shim.answer. One extra byte lets shim_prepare detect oversized
+ * input. */
 static bool read_input(long deadline, size_t *length)
 {
     while (*length < sizeof input) {
@@ -73,7 +74,7 @@ static bool write_answer(const char *bytes, size_t length)
 {
     while (length > 0) {
         long result = sys_write(STDOUT, bytes, length);
-        if (result == -EAGAIN) { /* the runtime gave us a non-blocking stdout */
+        if (result == -EAGAIN) { /* stdout is non-blocking */
             struct pollfd entry = {.fd = STDOUT, .events = POLLOUT};
             (void)sys_poll(&entry, 1000);
         } else if (result > 0) {
@@ -88,7 +89,7 @@ static bool write_answer(const char *bytes, size_t length)
 
 /* ---- the exchange ---- */
 
-/* The socket never becomes one of 0..2, even if the runtime closed some of them: what we print must not go to it. */
+/* Keep the socket off descriptors 0..2, even if the runtime closed them, so that output cannot go to it. */
 static long open_socket(void)
 {
     long fd = sys_socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC);
@@ -99,7 +100,8 @@ static long open_socket(void)
     return higher;
 }
 
-/* A missing or refusing socket fails at once; only a full backlog is waited for, as it is the sign of a burst of pods. */
+/* A missing socket or a refused connection fails at once. A full backlog is retried, as it indicates a burst of
+ * pods. */
 static long connect_socket(struct exchange *exchange)
 {
     struct sockaddr_un address;
@@ -123,8 +125,8 @@ static size_t unsent(const struct exchange *exchange)
     return shim.head.length + exchange->input_length - exchange->sent;
 }
 
-/* A daemon that closes before it has read everything may still have answered: that answer is worth more than EPIPE, so
- * a failure here only ends the sending. */
+/* A daemon that closes the connection early may still have replied, and its reply is more useful than EPIPE. A
+ * failure here therefore only stops the sending. */
 static void send_some(struct exchange *exchange)
 {
     size_t head = shim.head.length;
@@ -137,7 +139,7 @@ static void send_some(struct exchange *exchange)
         exchange->sent += unsent(exchange);
 }
 
-/* True if the answer is ready. */
+/* Returns true when the answer is ready. */
 static bool receive_some(struct exchange *exchange)
 {
     long result = sys_receive(exchange->fd, reply + exchange->received, sizeof reply - exchange->received);

@@ -1,7 +1,7 @@
 #ifndef OVNBRIDGE_MAIN_H
 #define OVNBRIDGE_MAIN_H
 
-/* The whole plug-in, called by start.c; the result is the exit status. */
+/* Run the plug-in and return its exit status. Called by start.c. */
 int run(char *const *environment);
 
 #endif

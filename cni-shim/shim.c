@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
-/* The error codes of the CNI specification that the plug-in itself gives. */
+/* The CNI error codes that the plug-in itself returns. */
 enum cni_code {
     CNI_ENVIRONMENT = 4,
     CNI_INPUT_OUTPUT = 5,
@@ -16,7 +16,7 @@ enum cni_code {
 };
 
 static const char cni_version_newest[] = "1.1.0";
-static const char cni_version_of_errors[] = "0.3.1"; /* for a caller whose version we do not know */
+static const char cni_version_of_errors[] = "0.3.1"; /* used if the caller's version is unknown */
 
 static const char *const variable_names[SHIM_VARIABLES] = {
     [CNI_COMMAND] = "CNI_COMMAND",
@@ -41,7 +41,7 @@ static const char *const header_names[CNI_PATH + 1] = {
 
 static const struct {
     const char *name;
-    unsigned required; /* the variables without which the command makes no sense */
+    unsigned required; /* the variables that the command requires */
 } commands[] = {
     [COMMAND_NONE] = {"", 0},
     [COMMAND_ADD] = {"ADD", NEEDS(CNI_CONTAINERID) | NEEDS(CNI_NETNS) | NEEDS(CNI_IFNAME)},
@@ -74,7 +74,7 @@ static void add_member(struct text *output, const char *before, const char *valu
     text_add(output, "\"");
 }
 
-/* Always false, so that a check can end with `return fail(...)`. */
+/* Always returns false, so that a check can end with `return fail(...)`. */
 static bool fail(struct shim *shim, enum cni_code code, const char *message, const struct text *details)
 {
     const char *version = known_version(shim, cni_version_of_errors);
@@ -90,7 +90,7 @@ static bool fail(struct shim *shim, enum cni_code code, const char *message, con
     return false;
 }
 
-/* `first` and `second` make up the details. */
+/* The details are `first` followed by `second`. */
 static bool fail_with(struct shim *shim, enum cni_code code, const char *message, const char *first, const char *second)
 {
     char bytes[SHIM_DETAILS_MAX];
@@ -116,7 +116,7 @@ static bool fail_decode(struct shim *shim, const char *details)
     return fail_with(shim, CNI_DECODE, "failed to decode content", details, "");
 }
 
-/* Whatever stdin holds: a runtime that asks for the versions must learn them. */
+/* VERSION must succeed whatever stdin contains. */
 static void answer_version(struct shim *shim)
 {
     const char *version = known_version(shim, cni_version_newest);
@@ -142,7 +142,7 @@ static enum shim_command find_command(const struct shim *shim)
     return COMMAND_NONE;
 }
 
-/* 0 if it is not a whole number of seconds in 1..SHIM_TIMEOUT_MAX. */
+/* Parse a timeout. Returns 0 unless it is a whole number of seconds in 1..SHIM_TIMEOUT_MAX. */
 static unsigned parse_timeout(const char *value)
 {
     unsigned seconds = 0;
@@ -187,7 +187,7 @@ bool shim_needs_input(const struct shim *shim)
     return is_set(shim, CNI_COMMAND);
 }
 
-/* The values become HTTP header lines: a control character must not get through. */
+/* The values become HTTP headers, so control characters must be rejected. */
 static bool check_bytes(struct shim *shim, enum shim_variable variable)
 {
     const char *value = shim->variables[variable];
@@ -215,7 +215,7 @@ static bool is_container_id(const char *id)
     return *id == 0;
 }
 
-/* What the kernel takes as a network device's name (dev_valid_name). Control characters are excluded already. */
+/* Check an interface name as the kernel does (dev_valid_name). Control characters are already rejected. */
 static bool is_interface_name(const char *name)
 {
     enum { LONGEST = 15 };
@@ -279,7 +279,7 @@ static const char default_socket[] = "/run/openvswitch/kube-ovn-daemon.sock";
 
 static bool choose_socket(struct shim *shim)
 {
-    bool main_plugin = json_text_equals(&shim->conf.type, "kube-ovn"); /* else we are another plug-in's IPAM */
+    bool main_plugin = json_text_equals(&shim->conf.type, "kube-ovn"); /* otherwise it is called for IPAM */
     const struct json_text *path = main_plugin ? &shim->conf.server_socket : &shim->conf.ipam_server_socket;
     const char *name = main_plugin ? "server_socket" : "ipam.server_socket";
     if (!check_text(shim, path, name))
@@ -300,7 +300,7 @@ static bool choose_socket(struct shim *shim)
 
 static bool check_config(struct shim *shim)
 {
-    if (shim->conf.cni_version.has_nul) /* its other faults are the daemon's to report */
+    if (shim->conf.cni_version.has_nul) /* the daemon reports other errors in it */
         return check_text(shim, &shim->conf.cni_version, "cniVersion");
     return check_text(shim, &shim->conf.type, "type") && choose_socket(shim);
 }
@@ -410,7 +410,7 @@ bool shim_conclude(struct shim *shim, const char *bytes, size_t length, bool end
 
 /* ---- failures of system calls ---- */
 
-/* There is no libc to ask. Only what the calls in main.c are known to give; the number says the rest. */
+/* There is no strerror without libc. These are the errors that main.c can meet; others are shown as numbers. */
 static const char *error_text(int error)
 {
     switch (error) {
@@ -478,7 +478,7 @@ void shim_fail_input(struct shim *shim, int error)
 
 void shim_fail_transport(struct shim *shim, const char *action, int error)
 {
-    /* The agent may listen elsewhere, and then no retry finds it. It removes the ports of deleted pods by itself. */
+    /* The agent may listen on another socket, which no retry would find. It removes deleted pods' ports by itself. */
     if (shim->socket_path == default_socket && error == ENOENT) {
         shim->answer = (struct shim_answer){.exit_status = 0, .bytes = "", .length = 0};
         return;

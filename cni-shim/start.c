@@ -1,5 +1,5 @@
-/* What stands in for libc: the entry point, the stack protector and the few memory functions that the compiler calls.
- * With SHIM_LIBC only a main() is left. Built without the stack protector, which is set up here. */
+/* A minimal replacement for libc: the entry point, the stack protector, and the memory functions that the compiler
+ * calls. With SHIM_LIBC only main() remains. This file sets up the stack protector, so it is built without one. */
 #include "main.h"
 #include "sys_linux.h"
 
@@ -18,7 +18,7 @@ int main(void)
 #include <stdint.h>
 #include <string.h>
 
-uintptr_t __stack_chk_guard = 0x00000aff0d0affu; /* until start() has a random one */
+uintptr_t __stack_chk_guard = 0x00000aff0d0affu; /* until start() sets a random value */
 _Noreturn void __stack_chk_fail(void);
 _Noreturn void shim_entry(uintptr_t *stack);
 
@@ -33,7 +33,7 @@ __asm__(".text\n.globl _start\n_start:\n\txor %ebp, %ebp\n\tmov %rsp, %rdi\n\tan
 __asm__(".text\n.globl _start\n_start:\n\tmov x29, #0\n\tmov x30, #0\n\tmov x0, sp\n\tbl shim_entry\n\tbrk #1\n");
 #endif
 
-/* The kernel leaves 16 random bytes; the lowest byte of the guard stays 0, so that no string copy can repeat it. */
+/* The kernel supplies 16 random bytes. The guard's lowest byte stays 0, so that a string copy cannot reproduce it. */
 static void seed_stack_guard(const uintptr_t *auxiliary)
 {
     for (; auxiliary[0] != AT_NULL; auxiliary += 2)
@@ -43,8 +43,8 @@ static void seed_stack_guard(const uintptr_t *auxiliary)
         }
 }
 
-/* The file can be loaded at any address, as attackers do not like it; there is no loader that would tell pointers in data
- * where that was. Both symbols are the linker's, and hidden: else their addresses would be such pointers themselves. */
+/* The executable is position-independent, for ASLR, and has no dynamic loader, so it applies its own relocations.
+ * Both linker symbols are hidden, because their addresses would otherwise need relocation too. */
 #if defined(__x86_64__)
 #define RELATIVE R_X86_64_RELATIVE
 #else
@@ -69,7 +69,7 @@ static void relocate(void)
             *(uintptr_t *)(base + entry->r_offset) = base + (uintptr_t)entry->r_addend;
 }
 
-/* The stack as the kernel leaves it: argc, argv..., NULL, environment..., NULL, auxiliary vector. */
+/* The initial stack layout: argc, argv..., NULL, environment..., NULL, auxiliary vector. */
 _Noreturn void shim_entry(uintptr_t *stack)
 {
     relocate();

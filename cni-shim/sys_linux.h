@@ -1,7 +1,7 @@
-/* The system calls that main.c needs; each gives its result, or -errno.
+/* The system calls that main.c needs. Each returns its result or -errno.
  *
- * A static glibc costs some 700 KiB, and a fresh machine has no other libc. So on x86_64 and aarch64 the calls are made
- * directly; elsewhere, or with -DSHIM_LIBC, the same functions go through libc. */
+ * A static glibc adds about 700 KiB, and most build hosts have no other libc. On x86_64 and aarch64 the calls are
+ * therefore made directly. On other architectures, or with -DSHIM_LIBC, they go through libc. */
 #ifndef OVNBRIDGE_SYS_LINUX_H
 #define OVNBRIDGE_SYS_LINUX_H
 
@@ -48,7 +48,7 @@ static inline long sys_call(long number, long a, long b, long c, long d, long e,
 #error "no system calls for this architecture: build with LIBC=1"
 #endif
 
-struct sys_time { /* the kernel's timespec and timeval on 64-bit machines */
+struct sys_time { /* the kernel's timespec and timeval on 64-bit architectures */
     long seconds;
     long fraction;
 };
@@ -114,7 +114,7 @@ static inline long sys_now_milliseconds(void)
 
 static inline void sys_ignore_sigpipe(void)
 {
-    /* struct sigaction as the kernel has it: handler SIG_IGN, then flags, restorer and mask */
+    /* the kernel's struct sigaction: handler SIG_IGN, then flags, restorer and mask */
     const unsigned long action[4] = {1, 0, 0, 0};
     sys_call(SYS_rt_sigaction, 13 /* SIGPIPE */, (long)action, 0, 8, 0, 0);
 }

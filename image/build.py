@@ -1,11 +1,11 @@
-"""Makes the image without a container engine: `make image`. Dockerfile makes the same with one.
+"""Builds the container image without a container engine (`make image`). Dockerfile builds the same with one.
 
-Debian packages (`image/packages`) are downloaded by apt into a state of its own and unpacked without running their
-scripts, so any processor's image can be made on any, without root. Go builds the standard CNI plug-ins. Python
-packages are those of `requirements.lock`, ovnbridge is built as a wheel. The result is an OCI archive, for
-`ctr images import`, `skopeo copy` or `docker load`.
+apt downloads the Debian packages (`image/packages`) into a private state directory, and they are unpacked without
+running their scripts. An image for any architecture can therefore be built on any host, without root. Go builds the
+standard CNI plug-ins, the Python packages come from `requirements.lock`, and ovnbridge is built as a wheel. The result
+is an OCI archive for `ctr images import`, `skopeo copy` or `docker load`.
 
-ovnbridge is a layer of its own above all that it needs, so a new version is a small download, and quickly built.
+ovnbridge has its own layer above its dependencies, so a new version builds quickly and is a small download.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ PYTHON: Final = "3.13"
 KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
 SITE: Final = "usr/lib/python3/dist-packages"
 NOT_COMPILED: Final = r"/(idlelib|lib2to3|test|tests)/"
-"""Modules that nothing here imports."""
+"""The modules that nothing in the image imports."""
 PIP: Final = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
 PLUGINS: Final = ("main/loopback", "meta/portmap", "main/macvlan", "main/ipvlan")
 """CNI plug-ins that the agent copies to the host; see `ovnbridge/node/cni/install.py`."""
@@ -38,7 +38,7 @@ PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
 
 
 class Processor(NamedTuple):
-    """What Debian, Python's wheels and the C compiler call one kind of processor."""
+    """The names of one CPU architecture in Debian, in Python wheels and for the C compiler."""
 
     debian: str
     machine: str
@@ -52,14 +52,14 @@ PROCESSORS: Final = {"amd64": Processor("amd64", "x86_64"), "arm64": Processor("
 
 
 def main() -> None:
-    """Command line."""
+    """Build the image as the command line specifies."""
     here = next((name for name, one in PROCESSORS.items() if one.machine == os.uname().machine), "amd64")
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--arch", choices=sorted(PROCESSORS), default=here)
     parser.add_argument(
         "--name", default=f"localhost/ovnbridge/ovnbridge:{version()}", help="%(default)s, as the chart"
     )
-    parser.add_argument("--directory", type=Path, default=SOURCE / "build" / "image", help="for everything made")
+    parser.add_argument("--directory", type=Path, default=SOURCE / "build" / "image", help="output directory")
     parser.add_argument("--programs", action="store_true", help="only unpack Debian's packages; print where they are")
     values = parser.parse_args()
     processor, work = PROCESSORS[values.arch], values.directory.absolute() / values.arch
@@ -74,17 +74,17 @@ def main() -> None:
     archive = values.directory / f"ovnbridge-{values.arch}.tar"
     write_archive(archive, layers, [values.name], values.arch)
     size = sum(layer.size for layer in layers)
-    say(f"{archive}: {archive.stat().st_size >> 20} MB, {size >> 20} MB unpacked, {values.name}")
+    progress(f"{archive}: {archive.stat().st_size >> 20} MB, {size >> 20} MB unpacked, {values.name}")
 
 
 def version() -> str:
-    """Of ovnbridge, which is the image's too."""
+    """Return ovnbridge's version, which is also the image's tag."""
     text = (SOURCE / "ovnbridge" / "__init__.py").read_text()
     return str(re.findall(r'^__version__ = "(.+)"$', text, re.MULTILINE)[0])
 
 
 def needed(processor: Processor, work: Path, interpreter: Path) -> Layer:
-    """The layer with all that ovnbridge needs; made anew when one of the lists has changed."""
+    """Return the layer of dependencies. It is rebuilt when a package list changes."""
     base, stamp, file = debian(processor, work), work / "needed.json", work / "needed.layer"
     inputs = (work / "debian.stamp", SOURCE / "requirements.lock", PLUGINS_MODULE / "go.mod")
     state = [path.read_text() for path in inputs]
@@ -104,8 +104,8 @@ def needed(processor: Processor, work: Path, interpreter: Path) -> Layer:
 
 
 def own(processor: Processor, work: Path, interpreter: Path) -> Layer:
-    """The layer with ovnbridge."""
-    say("building ovnbridge")
+    """Build the layer that contains ovnbridge."""
+    progress("building ovnbridge")
     root, wheels = work / "own", work / "own-wheels"
     shutil.rmtree(root, ignore_errors=True)
     shutil.rmtree(wheels, ignore_errors=True)
@@ -128,7 +128,7 @@ def own(processor: Processor, work: Path, interpreter: Path) -> Layer:
 
 
 def install(processor: Processor, site: Path) -> list[str | Path]:
-    """The command that installs wheels for the image's Python."""
+    """Return the command that installs wheels for the image's Python."""
     command: list[str | Path] = [*PIP, "install", "--no-deps", "--no-compile", "--upgrade", "--target", site]
     command += ["--only-binary=:all:"]
     command += ["--python-version", PYTHON, "--implementation", "cp"]
@@ -138,16 +138,16 @@ def install(processor: Processor, site: Path) -> list[str | Path]:
 
 
 def debian(processor: Processor, work: Path) -> Path:
-    """A root directory with the packages, unpacked; made anew when their list has changed, and each week."""
+    """Return a root directory with the unpacked packages. It is rebuilt weekly and when the list changes."""
     root, stamp, listed = work / "debian", work / "debian.stamp", (SOURCE / "image" / "packages").read_text()
     state = f"{listed}{PREFERENCES.read_text()}{date.today():%G-W%V}\n"
     if stamp.exists() and stamp.read_text() == state:
         return root
     names = re.sub(r"#.*", "", listed).split()
-    say(f"downloading {len(names)} packages of Debian {SUITE} for {processor.debian}, and what they need")
+    progress(f"downloading {len(names)} packages of Debian {SUITE} for {processor.debian}, and what they need")
     archives = download(processor, work / "apt", names)
     shutil.rmtree(root, ignore_errors=True)
-    for folder in ("bin", "sbin", "lib", "lib64"):  # Debian's are links
+    for folder in ("bin", "sbin", "lib", "lib64"):  # these are symbolic links in Debian
         (root / "usr" / folder).mkdir(parents=True)
         (root / folder).symlink_to(f"usr/{folder}")
     for archive in archives:
@@ -161,7 +161,7 @@ def debian(processor: Processor, work: Path) -> Path:
 
 
 def download(processor: Processor, apt: Path, names: list[str]) -> list[Path]:
-    """The packages and what they need, from the mirror that this machine's own apt uses; apt checks signatures."""
+    """Download the packages and their dependencies from the host's apt mirror. apt verifies the signatures."""
     shutil.rmtree(apt / "cache", ignore_errors=True)  # it may hold older versions, which would be unpacked too
     for folder in ("state/lists/partial", "cache/archives/partial", "parts"):
         (apt / folder).mkdir(parents=True, exist_ok=True)
@@ -190,7 +190,7 @@ def download(processor: Processor, apt: Path, names: list[str]) -> list[Path]:
 
 
 def mirror(archive: str) -> str:
-    """Of `debian` or `debian-security`: what this machine's own apt uses, or DEBIAN_MIRROR/ARCHIVE."""
+    """Return the mirror of `debian` or `debian-security`: DEBIAN_MIRROR/ARCHIVE, or else that of the host's apt."""
     if given := os.environ.get("DEBIAN_MIRROR"):
         return f"{given}/{archive}"
     places = (*Path("/etc/apt/sources.list.d").glob("*.sources"), Path("/etc/apt/sources.list"))
@@ -202,7 +202,7 @@ def mirror(archive: str) -> str:
 
 
 def as_scripts_would(root: Path) -> None:
-    """What the packages' scripts, which are not run, would have left behind."""
+    """Create the files that the packages' maintainer scripts would have created."""
     users = "root:x:0:0:root:/root:/bin/bash\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n"
     (root / "etc/passwd").write_text(users + "frr:x:100:100:FRR:/nonexistent:/usr/sbin/nologin\n")
     (root / "etc/group").write_text("root:x:0:\nnogroup:x:65534:\nfrr:x:100:\nfrrvty:x:101:frr\n")
@@ -224,13 +224,13 @@ def as_scripts_would(root: Path) -> None:
 
 
 def link(path: Path, target: str) -> None:
-    """A symbolic link, whatever was there."""
+    """Create a symbolic link, replacing any existing file."""
     path.unlink(missing_ok=True)
     path.symlink_to(target)
 
 
 def slim(root: Path) -> None:
-    """Remove what only people at a terminal of a whole system read."""
+    """Remove documentation, locales and other files that a container does not need."""
     for folder in ("doc", "man", "locale", "info", "i18n", "lintian", "bug", "perl", "perl5", "bash-completion"):
         shutil.rmtree(root / "usr/share" / folder, ignore_errors=True)
     for path in (*(root / "usr/lib").glob("*-linux-gnu/gconv"), *(root / "usr/lib").glob("*-linux-gnu/perl*")):
@@ -241,7 +241,7 @@ def standard_plugins(processor: Processor, target: Path) -> None:
     """Build the CNI plug-ins as static programs: they run on the host, whose C library may be old or absent."""
     if shutil.which("go") is None:
         sys.exit("image/build.py: the CNI plug-ins need Go 1.21 or newer; install it, or use Dockerfile")
-    say("building the standard CNI plug-ins")
+    progress("building the standard CNI plug-ins")
     target.mkdir(parents=True)
     packages = [f"github.com/containernetworking/plugins/plugins/{name}" for name in PLUGINS]
     command = ["go", "build", "-mod=readonly", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", f"-o={target}/"]
@@ -250,9 +250,9 @@ def standard_plugins(processor: Processor, target: Path) -> None:
 
 
 def python_packages(processor: Processor, work: Path, site: Path) -> None:
-    """The locked packages as wheels for the image's Python."""
-    say("installing Python packages")
-    # Those without a wheel are pure Python; pip takes no sources for another interpreter.
+    """Install the locked Python packages for the image's interpreter."""
+    progress("installing Python packages")
+    # Build wheels of the pure Python source packages first, as pip installs only wheels for another interpreter.
     wheels = work / "wheels"
     shutil.rmtree(wheels, ignore_errors=True)
     lock = (SOURCE / "requirements.lock").read_text()
@@ -262,7 +262,7 @@ def python_packages(processor: Processor, work: Path, site: Path) -> None:
     subprocess.run(
         [*PIP, "wheel", "--no-deps", "--require-hashes", "-w", wheels, "-r", work / "sources.lock"],
         check=True,
-        env={**os.environ, "CC": "false"},  # python-ovs has a part in C for this interpreter, and does without
+        env={**os.environ, "CC": "false"},  # python-ovs then skips its optional C extension
     )
     command = install(processor, site)
     subprocess.run([*command, "--require-hashes", "-r", work / "wheels.lock"], check=True)
@@ -271,7 +271,7 @@ def python_packages(processor: Processor, work: Path, site: Path) -> None:
 
 
 def copy_of_source(target: Path) -> Path:
-    """What the wheel is made of, without what earlier builds have left in the tree."""
+    """Copy the sources of the wheel, without the artifacts of earlier builds."""
     shutil.rmtree(target, ignore_errors=True)
     target.mkdir()
     for name in (
@@ -290,7 +290,7 @@ def copy_of_source(target: Path) -> Path:
 
 
 def own_files(root: Path) -> None:
-    """The files of `image/files`, all of them programs."""
+    """Copy the files of `image/files` as executables."""
     files = SOURCE / "image" / "files"
     for path in filter(Path.is_file, files.rglob("*")):
         target = root / path.relative_to(files)
@@ -300,8 +300,8 @@ def own_files(root: Path) -> None:
 
 
 def compile_python(interpreter: Path, root: Path, *folders: str) -> None:
-    """Compile modules with the image's own kind of Python, which is run from a root for this machine's processor."""
-    say("compiling Python modules")
+    """Compile modules to bytecode with the image's Python version, run from a root for the host's architecture."""
+    progress("compiling Python modules")
     (loader,) = (interpreter / "usr/lib64").glob("ld-linux-*") or (interpreter / "usr/lib").glob("ld-linux-*")
     (libraries,) = (interpreter / "usr/lib").glob("*-linux-gnu")
     python: list[str | Path] = [loader, "--library-path", libraries, interpreter / "usr/bin" / f"python{PYTHON}", "-I"]
@@ -318,12 +318,12 @@ def compile_python(interpreter: Path, root: Path, *folders: str) -> None:
     ]
     places = [root / folder for folder in folders]
     done = subprocess.run([*python, "-m", "compileall", *options, *places], stdout=subprocess.DEVNULL)
-    if done.returncode > 1:  # 1: some files of packages' tests are no Python
+    if done.returncode > 1:  # 1: some test files of packages are not valid Python
         sys.exit(f"image/build.py: compileall failed with status {done.returncode}")
 
 
-def say(text: str) -> None:
-    """Progress."""
+def progress(text: str) -> None:
+    """Print a progress message."""
     print(f"== {text}", file=sys.stderr, flush=True)
 
 

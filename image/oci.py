@@ -1,4 +1,4 @@
-"""Writes directories as layers of an OCI image archive; everything in them belongs to root."""
+"""Writes directories as the layers of an OCI image archive. All files are owned by root."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 EPOCH: Final = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
-"""The latest time that a file in the image can have: equal contents make an equal image."""
+"""The latest modification time of any file in the image, which makes builds reproducible."""
 LAYER: Final = "application/vnd.oci.image.layer.v1.tar+gzip"
 PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class _Measured(io.RawIOBase):
-    """Passes bytes on to a file and remembers their digest and number."""
+    """Writes bytes to a file and records their digest and size."""
 
     def __init__(self, target: Any) -> None:
         self._target = target
@@ -49,13 +49,13 @@ class Layer(NamedTuple):
     file: Path
     digest: str
     content: str
-    """Digest of what is in it, uncompressed."""
+    """The digest of the uncompressed content."""
     size: int
-    """Bytes, uncompressed."""
+    """The uncompressed size in bytes."""
 
 
 def write_layer(file: Path, root: Path) -> Layer:
-    """Pack everything below a directory."""
+    """Pack the contents of a directory into a layer."""
     with file.open("wb") as opened:
         compressed = _Measured(opened)
         with gzip.GzipFile(fileobj=compressed, mode="wb", compresslevel=6, mtime=0, filename="") as squeezed:
@@ -67,7 +67,7 @@ def write_layer(file: Path, root: Path) -> Layer:
 
 
 def write_archive(archive: Path, layers: Sequence[Layer], names: Sequence[str], architecture: str) -> None:
-    """Write the image; it has no entry point, so that Kube-OVN's manifests can give commands as arguments."""
+    """Write the image. It has no entry point, so that Kube-OVN's manifests can pass commands as arguments."""
     with tarfile.open(archive, "w") as out:
 
         def add(name: str, content: bytes) -> None:

@@ -1,4 +1,4 @@
-"""ovnbridge joins Kubernetes to OVN; see docs/architecture.md for the flow."""
+"""ovnbridge connects Kubernetes to OVN. See docs/architecture.md for the design."""
 
 from ovnbridge import _moved
 

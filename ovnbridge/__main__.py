@@ -1,4 +1,4 @@
-"""`python -m ovnbridge` and the installed `ovnbridge` command."""
+"""The entry point of `python -m ovnbridge` and of the installed `ovnbridge` command."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def _load() -> Callable[[], int]:
 
 
 def main() -> int:
-    """Entry point. Returns the exit status."""
+    """Run the CLI and return the exit status."""
     return shell.run(_load)
 
 

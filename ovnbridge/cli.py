@@ -1,7 +1,7 @@
-"""The one executable: `ovnbridge --role=…` runs roles, `ovnbridge COMMAND` everything else.
+"""The command line: `ovnbridge --role=…` runs roles, and `ovnbridge COMMAND` runs a command.
 
-Roles are found through the entry-point group `ovnbridge.roles`; several, comma separated, share one event loop.
-Commands are found through the group `ovnbridge.commands`, the lab's among them. The container image has no lab.
+Roles come from the entry-point group `ovnbridge.roles`; a comma-separated list of them shares one event loop. Commands,
+including the lab's, come from the group `ovnbridge.commands`. The container image omits the lab.
 """
 
 from __future__ import annotations
@@ -25,8 +25,9 @@ from ovnbridge.settings import KLOG_FLAGS, Flag, comma_list, parse, with_unsuppo
 log = logger(__name__)
 
 _END_SECONDS = 4.0
-"""Time that roles are given to end; with what the elector needs to let go of its lease it is less than a lease's life
-after its last renewal."""
+"""The seconds that roles get to stop. Including the release of the leader-election Lease, shutdown must take less than
+the Lease's duration.
+"""
 
 _NO_LAB = (
     "ovnbridge: this build does not include the lab (the container image leaves it out). "
@@ -35,7 +36,7 @@ _NO_LAB = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Entry point. Returns the exit status."""
+    """Run the roles or the command in `argv`, and return the exit status."""
     arguments = list(sys.argv[1:] if argv is None else argv)
     names, rest = _role_names(arguments)
     if names:
@@ -117,23 +118,23 @@ async def _serve(roles: Sequence[Role], settings: dict[str, argparse.Namespace],
     tasks = [asyncio.create_task(role.run(settings[role.name], shared), name=role.name) for role in roles]
     stop = asyncio.get_running_loop().create_future()
 
-    def asked(signum: int) -> None:
+    def on_signal(signum: int) -> None:
         if not stop.done():
             stop.set_result(signum)
 
     for signum in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(signum, asked, signum)
+        asyncio.get_running_loop().add_signal_handler(signum, on_signal, signum)
     await asyncio.wait([*tasks, stop], return_when=asyncio.FIRST_COMPLETED)
     status = 0
     for task in tasks:
         if task.done() and not task.cancelled():
             error = task.exception()
             if error is not None:
-                told = _expected(error)
-                if not getattr(told, "has_told", False):  # a job prints what it found
-                    about = {"error": repr(told or error), "exc_info": None if told else error}
+                expected = _expected(error)
+                if not getattr(expected, "reported", False):  # a job has printed its own results
+                    about = {"error": repr(expected or error), "exc_info": None if expected else error}
                     log.error("role ended", role=task.get_name(), **about)
-                status = max(status, getattr(told, "exit_status", 1))
+                status = max(status, getattr(expected, "exit_status", 1))
     for task in tasks:
         task.cancel()
     _, hanging = await asyncio.wait(tasks, timeout=_END_SECONDS)
@@ -149,7 +150,7 @@ async def _serve(roles: Sequence[Role], settings: dict[str, argparse.Namespace],
 
 
 def _expected(error: BaseException) -> BaseException | None:
-    """The one exception in (groups of) an error that says with which status the process ends; None if there is none."""
+    """Return the first exception with an `exit_status` in an error or exception group, or None."""
     if isinstance(error, BaseExceptionGroup):
         return next(filter(None, map(_expected, error.exceptions)), None)
     return error if hasattr(error, "exit_status") else None

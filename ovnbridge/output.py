@@ -12,14 +12,14 @@ from ovnbridge.model.text import printable
 
 T = TypeVar("T")
 FAILED: Final = 1
-"""Exit status: the command could not answer."""
+"""The exit status of a command that could not produce a result."""
 NEGATIVE: Final = 2
-"""Exit status: the command found a difference, a fault, or a connection that fails."""
+"""The exit status of a command that found a difference, a problem or a blocked connection."""
 
 
 @dataclass(frozen=True)
 class Result(Generic[T]):
-    """What a command found. `--output json` prints `value`; `lines` turns the same value into text."""
+    """The result of a command. `--output json` prints `value`, and `lines` formats it as text."""
 
     value: T
     lines: Callable[[T], Iterable[str]]
@@ -36,9 +36,9 @@ def add_option(parser: argparse.ArgumentParser) -> None:
 
 
 def show(result: Result[Any], form: str) -> int:
-    """Print a result on standard output. Returns its exit status."""
+    """Print a result on standard output and return its exit status."""
     if form == "json":
-        import msgspec  # the supervisors of OVN's daemons load this module, and they print no JSON
+        import msgspec  # imported late: the OVN supervisors load this module but print no JSON
 
         print(msgspec.json.format(msgspec.json.encode(result.value), indent=2).decode())
     else:

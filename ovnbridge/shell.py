@@ -1,7 +1,7 @@
 """Ends a command silently on Ctrl-C or a closed pipe (`| head`), as a shell expects.
 
-`ovnbridge` and `python -m ovnbridge_lab` start here. It imports next to nothing, so that this holds while the rest is
-being loaded too.
+`ovnbridge` and `python -m ovnbridge_lab` start here. This module has few imports, so that the behaviour also applies
+while the rest of the program loads.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ _PIPE_CLOSED = 128 + signal.SIGPIPE
 
 
 def run(load: Callable[[], Callable[[], int]]) -> int:
-    """Runs what `load` returns; the exit status."""
-    ours = signal.getsignal(signal.SIGINT) is signal.default_int_handler  # background jobs of a shell ignore it
-    if ours:
+    """Load and run a command, and return its exit status."""
+    handled = signal.getsignal(signal.SIGINT) is signal.default_int_handler  # a shell's background jobs ignore SIGINT
+    if handled:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     command = load()
-    if ours:
+    if handled:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         status = command()
@@ -29,6 +29,6 @@ def run(load: Callable[[], Callable[[], int]]) -> int:
     except KeyboardInterrupt:
         return INTERRUPTED
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # what is still buffered has nowhere to go
+        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # discard the buffered output
         return _PIPE_CLOSED
     return status

@@ -1,4 +1,4 @@
-"""The controller's log lines and metric about rows and objects that two units want differently."""
+"""Logs and counts conflicts: rows and objects for which two units want different values."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ log = logger(__name__)
 
 _INTERVAL: Final = 10.0
 _SLICE: Final = 0.005
-"""Seconds of searching before other tasks run."""
+"""The seconds of searching after which other tasks may run."""
 
 
 class ConflictWatch:
-    """Searches after changes, and logs each conflict once."""
+    """Searches for conflicts after changes, and logs each one once."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
@@ -35,7 +35,7 @@ class ConflictWatch:
             await self.once()
 
     async def once(self) -> None:
-        """Search now. A conflict counts when two searches in a row find it: units of one change run one by one."""
+        """Search now. A conflict counts only if two consecutive searches find it, since units update one at a time."""
         version = self._reactor.world.version
         if version == self._version and self._seen == self._reported:
             return
@@ -50,7 +50,7 @@ class ConflictWatch:
         for new in sorted(lasting - self._reported, key=str):
             units = ", ".join(f"{unit.unit} {unit.key}".strip() for unit in new.units[:5])
             log.warning("units conflict", where=new.where, key=new.key, part=new.part, units=units)
-        # While the engine has work left, its items change without a new version of the World.
+        # While the engine has pending work, its items change without a new World version.
         self._version = version if self._reactor.idle.is_set() else -1
         self._seen, self._reported = found, lasting
 

@@ -1,6 +1,6 @@
-"""`POST /self-check` and `--self-check-interval`: compare what is kept with a full recomputation.
+"""Serves `POST /self-check`, runs `--self-check-interval`, and counts the results in metrics.
 
-The comparison itself is the reactor's; here it is offered to operators and counted.
+The reactor does the check itself: it compares the incrementally maintained state with a full recomputation.
 """
 
 from __future__ import annotations
@@ -13,48 +13,48 @@ from ovnbridge.observe.http import HealthServer
 
 
 class Checked(Protocol):
-    """What one self-check found."""
+    """The result of one self-check."""
 
     things: int
-    """What was compared."""
+    """The number of in-memory values that were compared."""
     rows: int
-    """Rows that were compared with the database."""
+    """The number of rows that were compared with the database."""
     cpu: float
-    """Seconds."""
+    """The CPU time in seconds."""
 
     @property
     def differences(self) -> Mapping[str, int]:
-        """What was kept wrong, by kind: each is a bug of ours. Repaired."""
+        """The repaired errors in the incremental state, by kind. Each indicates a bug in ovnbridge."""
 
     @property
     def drift(self) -> Mapping[str, int]:
-        """Rows that were not as desired though nothing was under way, by table. Repaired."""
+        """The repaired rows that differed from the desired state with no write pending, by table."""
 
 
-_REFUSAL: Final = (
-    "a self-check may only be asked for on the controller's own machine: "
+_LOCAL_ONLY: Final = (
+    "a self-check can only be requested from the controller's own host: "
     "run the command there, or start the controllers with --self-check-remote"
 )
 
 
 class SelfChecks:
-    """Offers a self-check on a process's HTTP server and counts what all of them find."""
+    """Registers the self-check action on the HTTP server and counts the results of all checks."""
 
     def __init__(self, health: HealthServer, check: Callable[[], Awaitable[Checked]], *, remote: bool) -> None:
         self._metrics = health.metrics
         self._check = check
-        health.action("self-check", self._asked, refusal="" if remote else _REFUSAL, rests=5.0)
+        health.action("self-check", self._handle_request, refusal="" if remote else _LOCAL_ONLY, rests=5.0)
 
     async def every(self, interval: float) -> None:
-        """One check each `interval` seconds until cancelled, none when it is 0."""
+        """Run a check every `interval` seconds until cancelled. An interval of 0 disables this."""
         while interval > 0:
             await asyncio.sleep(interval)
             await self.once()
 
     async def once(self) -> Checked:
-        """Check now."""
+        """Run one check and count its results."""
         found = await self._check()
-        self._metrics.count("ovnbridge_self_checks_total", "Self-checks that have ended")
+        self._metrics.count("ovnbridge_self_checks_total", "Completed self-checks")
         for kind, number in found.differences.items():
             labels = {"kind": kind}
             self._metrics.count(
@@ -69,7 +69,7 @@ class SelfChecks:
             )
         return found
 
-    async def _asked(self) -> Mapping[str, Any]:
+    async def _handle_request(self) -> Mapping[str, Any]:
         found = await self.once()
         return {
             "compared": found.things,

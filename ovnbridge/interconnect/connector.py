@@ -31,7 +31,7 @@ _LEAVE_SECONDS: Final = 10.0
 
 
 class Interconnector:
-    """One cluster's side of the connection."""
+    """Joins and leaves the interconnection as the ConfigMap changes."""
 
     def __init__(
         self, settings: argparse.Namespace, connection: Connection, world: World, changed: asyncio.Event
@@ -40,66 +40,66 @@ class Interconnector:
         self._connection = connection
         self._world = world
         self._changed = changed
-        self._told = ""
+        self._last_problem = ""
 
-    def _asked(self) -> Configuration | None:
+    def _configuration(self) -> Configuration | None:
         found = self._world.get("ConfigMap", f"{self._settings.namespace}/{CONFIG}")
         secure = any(remote.startswith("ssl:") for remote in northbound_remotes(self._settings.ovn_nb_addr))
-        asked = configuration(found.data or {} if found is not None else None, "ssl" if secure else "tcp")
-        if isinstance(asked, str) and asked != self._told:
-            log.warning("not connected with other clusters", problem=asked)
-        self._told = asked if isinstance(asked, str) else ""
-        return asked if isinstance(asked, Configuration) else None
+        config = configuration(found.data or {} if found is not None else None, "ssl" if secure else "tcp")
+        if isinstance(config, str) and config != self._last_problem:
+            log.warning("invalid interconnection configuration", problem=config)
+        self._last_problem = config if isinstance(config, str) else ""
+        return config if isinstance(config, Configuration) else None
 
-    def _said(self) -> Interconnection | None:
-        """What the controller has been told."""
+    def _published(self) -> Interconnection | None:
+        """Return the state in the default Vpc's annotation."""
         vpc = self._world.get("Vpc", self._settings.cluster_router)
         return parse(vpc.metadata.annotation(ANNOTATION)) if vpc is not None else None
 
     async def run(self) -> None:
-        """Be connected while that is asked for, until cancelled."""
+        """Reconcile the interconnection with the ConfigMap until cancelled."""
         while True:
             self._changed.clear()
-            asked, said = self._asked(), self._said()
-            if asked is not None:
-                await self._connected(asked)
-            elif said is not None and said.zone:
-                await self._say(Interconnection())
+            config, published = self._configuration(), self._published()
+            if config is not None:
+                await self._connected(config)
+            elif published is not None and published.zone:
+                await self._publish(Interconnection())
             else:
                 await self._changed.wait()
 
-    async def _connected(self, asked: Configuration) -> None:
-        """As long as the same databases and name are asked for."""
+    async def _connected(self, config: Configuration) -> None:
+        """Stay connected until the zone name or the shared databases change in the ConfigMap."""
         tls = tls_files(self._settings)
-        north = Database(name="OVN_IC_Northbound", remotes=asked.northbound, columns=NORTHBOUND, tls=tls)
-        south = Database(name="OVN_IC_Southbound", remotes=asked.southbound, columns=SOUTHBOUND, tls=tls)
+        north = Database(name="OVN_IC_Northbound", remotes=config.northbound, columns=NORTHBOUND, tls=tls)
+        south = Database(name="OVN_IC_Southbound", remotes=config.southbound, columns=SOUTHBOUND, tls=tls)
         for database in (north, south):
             database.subscribe(lambda _: self._changed.set())
-        log.info("connecting with other clusters", zone=asked.zone, databases=asked.northbound)
+        log.info("connecting with other clusters", zone=config.zone, databases=config.northbound)
         async with contextlib.AsyncExitStack() as stack:
             for work in (north.run(), south.run()):
                 await stack.enter_async_context(_running(work))
-            async with _running(self._program(asked)):
-                now: Configuration | None = asked
-                while now is not None and _same(now, asked):
+            async with _running(self._run_ovn_ic(config)):
+                now: Configuration | None = config
+                while now is not None and _same(now, config):
                     self._changed.clear()
                     if north.connected and south.connected:
-                        await self._say(wanted(now, north.rows, south.rows, self._said()))
+                        await self._publish(wanted(now, north.rows, south.rows, self._published()))
                     await self._changed.wait()
-                    now = self._asked()
-            if now is None or now.zone != asked.zone:
-                log.info("leaving the other clusters", zone=asked.zone)
-                await self._say(Interconnection())
+                    now = self._configuration()
+            if now is None or now.zone != config.zone:
+                log.info("leaving the other clusters", zone=config.zone)
+                await self._publish(Interconnection())
                 try:
                     async with asyncio.timeout(_LEAVE_SECONDS):
                         await south.synced.wait()
-                        await south.transact(list(leave(asked.zone, south.rows)), timeout=_LEAVE_SECONDS)
+                        await south.transact(list(leave(config.zone, south.rows)), timeout=_LEAVE_SECONDS)
                 except (OvsdbError, TimeoutError) as error:
-                    log.warning("this cluster is still in the shared database", zone=asked.zone, error=error)
+                    log.warning("cannot remove this cluster from the shared database", zone=config.zone, error=error)
 
-    async def _say(self, found: Interconnection) -> None:
-        """Write the annotation if it says something else."""
-        if found == self._said():
+    async def _publish(self, found: Interconnection) -> None:
+        """Write the state to the annotation if it differs."""
+        if found == self._published():
             return
         patch = {"metadata": {"annotations": {ANNOTATION: msgspec.json.encode(found).decode()}}}
         try:
@@ -111,11 +111,11 @@ class Interconnector:
         else:
             log.info("interconnection state published", zone=found.zone, switches=sorted(found.switches))
 
-    async def _program(self, asked: Configuration) -> None:
-        """`ovn-ic`, started again when it ends."""
+    async def _run_ovn_ic(self, config: Configuration) -> None:
+        """Run `ovn-ic`, and restart it when it exits."""
         while True:
             try:
-                process = await asyncio.create_subprocess_exec("ovn-ic", *self._arguments(asked))
+                process = await asyncio.create_subprocess_exec("ovn-ic", *self._arguments(config))
             except OSError as error:
                 log.error("ovn-ic cannot be started", error=error)
             else:
@@ -127,20 +127,20 @@ class Interconnector:
                         await process.wait()
             await asyncio.sleep(_RETRY_SECONDS)
 
-    def _arguments(self, asked: Configuration) -> Sequence[str]:
+    def _arguments(self, config: Configuration) -> Sequence[str]:
         settings = self._settings
         remotes = {
             "ovnnb-db": northbound_remotes(settings.ovn_nb_addr),
             "ovnsb-db": southbound_remotes(settings.ovn_sb_addr),
-            "ic-nb-db": asked.northbound,
-            "ic-sb-db": asked.southbound,
+            "ic-nb-db": config.northbound,
+            "ic-sb-db": config.southbound,
         }
         databases = [f"--{name}={','.join(found)}" for name, found in remotes.items()]
         return [*databases, *tls_files(settings).arguments(" ".join(databases))]
 
 
 def _same(one: Configuration, other: Configuration) -> bool:
-    """Whether gateways and routes are all that differs."""
+    """Return whether two configurations have the same zone and databases."""
     return (one.zone, one.northbound, one.southbound) == (other.zone, other.northbound, other.southbound)
 
 

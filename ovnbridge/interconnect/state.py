@@ -1,7 +1,6 @@
-"""This cluster among others: what the ConfigMap `ovn-ic-config` and the shared databases say together.
+"""Computes this cluster's interconnection state from the ConfigMap `ovn-ic-config` and the shared databases. Pure.
 
-Fed by `roles/ic_controller` with both; its answer goes into an annotation that the controller compiles. Addresses on
-transit switches are chosen here, since only the shared databases know those of the other clusters.
+Addresses on transit switches are allocated here, because only the shared databases show those of other clusters.
 """
 
 from __future__ import annotations
@@ -25,15 +24,15 @@ SOUTHBOUND: Final = {
     "Gateway": ("availability_zone",),
     "Route": ("availability_zone", "ip_prefix"),
 }
-"""Columns that are read of the shared databases."""
+"""The monitored columns of the shared southbound database."""
 _OF_ZONE: Final = ("Route", "Port_Binding", "Gateway")
 
 Rows = Mapping[str, Mapping[str, Any]]
-"""table → uuid → row."""
+"""Rows by table and UUID."""
 
 
 class Configuration(msgspec.Struct, frozen=True):
-    """The ConfigMap, if it asks for a connection."""
+    """The settings of an enabled interconnection."""
 
     zone: str
     northbound: tuple[str, ...]
@@ -43,7 +42,7 @@ class Configuration(msgspec.Struct, frozen=True):
 
 
 def configuration(data: Mapping[str, str] | None, scheme: str = "tcp") -> Configuration | str | None:
-    """What is asked for; None: no connection; a text: why it cannot be."""
+    """Parse the ConfigMap's data. Return None if interconnection is disabled, or a message if the data is invalid."""
     if data is None or data.get("enable-ic", "true") == "false":
         return None
     hosts, gateways = comma_list(data.get("ic-db-host", "")), comma_list(data.get("gw-nodes", ""))
@@ -58,7 +57,7 @@ def configuration(data: Mapping[str, str] | None, scheme: str = "tcp") -> Config
 
 
 def wanted(asked: Configuration, north: Rows, south: Rows, before: Interconnection | None) -> Interconnection:
-    """What the controller is told."""
+    """Compute the state to publish for the controller. Addresses from `before` are kept where possible."""
     zones = {uuid: row["name"] for uuid, row in south["Availability_Zone"].items()}
     known = before.switches if before is not None else {}
     switches = {}
@@ -74,7 +73,7 @@ def wanted(asked: Configuration, north: Rows, south: Rows, before: Interconnecti
 
 
 def _taken(south: Rows, zones: Mapping[str, str], switch: str, own: str) -> Iterator[tuple[str, str]]:
-    """Addresses of other clusters on a switch, with the cluster."""
+    """Yield each address that another zone has on a transit switch, with that zone's name."""
     for row in south["Port_Binding"].values():
         zone = _zone(row, zones)
         if row["transit_switch"] == switch and zone != own:
@@ -87,7 +86,7 @@ def _zone(row: Mapping[str, Any], zones: Mapping[str, str]) -> str:
 
 
 def _address(cidr: str, zone: str, taken: Mapping[str, str], known: Sequence[str]) -> str:
-    """Ours stands unless a cluster that comes before us by name has taken it at the same moment."""
+    """Choose this zone's address in a CIDR. If two zones chose the same one, the first by name keeps it."""
     try:
         network = ipaddress.ip_network(cidr)
     except ValueError:
@@ -106,7 +105,7 @@ def _address(cidr: str, zone: str, taken: Mapping[str, str], known: Sequence[str
 
 
 def leave(zone: str, south: Rows) -> Iterable[dict[str, Any]]:
-    """Operations that remove a cluster from the shared southbound database."""
+    """Yield the operations that remove a zone from the shared southbound database."""
     for uuid, row in south["Availability_Zone"].items():
         if row["name"] == zone:
             reference = ["uuid", uuid]

@@ -1,9 +1,9 @@
-"""The Kubernetes edge: what goes in and out of the API server, and nothing that decides.
+"""The Kubernetes client. It reads and writes objects and contains no networking logic.
 
-Reading: `connection` → `reflector` (list and watch, one per kind, owned by `cache`) → `known` (which of two versions
-of an object is newer) → the sink, which is the World. Writing: the desired items of an object → `plan` (pure: what
-differs) → `writer` (sends it, retries it) → the reply goes back into the cache, so that the next plan sees it.
-`events` posts Kubernetes events, `lease` elects the leader, `credentials` finds the server and keeps the token
-fresh, `backoff` says how long to wait after a failure. `blocking` sends single requests for processes without an
-event loop; it shares the rules of `access` with `connection`.
+- Reading: `cache` runs a `reflector` for each kind, which lists and watches through `connection` and feeds the World.
+  `known` decides which version of an object is newest.
+- Writing: `plan` computes the requests for an object, and `writer` sends and retries them. Each reply goes into the
+  cache, so the next plan sees it.
+- `events` posts events, `lease` elects the leader, and `credentials` finds the server and refreshes the token.
+- `blocking` sends single requests for processes without an event loop.
 """

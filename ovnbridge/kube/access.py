@@ -19,7 +19,7 @@ _PORTS: Final = {"http": 80, "https": 443}
 
 
 class CredentialsError(Exception):
-    """No usable configuration, or a token that cannot be obtained."""
+    """There is no usable configuration, or a token cannot be obtained."""
 
 
 def in_cluster_url() -> str:
@@ -75,7 +75,7 @@ def environment_proxy(url: str, environment: Mapping[str, str] = os.environ) -> 
 
 
 def _excludes(entry: str, host: str, port: int) -> bool:
-    """Whether one entry of NO_PROXY matches: `*`, a CIDR, or an address or domain with an optional port."""
+    """Return whether a NO_PROXY entry matches: `*`, a CIDR, or an address or domain with an optional port."""
     address = _address(host)
     if entry == "*":
         return True

@@ -1,7 +1,7 @@
-"""Single blocking requests as the pod's service account, for processes without an event loop.
+"""Sends single blocking requests as the pod's service account, for processes without an event loop.
 
-The address, trust, token and proxy come from `access`, as for `connection`. The transport is the standard library's:
-asyncio and aiohttp would double the memory of each supervisor of an OVN daemon.
+The address, CA, token and proxy come from `access`, as for `connection`. It uses the standard library's HTTP client,
+because asyncio and aiohttp would double the memory of each OVN supervisor.
 """
 
 from __future__ import annotations

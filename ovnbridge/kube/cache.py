@@ -1,8 +1,7 @@
-"""The process's one informer cache: a reflector per kind, however many roles ask for it.
+"""The informer cache of the process: one reflector for each kind, shared by all roles.
 
-Roles `want` kinds before the cache runs (and may want more later); the sink, the World, is fed by the reflectors; the
-writer hands the replies to its writes to `observe`, and asks for the `version` of an object that it must not overwrite
-blindly.
+Roles request kinds with `want`, before or after the cache starts. The reflectors feed the sink, which is the World. The
+writer passes the replies to its writes to `observe`, and reads `version` for conditional patches.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ class _Selection(NamedTuple):
 
 
 class _Union:
-    """The sink of several reflectors of one kind, each of which selects another name."""
+    """Merges the objects of several reflectors of one kind, each of which selects a different name."""
 
     def __init__(self, sink: Sink[Any], siblings: list[Reflector[Any]], position: int) -> None:
         self._sink = sink
@@ -52,7 +51,7 @@ class _Union:
 
 
 class _Interest:
-    """What the roles together want of one kind."""
+    """The combined requests of all roles for one kind."""
 
     def __init__(self, decoder: type[Any], transform: Callable[[Any], Any] | None, selection: _Selection) -> None:
         self.decoder = decoder
@@ -63,7 +62,7 @@ class _Interest:
 
 
 class Cache:
-    """See the module's docstring."""
+    """Creates and runs the reflectors for the requested kinds."""
 
     def __init__(self, *, connection: Connection, sink: Sink[Any], on_malformed: OnMalformed | None = None) -> None:
         self._connection = connection
@@ -85,11 +84,11 @@ class Cache:
         consistent: bool = True,
         optional: bool = False,
     ) -> None:
-        """Ask for a kind. Two askers with different selections get everything, since they share one World.
+        """Request a kind.
 
-        The exception is selection by name: each name gets a watch of its own.
-
-        `consistent` and `optional` as in `Reflector`; the stricter asker wins.
+        If two callers use different selectors, all objects are cached, since they share one World. The exception is
+        selection by name: each name gets its own watch. `consistent` and `optional` are as in `Reflector`, and the
+        stricter caller wins.
         """
         selection = _Selection(namespace, field_selector, label_selector)
         interest = self._interests.get(resource)
@@ -124,7 +123,7 @@ class Cache:
             tasks.create_task(reflector.run(), name=f"reflector {resource.plural}")
 
     def reflector(self, resource: Resource) -> Reflector[Any]:
-        """The reflector of a wanted kind; its selection is final from now on."""
+        """Return the reflector of a requested kind. Its selectors cannot change afterwards."""
         return self._reflectors_of(resource)[0]
 
     def _reflectors_of(self, resource: Resource) -> list[Reflector[Any]]:
@@ -150,29 +149,29 @@ class Cache:
         return known
 
     async def synced(self) -> None:
-        """Wait until every kind wanted so far has been listed."""
+        """Wait until every kind requested so far has been listed."""
         for resource in list(self._interests):
             for reflector in self._reflectors_of(resource):
                 await reflector.synced.wait()
 
     def unsynced(self) -> list[str]:
-        """Kinds that have not been listed yet: for /readyz."""
+        """Return the kinds that have not been listed yet, for /readyz."""
         return [r.kind for r in self._interests if not all(one.synced.is_set() for one in self._reflectors_of(r))]
 
     def reflectors(self) -> Iterable[Reflector[Any]]:
-        """All reflectors that run, for metrics."""
+        """Return all reflectors, for metrics."""
         return [reflector for reflectors in self._reflectors.values() for reflector in reflectors]
 
     def observe(self, kind: str, reply: bytes | dict[str, Any]) -> None:
-        """Take in the reply to a write, ahead of the watch. A kind with several watches waits for them."""
+        """Store the reply to a write before the watch delivers it. Kinds with several watches ignore replies."""
         reflectors = self._reflectors.get(kind, ())
         if len(reflectors) == 1:
             reflectors[0].observe(reply)
 
     def get(self, kind: str, key: str) -> Any | None:
-        """An object, or None."""
+        """Return a cached object, or None."""
         return next((one.objects[key] for one in self._reflectors.get(kind, ()) if key in one.objects), None)
 
     def version(self, kind: str, key: str) -> str:
-        """An object's resourceVersion, empty when unknown."""
+        """Return an object's resourceVersion, or "" if it is unknown."""
         return next((str(one.versions[key]) for one in self._reflectors.get(kind, ()) if key in one.versions), "")

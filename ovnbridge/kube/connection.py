@@ -1,8 +1,7 @@
-"""One HTTP connection pool to the API server; every request and every watch of the process goes through it.
+"""The HTTP connection pool for all requests and watches of the process.
 
-Used by `reflector`, `writer`, `events` and `lease`. It promises that whatever goes wrong is an `ApiError`: with the
-server's `Status` when it answered, with status 0 when it did not. It never retries (who asks knows whether it may),
-except once after a 401 with a new token, and after a 404 in a version that may be served instead.
+Every failure is an `ApiError`, with the server's status code, or 0 if there was no reply. Retries are left to callers,
+with two exceptions: one retry with a new token after a 401, and one with an alternative API version after a 404.
 """
 
 from __future__ import annotations
@@ -39,21 +38,23 @@ PATCH_TYPES: Mapping[PatchKind, str] = {
 }
 LONGEST_LINE = 8 << 20
 CONNECT_SECONDS = 10.0
-# No list or watch chunk larger than this is buffered beyond what the reader has taken.
+# The limit on buffered response data that the reader has not consumed.
 READ_BUFFER = 1 << 20
-# A peer that vanished without a word is noticed after 15 + 3 * 5 s, whatever the idle time of the stream.
+# TCP keepalive detects a dead peer after 15 + 3 * 5 s, even on an idle watch.
 KEEPALIVE = ((socket.TCP_KEEPIDLE, 15), (socket.TCP_KEEPINTVL, 5), (socket.TCP_KEEPCNT, 3))
-# A path segment that means another object, or none, never reaches the server.
+# Path segments that could address another object, or none. They are rejected before sending.
 UNSAFE_SEGMENT = re.compile(r"[/%?#\x00-\x20]|^\.\.?$")
 
 
 before_sending: ContextVar[Callable[[], None]] = ContextVar("before_sending", default=lambda: None)
-"""Called when the bytes of a request with a body go out now; an ApiError that it raises is raised instead. The process
-may have been paused since the request was made: while it connected, or before the task that writes had its turn."""
+"""A hook that runs just before a request with a body is sent, and can abort it by raising ApiError.
+
+The process may have been paused since the request was created, for example while it was connecting.
+"""
 
 
 class ApiError(Exception):
-    """The server's refusal, or (status 0) the lack of an answer: then the outcome of a write is unknown."""
+    """An error from the API server. Status 0 means that there was no reply, so the outcome of a write is unknown."""
 
     def __init__(self, status: int, reason: str, message: str, *, retry_after: float | None = None) -> None:
         super().__init__(f"{status} {reason}: {message}" if status else f"{reason}: {message}")
@@ -62,11 +63,11 @@ class ApiError(Exception):
         self.message = message
         self.retry_after = retry_after
         self.namespace_ends = False
-        """Whether nothing can be created because the namespace is gone or going: nobody's fault."""
+        """Whether the cause is a deleted or terminating namespace, which is expected."""
 
     @classmethod
     def of(cls, status: Status) -> ApiError:
-        """What a Status says."""
+        """Build the error from a Status object."""
         details = status.details or StatusDetails()
         error = cls(status.code, status.reason, status.message, retry_after=details.retry_after_seconds)
         gone = status.reason == "NotFound" and details.kind == "namespaces"
@@ -75,7 +76,7 @@ class ApiError(Exception):
 
     @property
     def unreachable(self) -> bool:
-        """Whether the server did not answer at all."""
+        """Whether the server did not reply."""
         return self.status == 0
 
 
@@ -86,7 +87,7 @@ class _Request(aiohttp.ClientRequest):
         conn: aiohttp.connector.Connection,
         content_length: int | None = None,
     ) -> None:
-        """See `before_sending`. The head of the request waits for the body."""
+        """Run the `before_sending` hook, then send the body. The headers are sent together with the body."""
         try:
             before_sending.get()()
         except ApiError as error:
@@ -97,7 +98,7 @@ class _Request(aiohttp.ClientRequest):
 
 
 class Connection:
-    """See the module's docstring. Made by `open`, ended by `close`."""
+    """A client for one API server. Create it with `open` and end it with `close`."""
 
     def __init__(
         self,
@@ -107,11 +108,11 @@ class Connection:
         connections: int = 64,
         on_request: Callable[[str, int, float], None] | None = None,
     ) -> None:
-        """`on_request` hears the method, status and seconds of every request: for metrics."""
+        """`on_request` receives the method, status and duration of every request, for metrics."""
         self._credentials = credentials
         self._timeout = timeout
         self._on_request = on_request
-        # The pool is never the limit: the writer bounds its own requests, and each watch holds a connection.
+        # The pool must not be the limit: the writer bounds its own requests, and each watch holds a connection.
         connector = aiohttp.TCPConnector(limit=connections + 64, ssl=credentials.tls or True)
         self._session = aiohttp.ClientSession(
             connector=connector,
@@ -120,7 +121,7 @@ class Connection:
             cookie_jar=aiohttp.DummyCookieJar(),
             read_bufsize=READ_BUFFER,
             raise_for_status=False,
-            # Compression would cost both sides more than the local network does.
+            # On a local network, compression costs more than it saves.
             headers=[
                 ("Accept", JSON),
                 ("Accept-Encoding", "identity"),
@@ -136,7 +137,7 @@ class Connection:
         self._timeouts: dict[float, aiohttp.ClientTimeout] = {}
         self._silent_since: float | None = None
         self._served: dict[str, str] = {}
-        """Those of `OTHER_VERSIONS`, with the path that the server last knew."""
+        """For each collection in `OTHER_VERSIONS`, the path that the server last served."""
 
     @classmethod
     async def open(
@@ -149,7 +150,7 @@ class Connection:
         connections: int = 64,
         on_request: Callable[[str, int, float], None] | None = None,
     ) -> Connection:
-        """Read the configuration; the server itself is first asked by the first request."""
+        """Load the configuration. The server is not contacted until the first request."""
         try:
             credentials = await load_credentials(kubeconfig=kubeconfig, context=context, server=server)
         except CredentialsError as error:
@@ -158,11 +159,11 @@ class Connection:
 
     @property
     def url(self) -> str:
-        """Address of the API server."""
+        """The URL of the API server."""
         return self._credentials.url
 
     async def close(self) -> None:
-        """Close all connections; requests under way fail."""
+        """Close all connections. Requests in flight fail."""
         await self._session.close()
 
     # ---- plain requests
@@ -177,7 +178,7 @@ class Connection:
         content_type: str = JSON,
         timeout: float | None = None,
     ) -> bytes:
-        """Send one request; the body of a 2xx reply."""
+        """Send one request and return the body of its 2xx reply. Raises ApiError."""
         collection = next((known for known in OTHER_VERSIONS if path.startswith(known)), "")
         rest, served = path.removeprefix(collection), self._served.get(collection, collection)
         try:
@@ -234,7 +235,7 @@ class Connection:
                 reply = await response.read()
                 if 200 <= status < 300:
                     return reply
-                raise _refusal(status, response.reason, reply, response.headers.get("Retry-After"))
+                raise _error_of_reply(status, response.reason, reply, response.headers.get("Retry-After"))
         except (CredentialsError, aiohttp.ClientError, OSError, TimeoutError) as error:
             raise self._not_answered(_unreachable(method, path, error)) from error
         finally:
@@ -250,7 +251,7 @@ class Connection:
         return known
 
     async def stream(self, path: str, params: Params, *, idle_timeout: float) -> AsyncGenerator[bytes, None]:
-        """Yield the lines of a watch until the server ends it. Close the generator (`aclosing`) to end it here."""
+        """Yield the lines of a watch until the server ends it. Close the generator (`aclosing`) to stop earlier."""
         headers: dict[str, str] = {}
         begun = False
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS, sock_read=idle_timeout)
@@ -266,7 +267,7 @@ class Connection:
                     reply = await response.content.read(1 << 16)
                     if response.status == 401:
                         await self._credentials.refused()
-                    raise _refusal(response.status, response.reason, reply, response.headers.get("Retry-After"))
+                    raise _error_of_reply(response.status, response.reason, reply, response.headers.get("Retry-After"))
                 if response.connection is not None and response.connection.transport is not None:
                     _keep_alive(response.connection.transport)
                 async for line in _lines(response.content):
@@ -275,7 +276,7 @@ class Connection:
             lost = _unreachable("WATCH", path, error)
             raise lost if begun else self._not_answered(lost) from error
 
-    # ---- whether the server answers, told once for all who ask
+    # ---- reachability, logged once for all callers
 
     def _not_answered(self, error: ApiError) -> ApiError:
         if self._silent_since is None:
@@ -291,24 +292,24 @@ class Connection:
     # ---- objects
 
     async def get(self, resource: Resource, namespace: str, name: str) -> dict[str, Any]:
-        """One object."""
+        """Read one object."""
         return _object(await self.request("GET", object_path(resource, namespace, name)))
 
     async def list(self, resource: Resource, namespace: str = "", *, params: Params | None = None) -> dict[str, Any]:
-        """A collection, as the server's List object. For more than a few objects use a reflector."""
+        """Return a collection as a List object. Use a reflector for more than a few objects."""
         return _object(await self.request("GET", resource.path(namespace), params=params))
 
     async def create(
         self, resource: Resource, namespace: str, body: Mapping[str, Any], *, dry_run: bool = False
     ) -> dict[str, Any]:
-        """Create an object; 409 AlreadyExists when it exists."""
+        """Create an object. Raises 409 AlreadyExists if it exists."""
         params = {"dryRun": "All"} if dry_run else None
         return _object(await self.request("POST", resource.path(namespace), params=params, body=encode(body)))
 
     async def replace(
         self, resource: Resource, namespace: str, name: str, body: Mapping[str, Any], *, subresource: str = ""
     ) -> dict[str, Any]:
-        """Put an object; 409 Conflict when `metadata.resourceVersion` is given and not the current one."""
+        """Replace an object. Raises 409 Conflict if the body's `metadata.resourceVersion` is outdated."""
         path = object_path(resource, namespace, name, subresource)
         return _object(await self.request("PUT", path, body=encode(body)))
 
@@ -323,7 +324,7 @@ class Connection:
         subresource: str = "",
         params: Params | None = None,
     ) -> dict[str, Any]:
-        """Change part of an object. `kind="apply"` needs `fieldManager` among `params`."""
+        """Patch an object. `kind="apply"` needs `fieldManager` in `params`."""
         path = object_path(resource, namespace, name, subresource)
         return _object(
             await self.request("PATCH", path, params=params, body=encode(patch), content_type=PATCH_TYPES[kind])
@@ -339,7 +340,7 @@ class Connection:
         grace: int | None = None,
         propagation: str | None = None,
     ) -> dict[str, Any]:
-        """Delete an object; with `uid`, only that incarnation of it (409 otherwise)."""
+        """Delete an object. With `uid`, raises 409 if the object has another UID."""
         body = encode(delete_options(uid=uid, grace=grace, propagation=propagation))
         return _object(await self.request("DELETE", object_path(resource, namespace, name), body=body))
 
@@ -347,7 +348,7 @@ class Connection:
 def delete_options(
     *, uid: str | None = None, grace: int | None = None, propagation: str | None = None
 ) -> dict[str, Any]:
-    """The body of a DELETE request."""
+    """Return the body of a DELETE request."""
     options: dict[str, Any] = {"apiVersion": "v1", "kind": "DeleteOptions"}
     if uid:
         options["preconditions"] = {"uid": uid}
@@ -359,7 +360,7 @@ def delete_options(
 
 
 def object_path(resource: Resource, namespace: str, name: str, subresource: str = "") -> str:
-    """Path of one object. A name that could address something else is refused here, as the server would."""
+    """Return the URL path of an object. Raises 400 for a name that could address something else."""
     if not name or UNSAFE_SEGMENT.search(name) or (namespace and UNSAFE_SEGMENT.search(namespace)):
         raise ApiError(400, "BadRequest", f"not a name: {namespace!r} {name!r}")
     if resource.namespaced and not namespace:
@@ -368,7 +369,7 @@ def object_path(resource: Resource, namespace: str, name: str, subresource: str 
 
 
 def encode(body: Any) -> bytes:
-    """JSON of a request body; any integer size (counts of IPv6 subnets), any Mapping, structs too."""
+    """Encode a request body as JSON. Supports any Mapping, structs, and the large integers of IPv6 counts."""
     return msgspec.json.encode(body, enc_hook=_plain)
 
 
@@ -392,20 +393,20 @@ def _unreachable(method: str, path: str, error: BaseException) -> ApiError:
     return ApiError(0, "Unreachable", f"{method} {path}: {type(error).__name__} {error}".rstrip())
 
 
-def _refusal(code: int, phrase: str | None, reply: bytes, retry_after: str | None) -> ApiError:
+def _error_of_reply(code: int, phrase: str | None, reply: bytes, retry_after: str | None) -> ApiError:
     try:
         status = statuses.decode(reply)
     except UNREADABLE:
         status = Status()
     if status.kind == "Status":
         error = ApiError.of(status)
-    else:  # a proxy's or load balancer's page
+    else:  # an error page of a proxy or load balancer
         error = ApiError(code, (phrase or "").replace(" ", ""), reply[:200].decode(errors="replace"))
     error.status = code
     if retry_after is not None:
         try:
             error.retry_after = min(max(float(retry_after), 0.0), 3600.0)
-        except ValueError:  # an HTTP date; the server's own Status, or the caller's back-off, decides
+        except ValueError:  # an HTTP date: use the Status's value or the caller's backoff
             pass
     return error
 
@@ -420,7 +421,7 @@ def _keep_alive(transport: asyncio.Transport) -> None:
 
 
 async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
-    """Split what arrives at newlines. A last line without one was cut off and is not yielded."""
+    """Split a stream into lines. A final line without a newline is truncated and is dropped."""
     parts: list[bytes] = []
     size = 0
     async for chunk in content.iter_any():

@@ -1,7 +1,7 @@
-"""How the API server is reached, and how we prove who we are: from a kubeconfig, or inside a cluster.
+"""Loads the API server's address and the client's credentials, from a kubeconfig or from the pod's service account.
 
-Used by `connection` alone. A token that may change while the process runs (a file, a plug-in) is read again in time and
-after a 401; when that fails the old one is used on, as client-go does.
+A token from a file or a plug-in is reloaded before it expires and after a 401. If that fails, the old token stays in
+use, as in client-go.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ SERVICE_ACCOUNT = access.SERVICE_ACCOUNT
 
 
 class Credentials:
-    """An address, a TLS context and an Authorization header that stays fresh."""
+    """The server's address, a TLS context, and an Authorization header that is refreshed as needed."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class Credentials:
         clock: Callable[[], float] = time.monotonic,
         impersonation: Sequence[tuple[str, str]] = (),
     ) -> None:
-        """`renew` obtains a new identity; None when it is constant. `impersonation`: headers of every request."""
+        """`renew` returns a new identity; None means it never changes. `impersonation` holds extra request headers."""
         self.impersonation = tuple(impersonation)
         self.url = cluster.server.rstrip("/")
         self.tls_server_name = cluster.tls_server_name
@@ -53,7 +53,7 @@ class Credentials:
 
     def _take(self, identity: Identity) -> None:
         if identity.certificate and self.tls is not None:
-            _show(self.tls, identity.certificate, identity.key)
+            _load_client_certificate(self.tls, identity.certificate, identity.key)
         self._identity, self._renewed = identity, self._clock()
 
     async def authorize(self, headers: dict[str, str]) -> None:
@@ -64,7 +64,7 @@ class Credentials:
             headers["Authorization"] = self._identity.authorization
 
     async def refused(self) -> bool:
-        """After a 401: obtain a new token if there is a way to; False when a retry makes no sense."""
+        """Refresh the token after a 401, if possible. Return whether a retry is worthwhile."""
         if self._renew is None or self._clock() - self._renewed < REFRESH_AFTER_REFUSAL_SECONDS:
             return False
         await self._refresh()
@@ -72,7 +72,7 @@ class Credentials:
 
     async def _refresh(self) -> None:
         assert self._renew is not None
-        self._renewed = self._clock()  # who asks meanwhile uses the old one
+        self._renewed = self._clock()  # concurrent requests use the old token meanwhile
         try:
             self._take(await self._renew())
         except CredentialsError as error:
@@ -82,10 +82,11 @@ class Credentials:
 async def load_credentials(
     *, kubeconfig: str | Mapping[str, Any] | None, context: str | None, server: str | None
 ) -> Credentials:
-    """Find the configuration: `kubeconfig`, else $KUBECONFIG, else in-cluster, else ~/.kube/config.
+    """Load the first configuration found: `kubeconfig`, $KUBECONFIG, in-cluster, ~/.kube/config.
 
-    In-cluster comes before the home directory, as in controller-runtime: a pod that sees a host's home must not
-    become that host's administrator. `server` replaces the address and is enough on its own. Raises CredentialsError.
+    In-cluster precedes the home directory, as in controller-runtime, so that a pod with the host's home mounted does
+    not use the administrator's credentials. `server` overrides the address and is sufficient alone. Raises
+    CredentialsError.
     """
     source = kubeconfig or os.environ.get("KUBECONFIG")
     home = Path.home() / ".kube" / "config"
@@ -156,8 +157,8 @@ def _tls(cluster: Cluster) -> ssl.SSLContext:
     return access.tls_context(authority, verify=not cluster.insecure_skip_tls_verify)
 
 
-def _show(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
-    """Use a client certificate. OpenSSL reads files only: this one is in memory, so that no key stays on a disk."""
+def _load_client_certificate(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
+    """Load a client certificate. OpenSSL reads only files, so a memfd is used to keep the key off the disk."""
     with os.fdopen(os.memfd_create("client-certificate"), "wb") as file:
         file.write(certificate + b"\n" + key)
         file.flush()

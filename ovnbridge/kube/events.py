@@ -1,8 +1,8 @@
-"""Kubernetes events about objects: posted once when an `Event` item appears, counted when it appears again.
+"""Posts a Kubernetes event when an `Event` item appears, and increments its count when it reappears.
 
-Fed by `writer` with the event items of each object it looks at. Events are for people, so they never hold anything
-up: one request at a time, while the writer has nothing else to do (now and then when it always has), a bounded queue
-in which warnings go first and displace the rest, and dropped after a few failures.
+Events never delay other writes. They are sent one at a time while the writer is idle, or once a second while it is
+busy. The queue is bounded, and warnings come first and displace other events. An event is dropped after a few failed
+attempts.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ log = logger(__name__)
 
 QUEUE = 1000
 REMEMBERED = 4096
-# Seconds after which an event is posted although the writer is busy.
+# The seconds after which an event is posted even though the writer is busy.
 PATIENCE = 1.0
 ATTEMPTS = 6
 LONGEST_NAME = 253
-# As client-go: one object may have 25 events at once and one more each 5 minutes.
+# As in client-go, each object may have a burst of 25 events and then one every 5 minutes.
 BURST = 25
 REFILL_SECONDS = 300.0
 
@@ -45,7 +45,7 @@ class _Occurrence(NamedTuple):
 
 
 class _Series:
-    """An Event object of ours that the next occurrence of the same event counts up."""
+    """A posted Event object, whose count the next identical event increments."""
 
     __slots__ = ("count", "name", "uid")
 
@@ -56,14 +56,14 @@ class _Series:
 
 
 class EventPoster:
-    """See the module's docstring."""
+    """A rate-limited queue of events and the task that posts them."""
 
     def __init__(self, *, connection: Connection, component: str, instance: str, now: Callable[[], datetime]) -> None:
         self._connection = connection
         self._component = component
         self._instance = instance
         self._now = now
-        # By kind and key. In a large cluster nearly every pod has one: the items are the desired store's own.
+        # The current events by kind and key. Nearly every pod has one, so the items are shared with the desired store.
         self._present: dict[str, dict[str, tuple[Event, ...]]] = {}
         self._series: OrderedDict[Event, _Series] = OrderedDict()
         self._spent: OrderedDict[tuple[str, str], tuple[float, float]] = OrderedDict()
@@ -79,7 +79,7 @@ class EventPoster:
         self.on_idle: Callable[[], None] = lambda: None
 
     def consider(self, resource: Resource, key: str, items: Iterable[Event], actual: Any | None) -> None:
-        """Post the events of an object that were not there when it was last considered."""
+        """Queue the events of an object that were absent at the previous call."""
         present = tuple(items) if actual is not None else ()
         before = self._present.get(resource.kind, _NOTHING).get(key, ())
         if present == before:
@@ -92,27 +92,27 @@ class EventPoster:
             self._enqueue(_Occurrence(resource, event, actual.metadata.uid if actual is not None else ""))
 
     def baseline(self, kind: str, key: str, items: Iterable[Event]) -> None:
-        """Take these events as posted already (by the process before this one)."""
+        """Mark these events as already posted by a previous process."""
         self._remember(kind, key, tuple(items))
 
     def idle(self) -> bool:
-        """Whether nothing waits to be posted."""
+        """Return whether no event is queued or being posted."""
         return not self.queued and not self._busy
 
     @property
     def queued(self) -> int:
-        """Events that wait to be posted."""
+        """The number of queued events."""
         return len(self._warnings) + len(self._others)
 
     def writer_busy(self, busy: bool) -> None:
-        """The writer has, or has no, objects to write: events come after them."""
+        """Record whether the writer has objects to write, which take precedence over events."""
         if busy:
             self._free.clear()
         else:
             self._free.set()
 
     async def run(self) -> None:
-        """Post until cancelled."""
+        """Post events until cancelled."""
         while True:
             while self.queued:
                 if not self._free.is_set():
@@ -164,8 +164,8 @@ class EventPoster:
                 if not retry or backoff.failures + 1 >= ATTEMPTS:
                     self.dropped += 1
                     event = occurrence.event
-                    tell = log.debug if error.namespace_ends else log.warning
-                    tell("event dropped", kind=event.kind, key=event.key, reason=event.reason, error=error)
+                    write_log = log.debug if error.namespace_ends else log.warning
+                    write_log("event dropped", kind=event.kind, key=event.key, reason=event.reason, error=error)
                     return
                 await asyncio.sleep(max(backoff.next(), error.retry_after or 0.0))
             else:
@@ -186,7 +186,7 @@ class EventPoster:
                     "PATCH", object_path(EVENT, where, series.name), body=patch, content_type=PATCH_TYPES["merge"]
                 )
             except ApiError as error:
-                if error.status != 404:  # else: expired, an hour after its last occurrence
+                if error.status != 404:  # 404: the Event expired, an hour after its last update
                     raise
                 del self._series[event]
             else:

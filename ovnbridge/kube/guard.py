@@ -1,7 +1,6 @@
-"""Authorizes readers of /metrics: the API server reviews the bearer token and its user's access.
+"""Authorizes requests for /metrics with a TokenReview and a SubjectAccessReview.
 
-With `--secure-serving` (`roles/serving.py`) `observe/http.py` asks here, and this module sends a TokenReview and a
-SubjectAccessReview. Answers are remembered for a short while: a scraper comes every few seconds.
+`observe/http.py` calls this when `--secure-serving` is set. Results are cached briefly, because scrapes are frequent.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ UNKNOWN, FORBIDDEN, ALLOWED, UNSURE = 401, 403, 200, 503
 
 
 class Guard:
-    """See the module's docstring."""
+    """Checks bearer tokens against the API server and caches the results."""
 
     def __init__(self, connection: Connection, *, clock: Callable[[], float] = time.monotonic) -> None:
         self._connection = connection
@@ -30,7 +29,7 @@ class Guard:
         self._known: dict[tuple[bytes, str, str], tuple[float, int]] = {}
 
     async def __call__(self, authorization: str, path: str, verb: str) -> int:
-        """The HTTP status for a request with this `Authorization` header; 503 when nobody can tell whose it is."""
+        """Return the HTTP status for a request with this `Authorization` header, or 503 if the review fails."""
         scheme, _, token = authorization.partition(" ")
         if scheme.lower() != "bearer" or not token.strip():
             return UNKNOWN
@@ -39,7 +38,7 @@ class Guard:
         if self._clock() < until:
             return status
         try:
-            status = await self._ask(token.strip(), path, verb)
+            status = await self._review(token.strip(), path, verb)
         except ApiError:
             return UNSURE
         while len(self._known) >= _REMEMBERED:
@@ -47,7 +46,7 @@ class Guard:
         self._known[key] = (self._clock() + _SECONDS, status)
         return status
 
-    async def _ask(self, token: str, path: str, verb: str) -> int:
+    async def _review(self, token: str, path: str, verb: str) -> int:
         body = {"apiVersion": TOKEN_REVIEW.api_version, "kind": TOKEN_REVIEW.kind, "spec": {"token": token}}
         found = (await self._connection.create(TOKEN_REVIEW, "", body)).get("status") or {}
         if not found.get("authenticated"):

@@ -1,15 +1,15 @@
-"""Tracks the newest known version of each object: the pure half of a reflector.
+"""Tracks the newest known version of each object. This is the pure part of a reflector.
 
-Three sources report on the same objects, each in its own time: lists, watch events, and the replies to our own writes.
-All carry resourceVersions, which one server hands out in ascending order over all objects of a kind. So:
+Lists, watch events and the replies to this process's writes report the same objects at different times. Their
+resourceVersions increase across all objects of a kind, which gives these rules:
 
-* a watch has delivered everything up to `position`; a reply that is not newer than that is old news, also when the
-  object is not here (it was deleted: nothing may resurrect it);
-* a reply that is newer is ahead of the watch and wins until the watch passes it;
-* a list says everything as of its version, except for replies that arrived while it was read and are newer.
+- The watch has delivered everything up to `position`. A reply that is not newer is ignored, even for an absent object,
+  which must have been deleted.
+- A newer reply takes precedence until the watch passes it.
+- A list replaces everything, except newer replies that arrived while it was being read.
 
-A server that was restored from a backup starts again at lower versions; that is why a list replaces everything, and
-why an event that goes backwards is an error (`Rewound`), answered with a new list.
+A server that is restored from a backup restarts at lower versions. An event with a lower version therefore raises
+`Rewound`, which triggers a relist.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ T = TypeVar("T", bound=HasMetadata)
 
 
 class Rewound(Exception):
-    """The server's versions went backwards: everything known is void."""
+    """The server's resourceVersions went backwards, so the cached state is invalid."""
 
 
 class Known(Generic[T]):
     """The newest known version of every object of one list."""
 
     def __init__(self, *, complete: bool) -> None:
-        """`complete`: the list is not narrowed by selectors, so a reply about an object not in it is a new object."""
+        """`complete` means that no selector applies, so a reply about an unknown object adds it."""
         self._complete = complete
         self.objects: dict[str, T] = {}
         self.versions: dict[str, int] = {}
@@ -50,12 +50,12 @@ class Known(Generic[T]):
         self._observed_in_list: set[str] = set()
 
     def begin_list(self) -> None:
-        """A list is about to be requested."""
+        """Start recording the replies that arrive during a list."""
         self._listing = True
         self._observed_in_list.clear()
 
     def finish_list(self, version: int, objects: dict[str, T], versions: dict[str, int]) -> None:
-        """The list as of `version` is complete; takes over both dictionaries."""
+        """Replace the contents with a list at `version`. Takes ownership of both dictionaries."""
         for key in self._observed_in_list:
             newer = self.versions.get(key, UNKNOWN)
             if UNKNOWN < version < newer and versions.get(key, UNKNOWN) < newer and key in self.objects:
@@ -68,26 +68,26 @@ class Known(Generic[T]):
         self._listing = False
 
     def changed(self, key: str, version: int, value: T | None) -> bool:
-        """An ADDED or MODIFIED event (`value` None: not of interest). True if it changed anything."""
+        """Apply an ADDED or MODIFIED event, and return whether anything changed. A `value` of None drops the object."""
         self._advance(version)
         if UNKNOWN < version < self.versions.get(key, UNKNOWN):
             return False
         return self._put(key, version, value)
 
     def echo(self, key: str, version: int) -> bool:
-        """An ADDED or MODIFIED event: whether it is the echo of a reply that is known already, and need not be read."""
+        """Return whether an ADDED or MODIFIED event repeats a known reply and need not be decoded."""
         if version == UNKNOWN or self.versions.get(key) != version:
             return False
         self._advance(version)
         return True
 
     def deleted(self, key: str, version: int, uid: str) -> bool:
-        """A DELETED event. False when a newer object of that name is known."""
+        """Apply a DELETED event. Return False if the object is unknown or a newer one has its name."""
         self.bookmark(version)
         known = self.objects.get(key)
         if known is None:
             return False
-        # The version of a deletion may be that of the object's last change; its uid never comes back.
+        # A deletion may carry the version of the object's last change, so also compare the UID.
         if UNKNOWN < version < self.versions.get(key, UNKNOWN) and uid != known.metadata.uid:
             return False
         del self.objects[key]
@@ -95,11 +95,11 @@ class Known(Generic[T]):
         return True
 
     def bookmark(self, version: int) -> None:
-        """The watch has delivered everything up to `version`."""
+        """Record that the watch has delivered everything up to `version`."""
         self.position = max(self.position, version)
 
     def observe(self, key: str, version: int, value: T | None) -> bool:
-        """The reply to a write of our own. True if it is news."""
+        """Apply the reply to a write, and return whether anything changed."""
         if not self._listed or version <= self.position or version <= self.versions.get(key, UNKNOWN):
             return False
         if not self._complete and key not in self.objects:
@@ -124,6 +124,6 @@ class Known(Generic[T]):
         else:
             self.versions[key] = version
         if before is not None and before == value:
-            return False  # keeps the value that the World already has: one copy in memory
+            return False  # keep the World's instance, to hold only one copy
         self.objects[key] = value
         return True

@@ -20,7 +20,7 @@ _Value = TypeVar("_Value")
 
 
 class Cluster(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
-    """Where an API server is, and how it proves who it is."""
+    """An API server's address and TLS settings."""
 
     server: str = ""
     certificate_authority: str = ""
@@ -48,7 +48,7 @@ class Plugin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AuthProvider(msgspec.Struct, frozen=True):
-    """The predecessor of plug-ins; of `oidc` the token that kubectl keeps there is used."""
+    """The legacy alternative to exec plug-ins. For `oidc`, the token that kubectl stored is used."""
 
     name: str = ""
     config: Mapping[str, str] = {}
@@ -101,14 +101,14 @@ class _File(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
 
 
 def read(paths: str, context: str = "") -> tuple[Cluster, User]:
-    """The cluster and user of a context (the current one when empty) in the files of a search path.
+    """Return the cluster and user of a context, by default the current one, from the files of a search path.
 
-    Of two entries with one name the first counts; files that do not exist are passed over. Raises CredentialsError.
+    The first entry with a name wins, and missing files are skipped. Raises CredentialsError.
     """
     existing = [path for part in paths.split(os.pathsep) if part and (path := Path(part).expanduser()).is_file()]
     if not existing:
         raise CredentialsError(f"no such kubeconfig: {paths}")
-    import yaml  # 1 MiB, which a process in a pod does not need
+    import yaml  # imported late: it takes 1 MiB, and a pod does not need it
 
     loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     files = []
@@ -121,7 +121,7 @@ def read(paths: str, context: str = "") -> tuple[Cluster, User]:
 
 
 def select(files: Iterable[tuple[Path, Any]], context: str = "") -> tuple[Cluster, User]:
-    """The same of decoded files, each with the directory that its relative paths start from."""
+    """Select like `read`, from decoded files. Each comes with the base directory of its relative paths."""
     clusters: dict[str, Cluster] = {}
     users: dict[str, User] = {}
     contexts: dict[str, _Pair] = {}
@@ -131,9 +131,11 @@ def select(files: Iterable[tuple[Path, Any]], context: str = "") -> tuple[Cluste
         except msgspec.ValidationError as error:
             raise CredentialsError(f"unusable configuration: not what a kubeconfig is ({error})") from error
         for cluster in file.clusters:
-            clusters.setdefault(cluster.name, _placed(cluster.cluster, directory, ("certificate_authority",)))
+            clusters.setdefault(
+                cluster.name, _with_absolute_paths(cluster.cluster, directory, ("certificate_authority",))
+            )
         for user in file.users:
-            users.setdefault(user.name, _placed(user.user, directory, _FILES_OF_USERS))
+            users.setdefault(user.name, _with_absolute_paths(user.user, directory, _FILES_OF_USERS))
         for each in file.contexts:
             contexts.setdefault(each.name, each.context)
         context = context or file.current_context
@@ -145,7 +147,7 @@ _FILES_OF_USERS: Final = ("client_certificate", "client_key", "token_file")
 
 
 def content(data: str, path: str) -> bytes:
-    """What is given in place (base64), else the content of a file, else nothing. Raises CredentialsError."""
+    """Return the decoded base64 `data`, or else the content of `path`, or else nothing. Raises CredentialsError."""
     try:
         return (
             base64.b64decode("".join(data.split()), validate=True) if data else Path(path).read_bytes() if path else b""
@@ -163,8 +165,8 @@ def _named(known: Mapping[str, _Value], what: str, name: str) -> _Value:
     return known[name]
 
 
-def _placed(value: Any, directory: Path, names: Iterable[str]) -> Any:
-    """With absolute paths; a plug-in that is named with a slash is beside the file as well."""
+def _with_absolute_paths(value: Any, directory: Path, names: Iterable[str]) -> Any:
+    """Resolve an entry's file paths, and a plug-in command that contains a slash, against `directory`."""
     changes = {name: str(directory / getattr(value, name)) for name in names if getattr(value, name)}
     plugin = getattr(value, "exec", None)
     if plugin is not None and "/" in plugin.command:

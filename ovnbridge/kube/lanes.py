@@ -1,7 +1,6 @@
-"""The writer's queue: two priority lanes of keys, timed retries, and a pause for all writes.
+"""The writer's work queue: two priority lanes and timed retries. No I/O.
 
-The bookkeeping of `writer`, without any I/O: an object is at any time queued in one lane, being written, waiting for
-a retry, or nowhere.
+A tracked object is queued in one lane, being written, or waiting for a retry.
 """
 
 from __future__ import annotations
@@ -21,14 +20,14 @@ URGENT, NORMAL = 0, 1
 
 
 class Refusal(NamedTuple):
-    """What the server did not accept, and the time of the plan, which is part of its content."""
+    """The writes that the server rejected, and the timestamp that they were planned with."""
 
     writes: tuple[Write, ...]
     now: str
 
 
 class Entry:
-    """One object on its way."""
+    """The queue state of one object."""
 
     __slots__ = ("backoff", "due", "key", "lane", "refusal", "running", "since", "touched", "urgent")
 
@@ -45,19 +44,19 @@ class Entry:
 
 
 class Lanes:
-    """See the module's docstring. All times are of the caller's monotonic clock."""
+    """The work queue. All times are on the caller's monotonic clock."""
 
     def __init__(self) -> None:
         self._entries: dict[ObjectKey, Entry] = {}
         self._lanes: tuple[deque[Entry], deque[Entry]] = (deque(), deque())
         self._retries: list[tuple[float, int, Entry]] = []
         self._order = itertools.count()
-        self._refused = 0
+        self._rejected = 0
         self.taken, self.waited = 0, 0.0
-        """How many objects were taken, and for how many seconds in all they had waited."""
+        """The number of objects taken from the queue, and their total waiting time in seconds."""
 
     def touch(self, key: ObjectKey, *, urgent: bool) -> bool:
-        """The object may differ. Whether a worker can start on it now."""
+        """Queue an object that may be outdated. Return whether a worker can start on it now."""
         entry = self._entries.get(key)
         if entry is None:
             entry = self._entries[key] = Entry(key)
@@ -66,7 +65,7 @@ class Lanes:
             entry.touched = True
             return False
         if entry.due is not None and entry.refusal is None:
-            return False  # a retry after a transient failure looks at everything afresh anyway
+            return False  # the pending retry will compute a new plan anyway
         self._queue(entry)
         return True
 
@@ -83,7 +82,7 @@ class Lanes:
             self._lanes[lane].append(entry)
 
     def take(self, now: float) -> Entry | None:
-        """The next object to write; it is running until `done`, `retry`, `postpone`, `refuse` or `put_back`."""
+        """Return the next object to write. It is running until `done`, `retry`, `postpone`, `refuse` or `put_back`."""
         while self._retries and self._retries[0][0] <= now:
             due, _, entry = heapq.heappop(self._retries)
             if entry.due == due and not entry.running and self._entries.get(entry.key) is entry:
@@ -92,7 +91,7 @@ class Lanes:
         for number, lane in enumerate(self._lanes):
             while lane:
                 entry = lane.popleft()
-                if entry.lane == number and not entry.running:  # else moved to the other lane
+                if entry.lane == number and not entry.running:  # otherwise it has moved to the other lane
                     entry.lane = None
                     entry.running = True
                     entry.touched = False
@@ -102,11 +101,11 @@ class Lanes:
         return None
 
     def done(self, entry: Entry) -> None:
-        """The object is as desired, or gone."""
+        """Finish an object that is up to date or gone. Requeue it if it was touched meanwhile."""
         entry.running = False
         entry.due = None
         entry.backoff = None
-        self._forgive(entry)
+        self._clear_rejection(entry)
         entry.urgent = False
         if entry.touched:
             self._queue(entry)
@@ -114,34 +113,37 @@ class Lanes:
             del self._entries[entry.key]
 
     def put_back(self, entry: Entry) -> None:
-        """Not tried at all: first in its lane again."""
+        """Return an object to the front of its lane without counting a failure."""
         entry.running = False
         self._queue(entry, front=True)
 
     def retry(self, entry: Entry, now: float, *, least: float = 0.0) -> float:
-        """A transient failure: again after a back-off. Returns the delay."""
-        self._forgive(entry)
+        """Schedule a retry with backoff after a transient failure, and return the delay."""
+        self._clear_rejection(entry)
         return self._delay(entry, now, Backoff(first=0.2, longest=30.0), least)
 
     def postpone(self, entry: Entry, due: float) -> None:
-        """Not written now, though nothing failed: again at `due`, however often it is touched until then."""
-        self._forgive(entry)
+        """Delay an object until `due`, even if it is touched before then."""
+        self._clear_rejection(entry)
         entry.running = False
         entry.due = due
         heapq.heappush(self._retries, (due, next(self._order), entry))
 
     def refuse(self, entry: Entry, now: float, refusal: Refusal) -> float:
-        """A failure that lasts as long as the content: again when touched with other content, or much later."""
+        """Record a rejected write, and return the delay.
+
+        It is retried when its content changes, or after that delay.
+        """
         if entry.refusal is None:
-            self._refused += 1
+            self._rejected += 1
             entry.backoff = None
         entry.refusal = refusal
         return self._delay(entry, now, Backoff(first=2.0, longest=300.0), 0.0)
 
     def still_refused(self, entry: Entry, now: float) -> None:
-        """Touched, but the content is the refused one: waits on."""
+        """Keep an object waiting whose new plan equals the rejected one."""
         entry.running = False
-        if entry.due is not None and entry.due <= now:  # its retry came up while it was looked at
+        if entry.due is not None and entry.due <= now:  # its retry became due while it was being planned
             entry.due = None
         if entry.touched or entry.due is None:
             self._queue(entry)
@@ -157,30 +159,30 @@ class Lanes:
             self._queue(entry)
         return delay
 
-    def _forgive(self, entry: Entry) -> None:
+    def _clear_rejection(self, entry: Entry) -> None:
         if entry.refusal is not None:
             entry.refusal = None
             entry.backoff = None
-            self._refused -= 1
+            self._rejected -= 1
 
     def next_due(self) -> float | None:
-        """When the next retry is due."""
+        """Return the time of the next retry, or None."""
         return self._retries[0][0] if self._retries else None
 
     def ready(self) -> bool:
-        """Whether an object is queued."""
+        """Return whether an object is queued."""
         return bool(self._lanes[URGENT] or self._lanes[NORMAL])
 
     def objects(self) -> list[ObjectKey]:
-        """All objects on their way."""
+        """Return the keys of all tracked objects."""
         return list(self._entries)
 
     def lengths(self) -> dict[str, int]:
-        """Number of objects by what they wait for, for metrics."""
+        """Return the number of objects in each state, for metrics."""
         urgent, normal = (len(lane) for lane in self._lanes)
-        return {"urgent": urgent, "normal": normal, "retry": len(self._retries), "refused": self._refused}
+        return {"urgent": urgent, "normal": normal, "retry": len(self._retries), "refused": self._rejected}
 
     @property
     def unsettled(self) -> int:
-        """Objects on their way, without those that the server refuses."""
-        return len(self._entries) - self._refused
+        """The number of tracked objects, excluding those whose writes the server rejects."""
+        return len(self._entries) - self._rejected

@@ -1,11 +1,14 @@
-"""Leader election by a coordination.k8s.io Lease, with a fencing epoch.
+"""Leader election with a coordination.k8s.io Lease and a fencing epoch.
 
-`Elector.run` is one term: it acquires the lease, runs the leading coroutine, and has cancelled *and awaited* it before
-anybody else can lead. Clocks of machines are never compared: a rival's lease is over only after it has been seen
-unchanged for its whole duration on the local clock, and a leader that could not renew for `renew_deadline`, which is
-shorter and counted from before the last successful request, stops first. A failed request is no loss: it is tried
-again until the deadline; only the server saying that somebody else holds the lease ends a term at once. While the
-leading coroutine winds down, renewal goes on; then the lease is released, and rivals, who watch it, take over.
+`Elector.run` is one term. It acquires the Lease, runs the leader's coroutine, and has cancelled and awaited it before
+another candidate can lead.
+
+The clocks of different hosts are never compared. A candidate considers the Lease expired only after seeing it unchanged
+for its whole duration. A leader stops earlier: after `renew_deadline`, counted from the start of its last successful
+request. A failed renewal is retried until that deadline, but a reply that names another holder ends the term at once.
+
+Renewal continues while the coroutine shuts down. The Lease is then released, and the other candidates, which watch it,
+take over.
 """
 
 from __future__ import annotations
@@ -33,9 +36,9 @@ log = logger(__name__)
 
 RELEASE_SECONDS = 2.0
 WATCH_SECONDS = 120
-# A watch that ended sooner did not work, and is not asked for again at once.
+# A watch that ends sooner than this counts as failed and is not restarted at once.
 STABLE_SECONDS = 1.0
-# How often a leader looks at its clock: bounds how late it notices that the machine was suspended.
+# The interval of the leader's clock checks, which bounds how late it notices a suspended host.
 TICK_SECONDS = 1.0
 
 
@@ -62,12 +65,12 @@ _watch_events = msgspec.json.Decoder(_WatchEvent)
 
 
 def boot_time() -> float:
-    """Seconds on a clock that, unlike `time.monotonic`, also runs while the machine is suspended."""
+    """Return the seconds of a clock that, unlike `time.monotonic`, keeps running while the host is suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class Leadership:
-    """One term. `epoch` differs between any two terms of different holders."""
+    """One leadership term. Terms of different holders have different values of `epoch`."""
 
     def __init__(self, epoch: str, deadline: Callable[[], float], clock: Callable[[], float]) -> None:
         self.epoch = epoch
@@ -75,12 +78,12 @@ class Leadership:
         self._clock = clock
 
     def valid(self) -> bool:
-        """Whether leadership is proven at this moment."""
+        """Return whether this process is certain to still hold the Lease."""
         return self._clock() < self._deadline()
 
 
 class Elector:
-    """One candidate. Times are in seconds."""
+    """One candidate in the election. All times are in seconds."""
 
     def __init__(
         self,
@@ -119,9 +122,9 @@ class Elector:
         self._problem = ""
 
     async def run(self, lead: Callable[[Leadership], Awaitable[None]]) -> None:
-        """Wait for the lease, run `lead` while it is held, return when leadership has ended.
+        """Acquire the Lease, run `lead` while it is held, and return when the term ends.
 
-        Whatever `lead` raises is raised after the lease was released.
+        An exception from `lead` is raised after the Lease is released.
         """
         await self._acquire()
         leadership = Leadership(f"{self._transitions}-{self._identity}", self._deadline, self._clock)
@@ -182,7 +185,7 @@ class Elector:
             await asyncio.wait((watching,))
 
     async def _watch(self) -> None:
-        """Look at a rival's lease as it changes: an addition to polling that makes hand-over fast."""
+        """Watch the Lease, in addition to polling, so that a release is noticed at once."""
         path = LEASE.path(self._namespace)
         params: dict[str, str | int] = {
             "watch": "true",
@@ -195,7 +198,7 @@ class Elector:
                 async with aclosing(self._connection.stream(path, params, idle_timeout=WATCH_SECONDS + 10)) as lines:
                     async for line in lines:
                         event = decode(_watch_events, line)
-                        # Not an ERROR, and deleting the lease does not stop its holder.
+                        # Ignore ERROR and DELETED: deleting the Lease does not stop its holder.
                         if event.type in ("ADDED", "MODIFIED"):
                             self._see(event.object.spec)
                             if not event.object.spec.holder_identity:
@@ -213,7 +216,7 @@ class Elector:
             self._seen, self._seen_at = spec, self._clock()
 
     def _rival_until(self) -> float:
-        """When the lease that was seen last ends, unless it is renewed."""
+        """Return when the other holder's Lease expires unless it is renewed."""
         if self._seen is None or not self._seen.holder_identity or self._seen.holder_identity == self._identity:
             return -math.inf
         lifetime = self._seen.lease_duration_seconds
@@ -222,7 +225,7 @@ class Elector:
     # ---- leader
 
     async def _renew(self) -> None:
-        """Returns when leadership can no longer be proven."""
+        """Renew the Lease periodically. Return when it is lost or the renew deadline passes."""
         due = self._clock() + self._retry
         while (now := self._clock()) < self._deadline():
             if now < due:
@@ -238,16 +241,16 @@ class Elector:
             except (ApiError, TimeoutError) as error:
                 log.warning("lease not renewed", lease=self._place, error=repr(error))
                 due = self._clock() + self._retry / 3
-        log.error("leadership cannot be proven any more", lease=self._place)
+        log.error("leadership ended: the renew deadline has passed", lease=self._place)
 
     async def _hold(self, *, leading: bool = False, attempts: int = 2) -> bool:
-        """Acquire or renew. False when somebody else holds the lease; ApiError when that is not known."""
+        """Acquire or renew the Lease. Return False if another candidate holds it. Raises ApiError if unknown."""
         started = self._clock()
         lease, self._mine = self._mine, None
         try:
             if lease is None:
-                lease = await self._look()
-                if started < self._rival_until():  # also when it is gone: deleting it does not stop its holder
+                lease = await self._read()
+                if started < self._rival_until():  # applies even if the Lease was deleted
                     return False
             if lease is None:
                 before = self._seen or _Spec()
@@ -265,11 +268,11 @@ class Elector:
         except ApiError as error:
             if error.status not in (404, 409) or attempts == 1:
                 raise
-            # Written by somebody else meanwhile: a fresh look tells who.
+            # Another candidate changed the Lease, so read it again.
             return await self._hold(leading=leading, attempts=attempts - 1)
         return True
 
-    async def _look(self) -> _Lease | None:
+    async def _read(self) -> _Lease | None:
         try:
             lease = decode(_leases, await self._request("GET"))
         except ApiError as error:
@@ -286,7 +289,7 @@ class Elector:
         self._see(self._mine.spec)
 
     async def _release(self) -> None:
-        """Let go of the lease if it is still ours, so that a rival need not wait for its end."""
+        """Release the Lease if this process still holds it, so that others need not wait for it to expire."""
         released = self._renewed, self._mine
         self._renewed, self._mine = -math.inf, None
         try:
@@ -329,12 +332,12 @@ class Elector:
         }
 
 
-# What an update must repeat of an object's metadata, not to change it.
+# The metadata fields that an update must repeat to preserve them.
 KEPT = ("resourceVersion", "uid", "labels", "annotations", "finalizers", "ownerReferences")
 
 
 async def _ended(task: asyncio.Future[Any]) -> bool:
-    """Wait until a task is over, however often we are cancelled meanwhile. Whether we were."""
+    """Wait for a task, ignoring cancellation. Return whether the caller was cancelled meanwhile."""
     cancelled = False
     while not task.done():
         try:

@@ -44,7 +44,7 @@ class Identity(NamedTuple):
 
 
 class Login:
-    """Obtains the credentials of one user, again on each call of `identity`."""
+    """Obtains the credentials of one user. Each call of `identity` loads them again."""
 
     def __init__(self, cluster: Cluster, user: User) -> None:
         self._user = user
@@ -57,7 +57,7 @@ class Login:
         }
 
     async def identity(self) -> Identity:
-        """Raises CredentialsError."""
+        """Load the user's current credentials. Raises CredentialsError."""
         from kubernetes_asyncio.client import Configuration
         from kubernetes_asyncio.config import load_kube_config_from_dict
 
@@ -84,7 +84,7 @@ class Login:
         return self._with_certificate(authorization, seconds)
 
     def _with_certificate(self, authorization: str, seconds: float) -> Identity:
-        """Add the kubeconfig's own key pair. The library does not get it, because it would write it to disk."""
+        """Add the kubeconfig's own key pair. It is not passed to the library, which would write it to disk."""
         user = self._user
         certificate = content(user.client_certificate_data, user.client_certificate)
         return Identity(authorization, certificate, content(user.client_key_data, user.client_key), seconds)

@@ -13,7 +13,7 @@ _PREFIX = "ovnbridge_kubernetes"
 
 
 def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
-    """The reflectors' and, while there is one, the writer's figures."""
+    """Yield the metrics of the reflectors and, if there is one, of the writer."""
     for kind_name, group in groupby(cache.reflectors(), lambda reflector: reflector.resource.kind):
         kind, watches = {"kind": kind_name}, list(group)
         connected = all(one.connected for one in watches)
@@ -36,30 +36,28 @@ def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
 
 def _writer(writer: Writer) -> Iterator[Figure]:
     stats = writer.stats
-    # The queue by client-go's names too, which dashboards of controllers know.
+    # Also export the queue under client-go's metric names, which controller dashboards use.
     queue, (taken, waited) = {"name": "kubernetes"}, writer.taken()
-    yield Figure("workqueue_depth", "Objects that wait to be written", sum(writer.queues().values()), queue)
-    yield Figure("workqueue_adds_total", "Objects whose turn has come", taken, queue, total=True)
-    yield Figure("workqueue_retries_total", "Writes that are tried again", stats.retries, queue, total=True)
+    yield Figure("workqueue_depth", "Objects queued for writing", sum(writer.queues().values()), queue)
+    yield Figure("workqueue_adds_total", "Objects taken from the queue", taken, queue, total=True)
+    yield Figure("workqueue_retries_total", "Retried writes", stats.retries, queue, total=True)
     yield Figure("workqueue_queue_duration_seconds_sum", "Seconds that objects have waited", waited, queue, total=True)
-    yield Figure("workqueue_queue_duration_seconds_count", "How many have", taken, queue, total=True)
+    yield Figure("workqueue_queue_duration_seconds_count", "Objects that have waited", taken, queue, total=True)
     for state, length in writer.queues().items():
-        yield Figure(f"{_PREFIX}_write_queue", "Objects by what they wait for", length, {"state": state})
+        yield Figure(f"{_PREFIX}_write_queue", "Objects in the write queue, by state", length, {"state": state})
     for (verb, kind), count in list(stats.requests.items()):
         labels = {"verb": verb, "kind": kind}
         yield Figure(f"{_PREFIX}_writes_total", "Requests of the writer", count, labels, total=True)
     for name, doc, value in (
         ("write_conflicts", "Writes whose object had changed meanwhile", stats.conflicts),
-        ("write_retries", "Writes put off by a transient failure", stats.retries),
-        ("write_repeats", "Writes put off because the object needs them again and again", stats.repeats),
-        ("write_refusals", "Writes that the server does not accept as they are", stats.refusals),
+        ("write_retries", "Writes delayed by a transient failure", stats.retries),
+        ("write_repeats", "Writes delayed because the object needs them repeatedly", stats.repeats),
+        ("write_refusals", "Writes that the server rejected", stats.refusals),
         ("write_throttled", "Writes answered by 429, 503, 401 or not at all", stats.throttled),
-        ("write_paused_seconds", "Seconds for which all writes waited, as the server or the back-off asked",
+        ("write_paused_seconds", "Seconds for which all writes waited, because of Retry-After or backoff",
          stats.paused_seconds),
         ("events_posted", "Events posted", writer.events.posted),
-        ("events_dropped", "Events not posted: too many, or refused", writer.events.dropped),
+        ("events_dropped", "Events not posted: rate-limited or rejected", writer.events.dropped),
     ):  # fmt: skip
         yield Figure(f"{_PREFIX}_{name}_total", doc, value, total=True)
-    yield Figure(
-        f"{_PREFIX}_events_queued", "Events that wait until the writer has nothing to do", writer.events.queued
-    )
+    yield Figure(f"{_PREFIX}_events_queued", "Events queued until the writer is idle", writer.events.queued)

@@ -1,13 +1,13 @@
-"""Computes the writes that bring one Kubernetes object to its desired state. Pure.
+"""Computes the requests that bring one Kubernetes object to its desired state. Pure.
 
-Called by `writer` with the desired items of an object and the object as the World has it; the writes come back in the
-order in which they must be sent. Equal means equal to what the struct keeps: nothing is written for its own sake.
+The inputs are the object's desired items and its cached version. Only the fields that the kind's struct decodes are
+compared. The requests are returned in the order in which they must be sent.
 
-Why merge patches guarded by versions for finalizers: a merge patch replaces the whole list, so it carries the
-resourceVersion it was derived from, and the server answers 409 when anybody changed the object since. A JSON patch
-with a `test` on the old list would do as well, but a failed test comes back as 422, the same as invalid content.
-All patches carry the uid: a patch for a pod that was deleted must not land on its namesake (422 from the server).
-For the status of a custom resource the server does not look at it, only at the version: statuses are guarded too.
+A merge patch replaces the whole finalizer list, so it carries a resourceVersion and fails with 409 after a concurrent
+change. A JSON patch with `test` would work too, but it fails with 422, like invalid content.
+
+Every patch carries the UID, so that it cannot change a new object of the same name (422). The server ignores the UID in
+a custom resource's status patch, so status patches carry a resourceVersion as well.
 """
 
 from __future__ import annotations
@@ -24,35 +24,35 @@ from ovnbridge.model.crd.codec import convert
 
 
 class DesiredObjects(Protocol):
-    """The desired store, as far as objects go."""
+    """The part of the desired store that describes Kubernetes objects."""
 
     def items(self, kind: str, key: str) -> Sequence[ObjectItem]:
-        """All items about an object."""
+        """Return all desired items of an object."""
         ...
 
     def lease_body(self, kind: str, key: str) -> Mapping[str, Any] | None:
-        """Of a fully owned kind: the object that must exist. It is created, and not overwritten afterwards."""
+        """Return the body of a fully owned object that must exist. It is created but never overwritten."""
         ...
 
     def owned(self, kind: str, key: str, actual: Any) -> bool:
-        """Of a fully owned kind: whether this object must be deleted when no `lease_body` asks for it."""
+        """Return whether an object of a fully owned kind must be deleted if it has no `lease_body`."""
         ...
 
     def blocked(self, kind: str, key: str) -> bool:
-        """Whether a status that waits for a commit must wait; the object is touched when it need not any more."""
+        """Return whether a status must still wait for an OVN commit. The object is touched when the wait ends."""
         ...
 
 
 class Objects(Protocol):
-    """The World, as far as the writer reads it."""
+    """The part of the World that the writer reads."""
 
     def get(self, kind: str, key: str) -> Any | None:
-        """The object, or None."""
+        """Return an object, or None."""
         ...
 
 
 class Write(msgspec.Struct, frozen=True):
-    """One request. `guarded`: `metadata.resourceVersion` of the object it was derived from must be added."""
+    """One request. If `guarded` is set, the sender adds the resourceVersion that the plan was based on."""
 
     verb: Literal["create", "patch", "delete"]
     body: dict[str, Any] = {}
@@ -61,11 +61,11 @@ class Write(msgspec.Struct, frozen=True):
 
 
 class PlanError(ValueError):
-    """Desired items that do not fit the kind: a bug in `compile/`."""
+    """The desired items do not fit the kind, which indicates a bug in `compile/`."""
 
 
 def timestamp(now: datetime) -> str:
-    """metav1.Time."""
+    """Format a time as metav1.Time."""
     return _second(int(now.timestamp()))
 
 
@@ -75,7 +75,7 @@ def _second(seconds: int) -> str:
 
 
 def micro_timestamp(now: datetime) -> str:
-    """metav1.MicroTime."""
+    """Format a time as metav1.MicroTime."""
     return now.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
@@ -91,12 +91,13 @@ def plan_writes(
     status_with_object: bool = False,
     add_generations: bool = True,
 ) -> tuple[Write, ...]:
-    """The requests that make `actual` (None: absent) as desired; empty when it is.
+    """Return the requests that bring `actual` (None if absent) to its desired state.
 
-    `body` is the object to create when absent. `unwanted`: it is ours and nobody wants it, so `own_finalizers` (all
-    names that ours ever had) go and then the object. `blocked`: statuses that wait for a commit wait.
-    `status_with_object`: the kind has no status subresource. Without `add_generations`, a status whose conditions all
-    lack `observedGeneration` is not written only to add it.
+    - `body` is the object to create if it is absent.
+    - `unwanted` deletes an owned object, after removing `own_finalizers`, the current and former finalizer names.
+    - `blocked` holds back statuses that wait for an OVN commit.
+    - `status_with_object` is for kinds without a status subresource.
+    - Without `add_generations`, a status is not written only to add `observedGeneration` to its conditions.
     """
     if actual is None:
         wanted = body if body is not None else next((i.body for i in items if isinstance(i, Object)), None)
@@ -157,13 +158,13 @@ def _metadata_patch(
         elif isinstance(item, Labels):
             labels.update(item.values)
         elif isinstance(item, Finalizer):
-            # Ours goes under whatever name; that of older versions is replaced.
+            # ovnbridge's finalizer is removed under any of its names, and a former name is replaced by the current one.
             same = own_finalizers if item.name in own_finalizers else {item.name}
             stale = same - {item.name} if item.present else same
             finalizers = [name for name in finalizers if name not in stale]
             if not item.present:
                 continue
-            # The server refuses new finalizers on an object that is being deleted.
+            # The server rejects new finalizers on an object that is being deleted.
             if item.name not in finalizers and not meta.deleting:
                 finalizers.append(item.name)
     patch: dict[str, Any] = {}
@@ -177,7 +178,7 @@ def _metadata_patch(
 
 
 def _changed(wanted: Mapping[str, str | None], actual: Mapping[str, str]) -> dict[str, str | None]:
-    if wanted == actual:  # as of most pods
+    if wanted == actual:  # the common case for pods
         return {}
     return {name: value for name, value in wanted.items() if actual.get(name) != value}
 
@@ -210,7 +211,7 @@ def _spec_patch(items: tuple[ObjectItem, ...], actual: Any) -> dict[str, Any]:
 
 
 def _typed(kind: str, field: msgspec.structs.FieldInfo, value: Any) -> Any:
-    """The value as the kind's struct would hold it, so that `false` and a missing field are the same."""
+    """Convert a value to the type of the struct's field, so that `false` equals a missing field."""
     if value is None:
         return field.default_factory() if field.default is msgspec.NODEFAULT else field.default
     try:
@@ -240,7 +241,7 @@ def _status_patch(
 
 
 def _acknowledging(status: Any, generation: int) -> Any:
-    """`status` with the object's generation in each condition. The items were computed from this generation."""
+    """Set `observedGeneration` in each condition to the generation that the status was computed from."""
     conditions = getattr(status, "conditions", None)
     if not conditions or not generation:
         return status
@@ -249,7 +250,7 @@ def _acknowledging(status: Any, generation: int) -> Any:
 
 
 def with_times(status: Any, actual: Any, now: str) -> Any:
-    """`status` with the condition times that it must have, given the conditions that are there."""
+    """Set the timestamps of the conditions, keeping the existing ones where nothing changed."""
     conditions = getattr(status, "conditions", None)
     if not conditions:
         return status
@@ -259,7 +260,7 @@ def with_times(status: Any, actual: Any, now: str) -> Any:
 
 
 def _aspect(condition: Any) -> tuple[str, str]:
-    """What a condition is about: its type, in a ProviderNetwork that of a node."""
+    """Return a condition's identity: its type and, in a ProviderNetwork, its node."""
     return condition.type, getattr(condition, "node", "")
 
 
@@ -277,7 +278,7 @@ def _stamped(condition: Any, before: Any | None, now: str) -> Any:
 
 
 def replacing(wanted: Any, present: Any) -> Any:
-    """`wanted` as a merge patch that also removes what `present` has beyond it."""
+    """Return a merge patch that sets `wanted` and removes all other keys of `present`."""
     if isinstance(wanted, Mapping) and isinstance(present, Mapping):
         stale = {name: None for name in present if name not in wanted}
         return {**stale, **{name: replacing(value, present.get(name)) for name, value in wanted.items()}}

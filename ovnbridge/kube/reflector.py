@@ -1,9 +1,8 @@
-"""List and watch of one kind: keeps a sink equal to what the API server has.
+"""Lists and watches one kind, and keeps a sink in sync with the API server.
 
-Started by `cache`; fed by `connection`, and by `writer` through `observe`; drained by the sink (the World), which hears
-only of changes. It runs until cancelled: every failure leads to another watch or, when continuity is lost, to another
-list, with back-off. One object that cannot be decoded is reported and keeps its previous value; the others go on.
-The loop is never held for long: lists are decoded in slices, event bursts in between yield.
+The sink is notified only of changes. After a failure the watch resumes, with backoff, or the kind is listed again if
+continuity is lost. An object that cannot be decoded is reported and keeps its previous value. Large lists and bursts of
+events are processed in slices, so the event loop is never blocked for long.
 """
 
 from __future__ import annotations
@@ -41,62 +40,62 @@ log = logger(__name__)
 T = TypeVar("T", bound=HasMetadata)
 T_contra = TypeVar("T_contra", contravariant=True)
 
-# Longest time for which the loop is held without letting others run.
+# The longest time for which the event loop is blocked.
 SLICE_SECONDS = 0.02
 SLICE_STEP = 16
-# As client-go: the server ends a watch after a random time, so that watches spread over its replicas again.
+# As in client-go, each watch has a random timeout, so that watches spread over the API server's replicas.
 WATCH_SECONDS = (300, 600)
 IDLE_MARGIN_SECONDS = 30
-# A stream that lasted this long worked.
+# A watch that lasts this long counts as successful.
 STABLE_SECONDS = 1.0
-# Lists that may be started over because their continue token expired, before one is asked for in a single page.
+# The restarts of a list after an expired continue token, before it is requested without paging.
 PAGED_ATTEMPTS = 3
-# Answers to a watch request that mean "not now" rather than "not from there".
+# The status codes after which a watch can resume from the same version.
 TRANSIENT = frozenset({401, 403, 408, 429, 500, 502, 503})
-# Watch attempts in a row that brought nothing, before a list is tried instead.
+# The number of consecutive watches without progress that triggers a relist.
 FRUITLESS = 8
 OPTIONAL_RETRY_SECONDS = 30.0
 LIST_SECONDS = 60.0
 
 
 class Sink(Protocol[T_contra]):
-    """Who is kept equal to the API server."""
+    """The receiver of a reflector's objects."""
 
     def replace(self, resource: Resource, objects: dict[str, Any] | None) -> None:
-        """All objects that exist; the dictionary stays the reflector's, so the sink compares and copies.
+        """Replace all objects. The reflector keeps using the dictionary, so the sink must copy it.
 
-        None: the kind is not served (`optional` ones only).
+        None means that the server does not serve this `optional` kind.
         """
         ...
 
     def apply(self, resource: Resource, key: str, obj: T_contra | None) -> None:
-        """One object appeared, changed or (None) is gone."""
+        """Store one added or changed object, or remove it if `obj` is None."""
         ...
 
 
 @runtime_checkable
 class SteppedSink(Protocol):
-    """A sink that can take a complete list in steps, between which the event loop goes on."""
+    """A sink that can process a complete list in steps, so that the event loop runs in between."""
 
     def replace_in_steps(self, resource: Resource, objects: dict[str, Any] | None) -> Iterator[None]:
-        """As `replace`. `apply` may be called between steps, with what `objects` says from then on."""
+        """Replace all objects in steps. `apply` may be called between steps, and `objects` reflects such changes."""
         ...
 
 
 class OnMalformed(Protocol):
-    """Hears of objects that cannot be decoded."""
+    """A callback for objects that cannot be decoded."""
 
     def __call__(self, resource: Resource, name: str, namespace: str, error: str) -> None:
-        """One object of `resource` is not what its schema promises."""
+        """Report an object that does not match its schema."""
         ...
 
 
 class _Relist(Exception):
-    """Continuity is lost."""
+    """The watch cannot resume, so a new list is needed."""
 
 
 class Reflector(Generic[T]):
-    """See the module's docstring."""
+    """Runs the list and watch loop of one kind."""
 
     def __init__(
         self,
@@ -117,11 +116,12 @@ class Reflector(Generic[T]):
         random_source: random.Random | None = None,
         watch_seconds: tuple[int, int] = WATCH_SECONDS,
     ) -> None:
-        """`transform` reduces an object, or drops it (None).
+        """Configure the reflector.
 
-        `consistent=False` lists from the API server's cache, which may be a little behind: for what runs on every node.
-        A later list is never older than what the reflector has seen.
-        `optional`: the kind may not be installed; then there are no objects of it, until it is.
+        - `transform` reduces an object, or drops it by returning None.
+        - `consistent=False` lists from the API server's cache, which may lag; use it for roles that run on every node.
+          A relist is never older than what the reflector has seen.
+        - `optional` treats a kind that is not installed as empty until it is installed.
         """
         self.resource = resource
         self.namespace = namespace
@@ -151,12 +151,12 @@ class Reflector(Generic[T]):
 
     @property
     def objects(self) -> dict[str, T]:
-        """All objects, by key. Read only."""
+        """All objects by key. Do not modify the result."""
         return self._known.objects
 
     @property
     def versions(self) -> dict[str, int]:
-        """The resourceVersion of each object, where it is a number. Read only."""
+        """The numeric resourceVersion of each object. Do not modify the result."""
         return self._known.versions
 
     async def run(self) -> None:
@@ -174,7 +174,7 @@ class Reflector(Generic[T]):
             self.connected = False
 
     def observe(self, reply: bytes | dict[str, Any]) -> None:
-        """Take in the reply to a write, ahead of the watch."""
+        """Store the reply to a write before the watch delivers it."""
         raw = reply if isinstance(reply, bytes) else encode(reply)
         try:
             head = decode(heads, raw)
@@ -200,10 +200,10 @@ class Reflector(Generic[T]):
                     await self._install({}, {}, UNKNOWN, "", served=False)
                     await self._sleep(OPTIONAL_RETRY_SECONDS * self._random.uniform(0.8, 1.2))
                     continue
-                self._problem("list", error)
+                self._log_failure("list", error)
                 await self._sleep(max(self._backoff.next(), error.retry_after or 0.0))
             else:
-                self._works()
+                self._log_recovery()
                 return
 
     async def _list(self) -> None:
@@ -213,7 +213,7 @@ class Reflector(Generic[T]):
                 await self._list_pages(0 if attempt == PAGED_ATTEMPTS else self._page_size)
             except ApiError as error:
                 if error.status in (410, 504):
-                    self._version = ""  # expired, or ahead of the server: the next list is a consistent read
+                    self._version = ""  # expired or too new: use a consistent read next
                 if error.status != 410 or attempt == PAGED_ATTEMPTS:
                     raise
                 log.info("list started over", resource=self._name, reason=error.reason)
@@ -229,7 +229,8 @@ class Reflector(Generic[T]):
         if not self._consistent and not self.lists:
             params["resourceVersion"] = "0"
         elif not self._consistent and self._version:
-            # Not older than what was seen: another API server's cache may be behind. With a limit it would be exact.
+            # Require at least the last version seen, as another API server may lag. A limit would require an exact
+            # match.
             params["resourceVersion"] = self._version
             params.pop("limit", None)
         path = self.resource.path(self.namespace)
@@ -262,10 +263,11 @@ class Reflector(Generic[T]):
                 self._report_malformed(Head(), error)
                 continue
             known, value = self._decode(raw, head)
-            key = value.metadata.key if value is not None else head.key  # of one without namespace: its own name
+            # shares the name string of a cluster-scoped object
+            key = value.metadata.key if value is not None else head.key
             previous = before.get(key)
             if not known or (value is not None and value == previous):
-                value = previous  # the copy that the World has
+                value = previous  # reuse the World's instance
             if value is not None:
                 objects[key] = value
                 version = head.version
@@ -292,7 +294,7 @@ class Reflector(Generic[T]):
     # ---- watch
 
     async def _watch_once(self) -> None:
-        """One watch request from where the last one ended; returns when it should be resumed."""
+        """Run one watch from the last version. Return when it should be resumed."""
         if not self._version:
             raise _Relist("no version to watch from")
         seconds = self._random.randint(*self._watch_seconds)
@@ -308,14 +310,14 @@ class Reflector(Generic[T]):
         least = 0.0
         self.watches += 1
         try:
-            await self._follow(params, seconds + IDLE_MARGIN_SECONDS)
+            await self._read_events(params, seconds + IDLE_MARGIN_SECONDS)
         except ApiError as error:
             least = error.retry_after or 0.0
             self.connected = False
-            self._problem("watch", error)
+            self._log_failure("watch", error)
             if error.status >= 400 and error.status not in TRANSIENT:
                 raise _Relist(error) from error
-        # A stream that broke at once and said nothing must not be asked for again at once.
+        # Back off after a watch that failed at once without delivering an event.
         if self.events > events or time.monotonic() - started > STABLE_SECONDS:
             self._backoff.reset()
         elif self._backoff.failures >= FRUITLESS:
@@ -323,7 +325,7 @@ class Reflector(Generic[T]):
         if time.monotonic() - started < STABLE_SECONDS or least:
             await self._sleep(max(self._backoff.next(), least))
 
-    async def _follow(self, params: dict[str, str | int], idle_timeout: float) -> None:
+    async def _read_events(self, params: dict[str, str | int], idle_timeout: float) -> None:
         path = self.resource.path(self.namespace)
         slice_started = time.perf_counter()
         count = 0
@@ -360,7 +362,7 @@ class Reflector(Generic[T]):
             raise _Relist(f"event of unknown type {event.type[:40]!r}")
         self._version = head.metadata.resource_version
         self.events += 1
-        self._works()
+        self._log_recovery()
 
     # ---- objects
 
@@ -372,7 +374,7 @@ class Reflector(Generic[T]):
             self._sink.apply(self.resource, head.key, self._known.objects.get(head.key))
 
     def _decode(self, raw: bytes | msgspec.Raw, head: Head) -> tuple[bool, T | None]:
-        """(True, value or None when not of interest), or (False, None) when it cannot be decoded."""
+        """Return (True, value), where None is an object that `transform` drops, or (False, None) if decoding fails."""
         try:
             value: T | None = self._decoder.decode(raw)
         except msgspec.ValidationError as error:
@@ -393,8 +395,8 @@ class Reflector(Generic[T]):
     def _name(self) -> str:
         return f"{self.resource.plural}.{self.resource.group}".rstrip(".")
 
-    def _problem(self, verb: str, error: ApiError) -> None:
-        """Log a failure once, not at every attempt; that the server is away, the connection tells for all kinds."""
+    def _log_failure(self, verb: str, error: ApiError) -> None:
+        """Log a failure once, not on every attempt. The connection already logs an unreachable server."""
         problem = f"{verb} {error.status} {error.reason}"
         if error.unreachable or problem == self._last_problem:
             level = logging.DEBUG
@@ -403,7 +405,7 @@ class Reflector(Generic[T]):
             self._last_problem = problem
         log.log(level, f"{verb} failed", resource=self._name, error=error)
 
-    def _works(self) -> None:
+    def _log_recovery(self) -> None:
         if self._last_problem:
             log.info("works again", resource=self._name, after=self._last_problem.replace(" ", "_"))
             self._last_problem = ""

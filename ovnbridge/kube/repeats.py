@@ -1,7 +1,7 @@
-"""Slows the writer down for an object that needs the same write again right after each write. No I/O.
+"""Delays the writer for an object that needs the same write again right after each write. No I/O.
 
-Such a loop has two causes: another program undoes the write, or two units undo each other's. An object that changes
-often for other reasons needs different writes, or needs them at its own pace, and is not delayed for long.
+Such a loop means that another program reverts the write, or that two units revert each other. An object that changes
+often for other reasons needs different or less frequent writes, and is not delayed for long.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ from typing import Final
 from ovnbridge.kube.lanes import ObjectKey
 
 AT_ONCE: Final = 0.5
-"""Seconds after a write within which the need for another one continues a series."""
+"""The seconds after a write within which the next one continues a series."""
 FREE: Final = 16
-"""Writes of a series that are never delayed."""
+"""The number of writes in a series that are never delayed."""
 ENDLESS: Final = 200
-"""Writes of a series after which each waits `FIRST_DELAY`, also if it differs from the earlier ones."""
+"""The length of a series after which every write waits `FIRST_DELAY`, even if the writes differ."""
 FIRST_DELAY: Final = 0.25
 LONGEST_DELAY: Final = 30.0
 _REMEMBERED: Final = 3.0
-"""Seconds for which the last write of an object is kept. The next turn of a series must end within them."""
+"""The seconds for which an object's last write is remembered. The next write of a series must finish within them."""
 _COMPARED: Final = 8
-"""Earlier writes of a series with which a write is compared."""
+"""The number of earlier writes that each write is compared with."""
 
 
 class _Series:
@@ -37,15 +37,15 @@ class _Series:
 
 
 class Repeats:
-    """Series of writes by object. All times are of the caller's monotonic clock."""
+    """Tracks the series of writes of each object. All times are on the caller's monotonic clock."""
 
     def __init__(self) -> None:
         self._series: OrderedDict[ObjectKey, _Series] = OrderedDict()
-        """The object that was written longest ago comes first."""
+        """Ordered by the time of the last write, oldest first."""
         self._delayed: dict[ObjectKey, _Series] = {}
 
     def delay(self, key: ObjectKey, now: float, content: Callable[[], object]) -> float:
-        """Return the seconds for which a needed write must wait. `content` returns it without its timestamps."""
+        """Return the seconds that a write must wait. `content` returns the write without its timestamps."""
         series = self._series.get(key)
         if series is None or now - series.ended > AT_ONCE:
             return 0.0
@@ -63,7 +63,7 @@ class Repeats:
         return series.delay
 
     def finished(self, key: ObjectKey, started: float, now: float, *, wrote: bool) -> None:
-        """Note the end of an object's turn, which began at `started`."""
+        """Record the end of an object's turn, which began at `started`."""
         delayed = self._delayed.pop(key, None) if self._delayed else None
         if not wrote:
             return

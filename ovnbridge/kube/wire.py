@@ -1,7 +1,7 @@
-"""The API server's envelopes: lists, watch events, Status, and the head that every object has.
+"""Decodes the API server's envelopes: lists, watch events, Status, and the metadata common to all objects.
 
-Decoded by `connection` (Status), `reflector` and `writer`. The objects inside stay undecoded (msgspec.Raw) until each
-is decoded on its own, so that one that is not what its schema promises spoils nothing else.
+The objects inside stay raw (msgspec.Raw) and are decoded one by one, so one malformed object does not affect the
+others.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ import msgspec
 T = TypeVar("T")
 
 UNKNOWN = -1
-# The API server accepts JSON nested up to 10,000 levels where a schema preserves unknown fields; skipping over
-# such a value needs that much recursion.
+# The API server accepts JSON nested up to 10,000 levels where a schema preserves unknown fields. Skipping such a value
+# needs this recursion limit.
 DEEP = 32_000
 
 UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
@@ -43,7 +43,7 @@ class WatchEvent(msgspec.Struct, gc=False):
 
 
 class HeadMeta(msgspec.Struct, frozen=True, gc=False, rename="camel"):
-    """What identifies one version of one object."""
+    """The metadata that identifies one version of an object."""
 
     name: str = ""
     namespace: str = ""
@@ -52,20 +52,20 @@ class HeadMeta(msgspec.Struct, frozen=True, gc=False, rename="camel"):
 
 
 class Head(msgspec.Struct, frozen=True, gc=False):
-    """The part of an object that is readable even when the rest is not what we expect."""
+    """The part of an object that can be decoded even if the rest is malformed."""
 
     metadata: HeadMeta = HeadMeta()
     kind: str = ""
 
     @property
     def key(self) -> str:
-        """World key."""
+        """The object's key in the World."""
         meta = self.metadata
         return f"{meta.namespace}/{meta.name}" if meta.namespace else meta.name
 
     @property
     def version(self) -> int:
-        """The resourceVersion as a number, UNKNOWN when it is not one."""
+        """The resourceVersion as a number, or UNKNOWN."""
         return number(self.metadata.resource_version)
 
 
@@ -76,7 +76,7 @@ class Cause(msgspec.Struct, gc=False):
 
 
 class StatusDetails(msgspec.Struct, gc=False, rename="camel"):
-    """`details` of a Status; `kind` is the plural of what it is about."""
+    """The `details` of a Status. `kind` is the plural resource name."""
 
     retry_after_seconds: float | None = None
     kind: str = ""
@@ -84,7 +84,7 @@ class StatusDetails(msgspec.Struct, gc=False, rename="camel"):
 
 
 class Status(msgspec.Struct, gc=False):
-    """metav1.Status: how a failure is reported, as a reply or as the object of an ERROR event."""
+    """A metav1.Status, which reports a failure in a reply or in an ERROR event."""
 
     kind: str = ""
     code: int = 0
@@ -94,12 +94,12 @@ class Status(msgspec.Struct, gc=False):
 
 
 def number(version: str) -> int:
-    """A resourceVersion as a number, UNKNOWN when it is not one."""
+    """Parse a resourceVersion. Return UNKNOWN if it is not a number."""
     return int(version) if version.isascii() and version.isdigit() and len(version) < 20 else UNKNOWN
 
 
 def decode(decoder: msgspec.json.Decoder[T], data: bytes | msgspec.Raw) -> T:
-    """Decode an envelope, however deeply something inside it is nested. Raises one of UNREADABLE."""
+    """Decode an envelope, however deeply its content is nested. Raises one of UNREADABLE."""
     try:
         return decoder.decode(data)
     except RecursionError:

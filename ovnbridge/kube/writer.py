@@ -1,10 +1,11 @@
-"""Makes Kubernetes objects as desired: the only place that writes to the API server (events and the lease aside).
+"""Reconciles Kubernetes objects with their desired state.
 
-Pulled, level-triggered: `touch` says that an object may differ; when its turn comes, `plan` compares what the desired
-store wants with what the World has, and the difference is sent. So nothing is lost when a request fails, touches are
-merged while an object waits, and a plan is never older than the moment it is sent. Replies go to `observe` at once,
-and from there into the World: the next plan knows them. Per object one request at a time; new pods overtake.
-An object that needs the same write again and again waits longer each time (`repeats.py`).
+The writer is level-triggered: `touch` only marks an object as possibly outdated. When a worker takes it, `plan`
+compares the desired items with the cached object, and the difference is sent. A failed request therefore loses nothing,
+repeated touches merge, and a plan is always current. Replies go into the World at once through `observe`.
+
+Each object has one request in flight at most, and urgent objects such as new pods come first. An object that needs the
+same write repeatedly is delayed (`repeats.py`).
 """
 
 from __future__ import annotations
@@ -32,20 +33,20 @@ from ovnbridge.retry import Backoff
 log = logger(__name__)
 
 FINALIZERS = frozenset({"kubeovn.io/kube-ovn-controller", "kube-ovn-controller"})
-# Conflicts in a row after which the next attempt waits.
+# The number of consecutive conflicts after which the next attempt backs off.
 CONFLICTS = 2
-# Seconds that an object waits longer than all others after a request of it was not answered.
+# The extra seconds that an object waits after its request got no reply, so that others go first.
 STEP_ASIDE = 0.1
-# Seconds of planning after which other tasks get their turn.
+# The seconds of planning after which other tasks may run.
 TURN = 0.01
-# Plans for one object in one turn; each but the first answers a conflict or follows a create.
+# The limit on plans for one object in one turn. A new plan follows each conflict and each create.
 ROUNDS = 8
-# Deletions remembered until the watch confirms them; beyond that, one may be asked for twice.
+# The limit on deletions remembered until the watch confirms them. Beyond it, a deletion may be sent twice.
 DELETED = 10_000
 
 
 class Stats(msgspec.Struct):
-    """What the writer has done, for metrics."""
+    """The writer's counters, for metrics."""
 
     requests: Counter[tuple[str, str]] = msgspec.field(default_factory=Counter)
     conflicts: int = 0
@@ -57,11 +58,11 @@ class Stats(msgspec.Struct):
 
 
 class _Gone(Exception):
-    """The object that was to be changed does not exist any more."""
+    """The object to change no longer exists."""
 
 
 class Writer:
-    """See the module's docstring."""
+    """A pool of workers that write the touched objects."""
 
     def __init__(
         self,
@@ -80,9 +81,10 @@ class Writer:
         own_finalizers: frozenset[str] = FINALIZERS,
         status_with_object: frozenset[str] = frozenset(),  # kinds without a status subresource
     ) -> None:
-        """`version` gives the cached resourceVersion of an object; without it, guarded patches read it first.
+        """Configure the writer.
 
-        `on_error` hears of every object that the server refuses, once for each attempt.
+        `version` returns an object's cached resourceVersion; without it, conditional patches read the object first.
+        `on_error` is called for each attempt that the server rejects.
         """
         self.stats = Stats()
         self.events = EventPoster(connection=connection, component=component, instance=instance, now=now)
@@ -109,20 +111,20 @@ class Writer:
         self._timer: asyncio.TimerHandle | None = None
         self._settled: list[asyncio.Future[None]] = []
 
-    # ---- for the roles
+    # ---- public interface
 
     def touch(self, kind: str, key: str, *, urgent: bool = False) -> None:
-        """The object may not be as desired. Urgent ones are written before all others."""
+        """Mark an object as possibly outdated. Urgent objects are written first."""
         if self._lanes.touch((kind, key), urgent=urgent):
-            self._pump()
+            self._dispatch()
 
     async def run(self) -> None:
-        """Write until cancelled. What was touched before is written then."""
+        """Write until cancelled, starting with the objects that were touched earlier."""
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             tasks.create_task(self.events.run(), name="event poster")
             try:
-                self._pump()
+                self._dispatch()
                 await asyncio.Event().wait()
             finally:
                 self._tasks = None
@@ -130,41 +132,41 @@ class Writer:
                     self._timer.cancel()
 
     def idle(self) -> bool:
-        """Whether everything touched is written, or refused by the server as it is."""
+        """Return whether every touched object is written or rejected, and no event is pending."""
         return not self._lanes.unsettled and self.events.idle()
 
     def queues(self) -> dict[str, int]:
-        """Number of objects by what they wait for, those that are being written ("in_flight") included; for metrics."""
+        """Return the number of objects in each state, including "in_flight", for metrics."""
         return {**self._lanes.lengths(), "in_flight": self._active}
 
     def taken(self) -> tuple[int, float]:
-        """How many times an object's turn has come, and the seconds for which they had waited in all."""
+        """Return how many objects were taken from the queue, and their total waiting time in seconds."""
         return self._lanes.taken, self._lanes.waited
 
     async def settled(self) -> None:
-        """Wait until `idle`."""
+        """Wait until `idle` is true."""
         while not self.idle():
             future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._settled.append(future)
             await future
 
     def baseline(self, items: Iterable[tuple[ObjectKey, Sequence[ObjectItem]]]) -> None:
-        """Take the events among these items as posted before this process began."""
+        """Mark the events among these items as posted by a previous process."""
         for (kind, key), wanted in items:
             if events := [item for item in wanted if isinstance(item, Event)]:
                 self.events.baseline(kind, key, events)
 
     # ---- workers
 
-    def _pump(self) -> None:
-        """Start workers for what is queued, and wake up for what is due."""
+    def _dispatch(self) -> None:
+        """Start a worker if there is work, and set the timer for the next retry."""
         if self._tasks is None:
             return
         loop = asyncio.get_running_loop()
         now = loop.time()
         if now >= self._paused_until:
             due = self._lanes.next_due()
-            # After a failure that was nobody's own, one request finds out whether the server is back.
+            # During an outage, a single request probes whether the server is back.
             concurrency = 1 if self._outage.failures else self._concurrency
             if self._active < concurrency and (self._lanes.ready() or (due is not None and due <= now)):
                 self._active += 1
@@ -180,27 +182,27 @@ class Writer:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._pump()
+        self._dispatch()
 
     async def _work(self) -> None:
         loop = asyncio.get_running_loop()
         turn_ends = loop.time() + TURN
         try:
             while loop.time() >= self._paused_until:
-                if loop.time() > turn_ends:  # plans that find nothing to write never wait by themselves
+                if loop.time() > turn_ends:  # plans without writes never yield to the event loop
                     await asyncio.sleep(0)
                     turn_ends = loop.time() + TURN
                 entry = self._lanes.take(loop.time())
                 if entry is None:
                     break
                 if self._lanes.ready():
-                    self._pump()  # one worker starts the next, as far as there is work
+                    self._dispatch()  # each worker starts another while work is queued
                 await self._write(entry)
         finally:
             self._active -= 1
             if not self._active and not self._lanes.ready():
                 self.events.writer_busy(False)
-        self._pump()
+        self._dispatch()
         self._check_settled()
 
     def _check_settled(self) -> None:
@@ -211,7 +213,7 @@ class Writer:
                     future.set_result(None)
 
     async def _write(self, entry: Entry) -> None:
-        """One turn of one object; leaves the entry in its next state whatever happens."""
+        """Plan and write one object, and always leave its entry in a valid next state."""
         kind, key = entry.key
         conflicts, wrote, loop = 0, False, asyncio.get_running_loop()
         started = loop.time()
@@ -220,7 +222,7 @@ class Writer:
                 now = timestamp(self._now())
                 try:
                     writes = self._plan(kind, key, now)
-                    if entry.refusal is not None and entry.due is not None:  # touched before its time
+                    if entry.refusal is not None and entry.due is not None:  # touched before its retry is due
                         refusal = entry.refusal
                         if self._plan(kind, key, refusal.now) == refusal.writes:
                             self._lanes.still_refused(entry, asyncio.get_running_loop().time())
@@ -228,7 +230,7 @@ class Writer:
                     if writes and not attempt and self._postponed(entry, started):
                         return
                 except PlanError as error:
-                    self._refused(entry, Refusal((), now), ApiError(0, "PlanFailed", str(error)))
+                    self._rejected(entry, Refusal((), now), ApiError(0, "PlanFailed", str(error)))
                     return
                 try:
                     again = False
@@ -249,7 +251,7 @@ class Writer:
                     break
         except _Gone:
             pass
-        except ApiError as error:  # of the read after a conflict
+        except ApiError as error:  # from the read after a conflict
             self._failed(entry, Refusal((), ""), error)
             return
         except asyncio.CancelledError:
@@ -259,7 +261,7 @@ class Writer:
         self._lanes.done(entry)
 
     def _postponed(self, entry: Entry, now: float) -> bool:
-        """Whether the object must wait, because its writes repeat (`repeats.py`)."""
+        """Postpone the object if its writes repeat (`repeats.py`), and return whether it was postponed."""
         kind, key = entry.key
         delay = self._repeats.delay(entry.key, now, lambda: self._plan(kind, key, ""))
         if delay:
@@ -274,8 +276,8 @@ class Writer:
         body = self._desired.lease_body(kind, key)
         place = (kind, key)
         if place in self._exists:
-            # Of a kind that is not cached: it is there, and that is all we know. Leases are cached: one that is not
-            # here was deleted before the reply to its creation came.
+            # For an uncached kind, only the object's existence is known. IP objects are cached, so a missing one was
+            # deleted before the reply to its creation arrived.
             if actual is None and body is None:
                 return ()
             self._exists.discard(place)
@@ -286,7 +288,7 @@ class Writer:
             unwanted = body is None and self._desired.owned(kind, key, actual)
             deleted = self._deleted.get(place)
             if deleted is not None:
-                if deleted == actual.metadata.uid:  # the watch has yet to say so
+                if deleted == actual.metadata.uid:  # the watch has not delivered the deletion yet
                     return ()
                 del self._deleted[place]
         resource = self._resources[kind]
@@ -306,7 +308,7 @@ class Writer:
     # ---- requests
 
     async def _send(self, kind: str, key: str, write: Write) -> bool:
-        """Send one write. Whether the object should be looked at once more."""
+        """Send one write, and return whether the object needs another plan."""
         resource = self._resources[kind]
         namespace, _, name = key.rpartition("/")
         self.stats.requests[(write.verb, kind)] += 1
@@ -335,7 +337,7 @@ class Writer:
         return False
 
     async def _guarded(self, kind: str, key: str, write: Write) -> dict[str, Any]:
-        """The body of a guarded patch, with the version of what it was derived from; 409 when that is gone."""
+        """Add the resourceVersion to a conditional patch. Raises 409 if the object has changed since the plan."""
         metadata = write.body.get("metadata", {})
         before = self._objects.get(kind, key)
         version = self._version(kind, key) if self._version is not None else ""
@@ -345,7 +347,7 @@ class Writer:
         if before is None or after is None or before.metadata.finalizers != after.metadata.finalizers:
             raise ApiError(409, "Conflict", "changed since it was read")
         if after.metadata.uid != metadata.get("uid", ""):
-            raise ApiError(409, "Conflict", "another one of this name has come since")
+            raise ApiError(409, "Conflict", "replaced by another object of the same name")
         return {**write.body, "metadata": {**metadata, "resourceVersion": version}}
 
     def _accept(self, kind: str, reply: bytes) -> None:
@@ -355,7 +357,7 @@ class Writer:
         self._observe(kind, reply)
 
     async def _read(self, kind: str, key: str) -> Head:
-        """Read the object afresh into the World; _Gone when there is none."""
+        """Read the object into the World. Raises _Gone if it does not exist."""
         namespace, _, name = key.rpartition("/")
         self.stats.requests[("get", kind)] += 1
         try:
@@ -373,7 +375,7 @@ class Writer:
     # ---- failures
 
     async def _conflict(self, kind: str, key: str, writes: tuple[Write, ...], error: ApiError) -> bool:
-        """Whether the failure means that our knowledge was old; then it is fresh now."""
+        """Return whether the failure was caused by a stale cache. If so, the object has been read again."""
         creating = writes[0].verb == "create"
         if error.status == 404 and not creating:
             raise _Gone from error
@@ -387,7 +389,7 @@ class Writer:
             try:
                 await self._read(kind, key)
             except _Gone:
-                if not creating:  # else created and deleted by somebody: create it again
+                if not creating:  # if it was created and deleted meanwhile, create it again
                     raise
             else:
                 if creating and self._objects.get(kind, key) is None:
@@ -399,7 +401,7 @@ class Writer:
         loop = asyncio.get_running_loop()
         kind, key = entry.key
         if error.status in (0, 401, 429, 503):
-            # Not about this object: everybody waits. The requests that were under way fail with it, as one failure.
+            # The failure is not specific to this object, so pause all writes. Concurrent failures count as one.
             self.stats.throttled += 1
             delay = error.retry_after or 0.0
             if loop.time() >= self._paused_until:
@@ -410,7 +412,7 @@ class Writer:
             self._paused_until = max(self._paused_until, loop.time() + delay)
             if error.status == 429:
                 self._lanes.put_back(entry)
-            else:  # it may be this one that the server cannot answer: let another one try first
+            else:  # this object may be the cause, so let another go first
                 now = loop.time()
                 self._lanes.retry(entry, now, least=max(self._paused_until - now, 0.0) + STEP_ASIDE)
         elif error.status >= 500 or error.status in (408, 409):
@@ -418,12 +420,12 @@ class Writer:
             delay = self._lanes.retry(entry, loop.time(), least=error.retry_after or 0.0)
             log.warning("write failed", kind=kind, key=key, retry=round(delay, 1), error=error)
         else:
-            self._refused(entry, refusal, error)
+            self._rejected(entry, refusal, error)
 
-    def _refused(self, entry: Entry, refusal: Refusal, error: ApiError) -> None:
+    def _rejected(self, entry: Entry, refusal: Refusal, error: ApiError) -> None:
         kind, key = entry.key
         self.stats.refusals += 1
         delay = self._lanes.refuse(entry, asyncio.get_running_loop().time(), refusal)
-        log.warning("write refused", kind=kind, key=key, retry=round(delay), error=error)
+        log.warning("write rejected", kind=kind, key=key, retry=round(delay), error=error)
         if self._on_error is not None:
             self._on_error(kind, key, error)

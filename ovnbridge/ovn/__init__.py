@@ -1,12 +1,13 @@
-"""Runs OVN and Open vSwitch: what Kube-OVN's start-db.sh, start-ovs.sh and leader checker do.
+"""Runs the OVN and Open vSwitch daemons, replacing Kube-OVN's start-db.sh, start-ovs.sh and leader checker.
 
-Each container of `ovn-central`, `ovs-ovn` and `ovn-controller` runs one `ovnbridge ovn …`.
-It prepares a daemon's files, starts
-the daemon, and looks after it from time to time. A person at night runs `ovnbridge ovn status`, `backup`, `restore` and
-`recover` in the same containers. Standard library and OVN's own tools only: this has to start quickly and when all else
-is broken.
+Each container of `ovn-central`, `ovs-ovn` and `ovn-controller` runs one `ovnbridge ovn …` command, which prepares a
+daemon's files, starts it and checks it periodically. Operators run `ovnbridge ovn status`, `backup`, `restore` and
+`recover` in the same containers. These commands use only the standard library and OVN's tools, because they must start
+quickly and work during an outage.
 
-`databases` says what and where; `members` who; `raft` asks servers; `presence` lets a member without data join; `store`
-keeps the file; `central` and `node` make command lines; `supervise` runs one; `operate` is for people; `command` is the
-command line.
+- `databases`, `members`: the files and ports of the databases, and the addresses of the Raft members.
+- `raft`, `presence`, `store`: Raft status, the join handshake, and the database files.
+- `central`, `node`, `supervise`: the daemons of each container, and the loop that runs one.
+- `operate`, `command`: the operator commands and the command line.
+- `remotes`: the database addresses for the roles. The supervisors do not import it.
 """

@@ -1,4 +1,4 @@
-"""`python3 -m ovnbridge.ovn`."""
+"""The entry point of `python3 -m ovnbridge.ovn`."""
 
 import sys
 

@@ -1,7 +1,7 @@
-"""The containers of `ovn-central`: two database servers and northd.
+"""Runs the containers of `ovn-central`: the two database servers, the SB relay and northd.
 
-A server that is a raft member also keeps its cluster in order. The leader removes members that are gone for good, and
-brings the schema up to this OVN's; a member that the others have given up puts its data aside and joins again.
+The supervisor of a Raft member also maintains its cluster. The leader removes members that are permanently gone and
+upgrades the schema. A member that the cluster has removed renames its file and joins again.
 """
 
 from __future__ import annotations
@@ -15,22 +15,22 @@ from ovnbridge.ovn import presence, raft, store
 from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUND, Database, run_directory
 from ovnbridge.ovn.members import latest, members_at_start, own_address
 from ovnbridge.ovn.supervise import Supervisor, wait_for
-from ovnbridge.ovn.tools import reconnect, run, say
+from ovnbridge.ovn.tools import log_line, reconnect, run
 from ovnbridge.ovn.versions import newer
 from ovnbridge.pki import tls
 
 QUIET: Final = ("-vconsole:info", "-vsyslog:off", "-vfile:off")
-_CERTIFICATES: Final = "certificates, which ovnbridge's controller makes"
-_LOOKS: Final = 2.0
-"""Seconds between looks at the cluster. Members that are outside wait for the leader's."""
+_CERTIFICATES: Final = "certificates from ovnbridge's controller"
+_CHECK_SECONDS: Final = 2.0
+"""The seconds between cluster checks. A member that wants to join waits for the leader's next check."""
 _HOUSEKEEPING: Final = 10.0
-"""Seconds between looks for members that are no more, and for a newer schema."""
+"""The seconds between checks for stale members and for a newer schema."""
 _JOINING: Final = 4
-"""Times the patience that joining may take, while others have a quorum, before it begins anew."""
+"""The multiple of `raft.patience` after which a join restarts, if the other members have a quorum."""
 
 
 class DatabaseServer:
-    """One database's server in this container."""
+    """Supervises the ovsdb-server of one database."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -39,19 +39,19 @@ class DatabaseServer:
         self._outside_since: float | None = None
         self._alone_since: float | None = None
         self._leads = False
-        self._kept_house = 0.0
+        self._maintained = 0.0
 
     def run(self) -> int:
-        """See `Supervisor.run`."""
+        """Run the server and return its exit status. If the file lacks this member's entry, rejoin instead."""
         file = self._database.file
         while True:
-            status = Supervisor(self.command, self.look_after, interval=_LOOKS).run()
+            status = Supervisor(self.command, self.look_after, interval=_CHECK_SECONDS).run()
             if not status or not store.clustered(file) or store.names_itself(file):
                 return status
             store.put_aside(file, "outside")
 
     def command(self) -> Sequence[str]:
-        """Prepare the file; returns the server's command line. Raises ToolError."""
+        """Prepare the database file and return the server's command line. Raises ToolError."""
         database = self._database
         wait_for(_CERTIFICATES, tls.have)
         self._members = latest(self._members) if self._members else members_at_start(self._own)
@@ -71,7 +71,7 @@ class DatabaseServer:
         ]
 
     def look_after(self) -> bool:
-        """Keep the cluster in order; returns whether this server has to start again. Raises ToolError."""
+        """Maintain the cluster, and return whether the server must restart. Raises ToolError."""
         database = self._database
         if store.recovery_asked(database).exists():
             return True
@@ -88,28 +88,30 @@ class DatabaseServer:
             presence.forget(database)
         elif self._leads:
             presence.attend(database, status)
-            if time.monotonic() - self._kept_house > _HOUSEKEEPING:
-                self._kept_house = time.monotonic()
-                self._keep_house(status)
+            if time.monotonic() - self._maintained > _HOUSEKEEPING:
+                self._maintained = time.monotonic()
+                self._maintain(status)
         return False
 
-    def _keep_house(self, status: raft.Status) -> None:
+    def _maintain(self, status: raft.Status) -> None:
         database = self._database
         self._members = latest(self._members)
         for server in superfluous(status, self._members):
-            say(f"{database.name}: {server.address} ({server.id}) is gone for good; removing it from the cluster")
+            log_line(
+                f"{database.name}: {server.address} ({server.id}) is permanently gone; removing it from the cluster"
+            )
             raft.kick(database, server)
-            return  # one at a time: each is a vote
+            return  # one at a time, because each removal needs a quorum
         remote = f"unix:{database.socket}"
         if newer(
             run("ovsdb-tool", "schema-version", database.schema),
             run("ovsdb-client", "get-schema-version", remote, database.name),
         ):
             run("ovsdb-client", "--timeout=60", "convert", remote, database.schema, timeout=70)
-            say(f"{database.name}: converted to the schema of this OVN")
+            log_line(f"{database.name}: converted to the schema of this OVN")
 
     def _outside(self, status: raft.Status) -> bool:
-        """What to do without a leader: nothing, unless it is certain that none will come."""
+        """Handle a server without a leader. Return True to restart it, but only if it cannot recover by itself."""
         database, now = self._database, time.monotonic()
         self._outside_since = self._outside_since or now
         self._members = latest(self._members)
@@ -122,7 +124,7 @@ class DatabaseServer:
                 leader = raft.leader(others)
                 over = bool(leader) and presence.listed(database, leader, self._own, status.own) is False
             if over:
-                say(f"{database.name}: {status.state}, but not of the cluster that the others have; joining again")
+                log_line(f"{database.name}: {status.state}, but not a member of the current cluster; joining again")
                 store.put_aside(database.file, "outside")
             return over
         if not last_with_data(status, others, self._members, self._own):
@@ -132,27 +134,27 @@ class DatabaseServer:
         if now - self._alone_since < raft.settled():
             return False
         self._alone_since = None
-        say(f"{database.name}: too many of the others have lost their data for the cluster to work again")
+        log_line(f"{database.name}: too many members have lost their data for a quorum; starting recovery")
         store.recovery_asked(database).touch()
         return True
 
 
 class Relay:
-    """SB for nodes: a server without a file, which hands on what OVN's access control lets a node write.
+    """Runs an SB relay for nodes, which forwards only the writes that OVN's RBAC allows.
 
-    Nodes' certificates are of another authority than those of controllers and members: the databases' own ports refuse
-    them, and this one refuses all others.
+    Node certificates come from a different CA than those of controllers and members. The databases' own ports reject
+    them, and the relay accepts only them.
     """
 
     def __init__(self) -> None:
         self._cluster = ""
 
     def run(self) -> int:
-        """See `Supervisor.run`."""
+        """Run the relay and return its exit status."""
         return Supervisor(self.command, self.look_after).run()
 
     def command(self) -> Sequence[str]:
-        """Returns the server's command line. Raises ToolError."""
+        """Return the relay's command line. Raises ToolError."""
         wait_for(_CERTIFICATES, lambda: tls.have(cacert="nodes"))
         self._cluster = ""
         listening = store.listeners("ovnsb_relay", NODES_PORT, listen_addresses(), role="ovn-controller")
@@ -168,7 +170,7 @@ class Relay:
         ]
 
     def look_after(self) -> bool:
-        """Returns whether there is another cluster, which a relay takes for the old one that lags. Raises ToolError."""
+        """Return whether the SB cluster ID changed. A relay would treat the new cluster as stale. Raises ToolError."""
         if not SOUTHBOUND.file.exists() or not store.clustered(SOUTHBOUND.file):
             return False
         before, self._cluster = self._cluster, run("ovsdb-tool", "db-cid", SOUTHBOUND.file)
@@ -176,7 +178,11 @@ class Relay:
 
 
 def last_with_data(status: raft.Status, others: Sequence[raft.Other], members: Sequence[str], own: str) -> bool:
-    """Whether the data here is the best there is, and too few members have any for a quorum. All have to answer."""
+    """Return whether this member should bootstrap a new cluster from its data.
+
+    That requires that all members reply, that too few have data for a quorum, and that this is the first of those that
+    do.
+    """
     if status.joining or not all(one.answers for one in others):
         return False
     holders = [own, *(one.address for one in others if one.cluster)]
@@ -184,7 +190,9 @@ def last_with_data(status: raft.Status, others: Sequence[raft.Other], members: S
 
 
 def superfluous(status: raft.Status, members: Sequence[str]) -> list[raft.Server]:
-    """Members that will not come back: replaced at the same address, or on a node that is no member any more."""
+    """Return the members that will not return: replaced at the same address, or on a node that is no longer a
+    member.
+    """
     heard = {server.address for server in status.servers if server.silent <= status.election}
     replaced = [one for one in status.servers if one.silent > status.election and one.address in heard]
     silent = [one for one in status.servers if one.silent > raft.patience()]
@@ -192,7 +200,7 @@ def superfluous(status: raft.Status, members: Sequence[str]) -> list[raft.Server
 
 
 def listen_addresses() -> tuple[str, ...]:
-    """All addresses of the machine, or with ENABLE_BIND_LOCAL_IP those of the pod."""
+    """Return the wildcard address or, with ENABLE_BIND_LOCAL_IP, the pod's addresses."""
     given = os.environ.get("POD_IPS") or os.environ.get("POD_IP", "")
     if os.environ.get("ENABLE_BIND_LOCAL_IP", "").lower() == "true" and given:
         return tuple(part.strip() for part in given.split(","))
@@ -200,17 +208,17 @@ def listen_addresses() -> tuple[str, ...]:
 
 
 class Northd:
-    """northd; all members run one, and a lock in SB decides which of them works."""
+    """Supervises ovn-northd. Every member runs one, and a lock in SB selects the active instance."""
 
     def __init__(self) -> None:
         self._members: tuple[str, ...] = ()
 
     def run(self) -> int:
-        """See `Supervisor.run`."""
+        """Run northd and return its exit status."""
         return Supervisor(self.command, self.look_after, interval=10.0).run()
 
     def command(self) -> Sequence[str]:
-        """Wait for NB, set its options; returns northd's command line."""
+        """Wait for NB, set its options, and return northd's command line."""
         wait_for(_CERTIFICATES, tls.have)
         self._members = self._members or members_at_start()
         remotes = {database.kind: self.remotes(database) for database in (NORTHBOUND, SOUTHBOUND)}
@@ -230,13 +238,13 @@ class Northd:
         ]
 
     def remotes(self, database: Database) -> str:
-        """Of all members: only the leader takes writes."""
+        """Return the remotes of all members, because only the leader accepts writes."""
         if not self._members:
             return f"unix:{database.socket}"
         return ",".join(tls.remote(address, database.port) for address in self._members)
 
     def look_after(self) -> bool:
-        """Returns whether there are other members, which northd learns by a restart only. Raises ToolError."""
+        """Return whether the members changed, which requires a restart of northd. Raises ToolError."""
         before, self._members = self._members, latest(self._members)
         if before != self._members:
             return True

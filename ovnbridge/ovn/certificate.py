@@ -1,7 +1,7 @@
-"""This node's certificate for the southbound database: asked for when there is none, and renewed in time.
+"""Obtains and renews this node's client certificate for the southbound database.
 
-`node.OvnController` calls this before ovn-controller starts and while it runs. OVN lets the certificate's owner write
-its own chassis only.
+`node.OvnController` calls this before ovn-controller starts and while it runs. With this certificate, OVN's RBAC allows
+writes only for the node's own chassis.
 """
 
 from __future__ import annotations
@@ -12,32 +12,32 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from ovnbridge.ovn.tools import say
+from ovnbridge.ovn.tools import log_line
 from ovnbridge.pki import openssl, tls
 from ovnbridge.pki.requests import Signer
 
 SIGNER: Final = "ovnbridge.io/ovn-node"
 _RENEW_SECONDS: Final = 120 * 86400
-"""A certificate is renewed when it has less than this left, a third of its life."""
+"""The remaining validity at which a certificate is renewed: a third of its lifetime."""
 _AGAIN_SECONDS: Final = 60.0
 
 
 class NodeCertificate:
-    """The files `key`, `cert` and `cacert` of this node. Nothing here waits: each call goes one step further."""
+    """Manages the node's `key`, `cert` and `cacert` files. No method waits for the signer; callers retry."""
 
     def __init__(self, chassis: str) -> None:
         self._chassis = chassis
         self._directory = tls.directory()
         self._signer = Signer(SIGNER, "ovn-node-", "digital signature", "client auth")
-        self._given_up = -_AGAIN_SECONDS
+        self._discarded = -_AGAIN_SECONDS
 
     def have(self) -> None:
-        """Raises ToolError as long as there is none that is valid now."""
+        """Ensure that a valid certificate exists. Raises ToolError until it does."""
         if not self._valid(0):
             self.renew()
 
     def renew(self) -> None:
-        """Raises ToolError as long as there is none that is valid for long."""
+        """Renew the certificate if it is due. Raises ToolError until the new one is signed."""
         if self._valid(_RENEW_SECONDS):
             return
         key = self._directory / "key"
@@ -45,26 +45,29 @@ class NodeCertificate:
         self._write(self._signer.certificate(self._chassis, key))
 
     def check(self, remotes: Iterable[tuple[str, int]]) -> None:
-        """Ask for another one when a database and this node do not trust each other: whoever signed this one is gone,
-        with an earlier installation or a lost Secret. For a node that is not connected."""
-        if time.monotonic() - self._given_up < _AGAIN_SECONDS or not self._valid(0):
+        """Discard the certificate if a TLS handshake with a database fails, so that a new one is requested.
+
+        Call this while the node is disconnected. It recovers from a CA that was replaced by a reinstallation or a lost
+        Secret.
+        """
+        if time.monotonic() - self._discarded < _AGAIN_SECONDS or not self._valid(0):
             return
         for remote in remotes:
-            if reason := self._distrust(remote):
-                say(f"{remote[0]} and this node do not trust each other ({reason}); asking for another certificate")
+            if reason := self._handshake_error(remote):
+                log_line(f"TLS handshake with {remote[0]} failed ({reason}); requesting a new certificate")
                 (self._directory / "cert").unlink()
-                self._given_up = time.monotonic()
+                self._discarded = time.monotonic()
                 return
 
-    def _distrust(self, remote: tuple[str, int]) -> str:
-        """Why not; empty when they do, and when nobody answers."""
+    def _handshake_error(self, remote: tuple[str, int]) -> str:
+        """Return the TLS error of a connection to `remote`, or "" if it succeeds or the server is unreachable."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         try:
             context.load_verify_locations(self._directory / "cacert")
             context.load_cert_chain(self._directory / "cert", self._directory / "key")
             with socket.create_connection(remote, 2) as plain, context.wrap_socket(plain) as stream:
-                stream.recv(1)  # only after the handshake a server refuses a client; it says nothing to a good one
+                stream.recv(1)  # a server rejects a client only after the handshake
         except ssl.SSLError as error:
             return error.reason or str(error)
         except OSError:
@@ -76,11 +79,11 @@ class NodeCertificate:
         return openssl.is_issued_to(file, self._chassis) and openssl.outlasts(file, seconds)
 
     def _write(self, chain: str) -> None:
-        """The first certificate is ours; the others are by whom we know the databases (so defines it this signer)."""
+        """Write a signed chain: the node's certificate first, then the CA bundle that verifies the databases."""
         own, *authorities = openssl.each(chain)
         for name, content in (("cacert", "".join(authorities)), ("cert", own)):
             new = self._directory / f".{name}"
             new.write_text(content)
             new.replace(self._directory / name)
-        # ovn-controller reads a certificate again only when its key's file has changed too.
+        # ovn-controller reloads a certificate only if its key file has also changed.
         (self._directory / "key").touch()

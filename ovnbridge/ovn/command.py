@@ -1,4 +1,7 @@
-"""`ovnbridge ovn …`: what containers run, and what people do. `python3 -m ovnbridge.ovn` is the same, but quicker."""
+"""The `ovnbridge ovn` command: container entry points and operator commands.
+
+`python3 -m ovnbridge.ovn` is equivalent and starts faster.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +21,12 @@ from ovnbridge.ovn.tools import ToolError
 
 def add_commands(commands: Any) -> None:
     """Add `ovn` to ovnbridge's commands."""
-    about = "run OVN's databases and daemons; see, back up and recover them"
+    about = "run OVN's databases and daemons; inspect, back up and recover them"
     _fill(commands.add_parser("ovn", help=about, description=about))
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command alone."""
+    """Run the command without the rest of the CLI, and return the exit status."""
     parser = argparse.ArgumentParser(prog="ovnbridge ovn")
     _fill(parser)
     values = parser.parse_args(arguments)
@@ -35,10 +38,12 @@ def _fill(parser: argparse.ArgumentParser) -> None:
 
     def add(name: str, help: str, run: Callable[[argparse.Namespace], int | None]) -> argparse.ArgumentParser:
         part = parts.add_parser(name, help=help, description=help)
-        part.set_defaults(run=lambda values: _told(run, values))
+        part.set_defaults(run=lambda values: _report_errors(run, values))
         return part
 
-    def ask(name: str, help: str, run: Callable[[argparse.Namespace], output.Result[Any]]) -> argparse.ArgumentParser:
+    def add_query(
+        name: str, help: str, run: Callable[[argparse.Namespace], output.Result[Any]]
+    ) -> argparse.ArgumentParser:
         part = add(name, help, lambda values: output.show(run(values), values.output))
         output.add_option(part)
         return part
@@ -49,23 +54,25 @@ def _fill(parser: argparse.ArgumentParser) -> None:
         )
 
     add_database(add("db", "run a database's server", lambda v: central.DatabaseServer(DATABASES[v.database]).run()))
-    add("relay", "let nodes reach the southbound database", lambda _: central.Relay().run())
+    add("relay", "run the southbound relay for nodes", lambda _: central.Relay().run())
     add("northd", "run northd", lambda _: central.Northd().run())
     add("switch-db", "run Open vSwitch's database", lambda _: Supervisor(node.database_command).run())
     add("switch", "run ovs-vswitchd", lambda _: node.Switch().run())
     add("controller", "run ovn-controller", lambda _: node.OvnController().run())
-    ask("status", "what the databases and their clusters are doing", lambda _: operate.status())
+    add_query("status", "show the state of the databases and their Raft clusters", lambda _: operate.status())
     file = "file of the backup"
-    backup = ask("backup", "write a database to a file", lambda v: operate.back_up(DATABASES[v.database], v.file))
-    restore = ask("restore", "replace a database by a backup", lambda v: operate.restore(DATABASES[v.database], v.file))
+    backup = add_query("backup", "write a database to a file", lambda v: operate.back_up(DATABASES[v.database], v.file))
+    restore = add_query(
+        "restore", "replace a database by a backup", lambda v: operate.restore(DATABASES[v.database], v.file)
+    )
     for part in (backup, restore):
         add_database(part)
         part.add_argument("file", type=Path, help=file)
-    text = "found a new cluster from this member's data, when the old one will never have a quorum again"
-    add_database(ask("recover", text, lambda v: operate.recover(DATABASES[v.database])))
+    text = "bootstrap a new Raft cluster from this member's data, after a permanent loss of quorum"
+    add_database(add_query("recover", text, lambda v: operate.recover(DATABASES[v.database])))
 
 
-def _told(run: Callable[[argparse.Namespace], int | None], values: argparse.Namespace) -> int:
+def _report_errors(run: Callable[[argparse.Namespace], int | None], values: argparse.Namespace) -> int:
     try:
         return run(values) or 0
     except ToolError as error:

@@ -1,4 +1,4 @@
-"""The two OVN databases and where their files are; OVN's own variables OVN_DBDIR and OVN_RUNDIR move them."""
+"""The names, ports and files of the two OVN databases. OVN_DBDIR and OVN_RUNDIR override the directories."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 
 class Database(NamedTuple):
-    """One of the databases; file names are those of OVN's scripts, so that a takeover finds them."""
+    """An OVN database. Its file names match those of OVN's scripts, so existing files are found after a migration."""
 
     kind: str
     name: str
@@ -36,17 +36,17 @@ class Database(NamedTuple):
 
 
 NODES_PORT: Final = 16642
-"""Where nodes with certificates of their own reach SB (`ovnbridge ovn relay`)."""
+"""The SB port for nodes that have their own certificate (`ovnbridge ovn relay`)."""
 NORTHBOUND: Final = Database("nb", "OVN_Northbound", 6641)
 SOUTHBOUND: Final = Database("sb", "OVN_Southbound", 6642)
 DATABASES: Final = {one.kind: one for one in (NORTHBOUND, SOUTHBOUND)}
 
 
 def directory() -> Path:
-    """Database files: what must survive."""
+    """Return the persistent directory of the database files."""
     return Path(os.environ.get("OVN_DBDIR", "/etc/ovn"))
 
 
 def run_directory() -> Path:
-    """Sockets: shared by the containers of a pod, gone with it."""
+    """Return the directory of the sockets, which the containers of one pod share."""
     return Path(os.environ.get("OVN_RUNDIR", "/run/ovn"))

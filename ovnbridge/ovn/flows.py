@@ -1,7 +1,7 @@
 """Saves the OpenFlow state of the integration bridge, and restores it in the next ovs-vswitchd.
 
-ovs-vswitchd keeps its flows in memory only. Without them it drops all packets of pods until ovn-controller has
-computed them again, which needs the southbound database and a northd of the same version.
+ovs-vswitchd keeps its flows only in memory. Without them it drops all pod traffic until ovn-controller has recomputed
+them, which needs the southbound database and a northd of the same version.
 """
 
 from __future__ import annotations
@@ -17,22 +17,22 @@ from ovnbridge.ovn.tools import run
 
 BRIDGE: Final = "br-int"
 MAXIMUM_AGE: Final = 900.0
-"""Seconds after which saved flows are not restored: their port numbers may belong to other pods by then."""
+"""The age in seconds after which saved flows are ignored, because their port numbers may have been reused."""
 _TIMEOUT: Final = 120.0
 _TLV: Final = re.compile(r"^\s*(0x[0-9a-f]+)\s+(0x[0-9a-f]+|0)\s+(\d+)\s+(tun_metadata\d+)\s*$", re.MULTILINE)
 _REPLY: Final = re.compile(r"^(?:OFPST|NXST)_.*\n?", re.MULTILINE)
-"""The header of one reply message. A long dump has many."""
+"""Matches the header of a reply message. A long dump has many."""
 
 
 class SavedFlows:
-    """A directory beside the sockets of Open vSwitch, so a reboot removes it."""
+    """The saved state, in a subdirectory of the OVS run directory so that a reboot removes it."""
 
     def __init__(self, run_directory: Path) -> None:
         self._directory = run_directory / "saved-flows"
         self._bridge = f"unix:{run_directory / BRIDGE}.mgmt"
 
     def save(self) -> int:
-        """Replace the saved state with the bridge's. Returns the number of flows. Raises ToolError."""
+        """Save the bridge's state and return the number of flows. Raises ToolError."""
         flows = _REPLY.sub("", self._ofctl("dump-flows", self._bridge, "--no-stats"))
         if not flows:
             return 0
@@ -44,7 +44,7 @@ class SavedFlows:
             "groups": _REPLY.sub("", self._ofctl("dump-groups", self._bridge)),
             "flows": flows,
         }
-        # The switch's container and ovn-controller's may save at the same time.
+        # The containers of ovs-vswitchd and ovn-controller may save at the same time.
         new = Path(tempfile.mkdtemp(prefix="saving-flows.", dir=self._directory.parent))
         try:
             for name, text in files.items():
@@ -59,18 +59,18 @@ class SavedFlows:
         return flows.count("\n") + 1
 
     def usable(self) -> bool:
-        """Whether there is a recent state to restore."""
+        """Return whether there is a recent state to restore."""
         try:
             return time.time() - (self._directory / "flows").stat().st_mtime < MAXIMUM_AGE
         except FileNotFoundError:
             return False
 
     def wait_for_bridge(self) -> None:
-        """Raises ToolError until ovs-vswitchd serves the bridge."""
+        """Raise ToolError unless ovs-vswitchd serves the bridge."""
         self._ofctl("dump-aggregate", self._bridge)
 
     def bridge_is_empty(self) -> bool:
-        """Whether the bridge is missing, or has at most the flow that drops everything. Raises ToolError."""
+        """Return whether the bridge is missing, or has at most the flow that drops everything. Raises ToolError."""
         if not Path(self._bridge.removeprefix("unix:")).exists():
             return True
         return bool(re.search(r"flow_count=[01]\b", self._ofctl("dump-aggregate", self._bridge)))

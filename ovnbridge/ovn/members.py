@@ -1,7 +1,7 @@
-"""Finds the addresses of the raft members, in the environment or by the nodes' labels.
+"""Finds the addresses of the Raft members, from the environment or from node labels.
 
-`NODE_IPS` or `OVN_DB_IPS` (Kube-OVN's variables) is a fixed list. `OVN_DB_NODES` is a label selector: members are the
-nodes that have it, asked for again while everything runs, so that replacing a node needs no new manifest.
+`NODE_IPS` and `OVN_DB_IPS` (Kube-OVN's variables) give a fixed list. `OVN_DB_NODES` is a label selector that is
+evaluated repeatedly, so replacing a node needs no new manifest.
 """
 
 from __future__ import annotations
@@ -15,11 +15,14 @@ from ovnbridge.kube.blocking import NotFound as NotFound
 from ovnbridge.kube.blocking import call as call
 from ovnbridge.kube.blocking import get as get
 from ovnbridge.ovn.supervise import wait_for
-from ovnbridge.ovn.tools import ToolError, say
+from ovnbridge.ovn.tools import ToolError, log_line
 
 
 def member_addresses() -> tuple[str, ...]:
-    """Sorted where they come from nodes, else in the order given; empty: one server, no raft. Raises ToolError."""
+    """Return the members' addresses, or none for a standalone server. Raises ToolError.
+
+    A fixed list keeps its order. Addresses of selected nodes are sorted.
+    """
     if listed := _listed():
         return listed
     selector = os.environ.get("OVN_DB_NODES", "")
@@ -38,31 +41,31 @@ def _listed() -> tuple[str, ...]:
 
 
 def members_at_start(own: str = "", seconds: float = math.inf) -> tuple[str, ...]:
-    """`member_addresses`, asked until the API server answers and, where members are nodes, counts `own` among them.
+    """Retry `member_addresses` until the API server replies and, with a selector, the result includes `own`.
 
-    While a machine starts there may be no way to the API server yet, and its cache may not have this node's label.
+    While a host boots, the API server may be unreachable, and its cache may lack this node's label.
     """
 
-    def ask() -> tuple[str, ...]:
+    def discover() -> tuple[str, ...]:
         found = member_addresses()
         if own and own not in found and not _listed() and os.environ.get("OVN_DB_NODES"):
             raise ToolError(f"{own} is not the address of a node with {os.environ['OVN_DB_NODES']}")
         return found
 
-    return wait_for("the members of the databases", ask, 1.0, seconds)
+    return wait_for("the members of the databases", discover, 1.0, seconds)
 
 
 def latest(known: tuple[str, ...]) -> tuple[str, ...]:
-    """The members now, or those known before when nobody can say."""
+    """Return the current members, or `known` if they cannot be determined."""
     try:
         return member_addresses() or known
     except ToolError as error:
-        say(f"members are not known, going on with {', '.join(known) or 'none'}: {error}")
+        log_line(f"cannot discover the members, continuing with {', '.join(known) or 'none'}: {error}")
         return known
 
 
 def own_address() -> str:
-    """This member's, as the others reach it."""
+    """Return the address at which the other members reach this one."""
     return os.environ.get("DB_CLUSTER_ADDR") or os.environ.get("POD_IP", "")
 
 

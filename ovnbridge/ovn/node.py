@@ -1,7 +1,7 @@
-"""The containers of `ovs-ovn` and `ovn-controller` on each node: ovsdb-server, ovs-vswitchd and ovn-controller.
+"""Runs the per-node containers of `ovs-ovn` and `ovn-controller`: ovsdb-server, ovs-vswitchd and ovn-controller.
 
-The switch forwards by itself when everything else is away, and nothing here ever restarts it: no check of these
-containers looks further than the process that it is about.
+ovs-vswitchd keeps forwarding when everything else is down, and nothing here restarts it. Each container's checks cover
+only its own process.
 """
 
 from __future__ import annotations
@@ -26,25 +26,25 @@ from ovnbridge.ovn.flows import BRIDGE, SavedFlows
 from ovnbridge.ovn.members import get, member_addresses
 from ovnbridge.ovn.reboot import remove_stale_bridges
 from ovnbridge.ovn.supervise import Supervisor, wait_for
-from ovnbridge.ovn.tools import ToolError, reconnect, run, say
+from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
 from ovnbridge.pki import tls
 
 SCHEMA: Final = "/usr/share/openvswitch/vswitch.ovsschema"
-_FOLLOW: Final = 10.0
-"""Seconds between two looks at who the members of the databases are."""
+_CHECK_SECONDS: Final = 10.0
+"""The seconds between checks of the database members."""
 _COMPARE_SECONDS: Final = 60.0
-"""Seconds between two comparisons of versions that matched. Each costs SB a connection."""
+"""The seconds between version comparisons while the versions match. Each opens a connection to SB."""
 _RESTORE_SECONDS: Final = 60.0
 _RESTORING: Final = "flow-restore-wait"
 
 
 def run_directory() -> Path:
-    """Sockets of Open vSwitch: the host's, since its CNI agent and people use them too."""
+    """Return the directory of the OVS sockets. It is a host path, shared with the node agent and administrators."""
     return Path(os.environ.get("OVS_RUNDIR", "/run/openvswitch"))
 
 
 def database_directory() -> Path:
-    """The switch's configuration and identity: must survive everything but a new machine."""
+    """Return the persistent directory of the OVS database and the system-id."""
     return Path(os.environ.get("OVS_DBDIR", "/etc/openvswitch"))
 
 
@@ -57,7 +57,7 @@ def _vsctl(*words: str) -> str:
 
 
 def _set_or_remove(column: str, key: str, value: str) -> None:
-    """Set an entry of a map in the Open_vSwitch row; an empty value removes it."""
+    """Set an entry of a map in the Open_vSwitch row. An empty value removes it."""
     if value:
         _vsctl("--no-wait", "set", "Open_vSwitch", ".", f"{column}:{key}={json.dumps(value)}")
     else:
@@ -68,8 +68,8 @@ def _version(control: Path) -> str:
     return run("ovs-appctl", "-T", "2", "-t", control, "version")
 
 
-def _answers(control: Path) -> bool:
-    """Whether a daemon listens on a control socket, however busy it is."""
+def _listens(control: Path) -> bool:
+    """Return whether a daemon listens on a control socket, even if it is too busy to reply."""
     with socket.socket(socket.AF_UNIX) as client:
         client.settimeout(2)
         return client.connect_ex(os.fspath(control)) not in (errno.ENOENT, errno.ECONNREFUSED)
@@ -79,8 +79,8 @@ def _userspace() -> bool:
     return os.environ.get("DATAPATH", "system") == "netdev"
 
 
-def _started(program: str) -> list[str]:
-    """The common part of a daemon's command line. Control sockets have fixed names: other containers use them."""
+def _daemon_command(program: str) -> list[str]:
+    """Return the common part of a daemon's command line. Control sockets have fixed names for other containers."""
     run_directory().mkdir(parents=True, exist_ok=True)
     files = [
         f"--{option}={run_directory() / f'{program}.{end}'}" for option, end in (("pidfile", "pid"), ("unixctl", "ctl"))
@@ -89,7 +89,7 @@ def _started(program: str) -> list[str]:
 
 
 def database_command() -> Sequence[str]:
-    """Open vSwitch's own database. Raises ToolError."""
+    """Create or convert the OVS database, and return ovsdb-server's command line. Raises ToolError."""
     file = database_directory() / "conf.db"
     file.parent.mkdir(parents=True, exist_ok=True)
     if not file.exists():
@@ -97,11 +97,11 @@ def database_command() -> Sequence[str]:
     elif run("ovsdb-tool", "needs-conversion", file, SCHEMA) == "yes":
         run("ovsdb-tool", "convert", file, SCHEMA)
     remotes = [f"--remote=punix:{run_directory() / 'db.sock'}", "--remote=db:Open_vSwitch,Open_vSwitch,manager_options"]
-    return [*_started("ovsdb-server"), *remotes, os.fspath(file)]
+    return [*_daemon_command("ovsdb-server"), *remotes, os.fspath(file)]
 
 
 def switch_command() -> Sequence[str]:
-    """ovs-vswitchd, after this node's identity is in the database. Raises ToolError."""
+    """Write the node's identity to the database, and return ovs-vswitchd's command line. Raises ToolError."""
     wait_for("Open vSwitch's database", lambda: _vsctl("--no-wait", "init"))
     settings = {
         "system-id": system_id(),
@@ -121,24 +121,24 @@ def switch_command() -> Sequence[str]:
     _vsctl("--no-wait", "set", "Open_vSwitch", ".", f"other_config:hw-offload={offload}", *_external(settings))
     if userspace and (interface := os.environ.get("TUNNEL_IFACE", "")):
         tunnel_bridge(interface)
-    return [*_started("ovs-vswitchd"), *(["--disable-system"] if userspace else []), _remote()]
+    return [*_daemon_command("ovs-vswitchd"), *(["--disable-system"] if userspace else []), _remote()]
 
 
 def load_module() -> None:
-    """The kernel's own switch. Raises ToolError with the way out when there is none."""
+    """Load the openvswitch kernel module. Raises ToolError, with a remedy, if it is missing."""
     if Path("/sys/module/openvswitch").exists():
         return
     try:
         run("modprobe", "openvswitch")
     except ToolError as error:
-        way = "install the kernel's extra modules, or use the chart's values in examples/no-kernel-module.yaml"
-        raise ToolError(f"this kernel has no module openvswitch ({error}): {way}") from None
+        remedy = "install the kernel's extra modules, or use the chart's values in examples/no-kernel-module.yaml"
+        raise ToolError(f"this kernel has no module openvswitch ({error}): {remedy}") from None
 
 
 def tunnel_bridge(interface: str) -> None:
-    """Without the kernel module tunnels end at a bridge: `br-phy` takes over an interface and its addresses.
+    """Create `br-phy` for the tunnels of the userspace datapath, and attach an interface to it.
 
-    It should not be the one that the node itself lives on, which would be cut off whenever the switch is down.
+    Do not use the node's primary interface: it would be cut off whenever ovs-vswitchd is down.
     """
     bridge = ["--may-exist", "add-br", "br-phy", "--", "set", "bridge", "br-phy", "datapath_type=netdev"]
     _vsctl("--no-wait", *bridge, "fail_mode=standalone", "--", "--may-exist", "add-port", "br-phy", interface)
@@ -149,7 +149,7 @@ def _external(settings: dict[str, str]) -> list[str]:
 
 
 def system_id() -> str:
-    """The name of this node's chassis. Kube-OVN keeps it in the same file."""
+    """Return the node's chassis name, generating it on first use. Kube-OVN uses the same file."""
     file = database_directory() / "system-id.conf"
     if not file.exists() or not file.read_text().strip():
         file.write_text(f"{uuid.uuid4()}\n")
@@ -157,18 +157,18 @@ def system_id() -> str:
 
 
 class Switch:
-    """ovs-vswitchd, whose flows survive a restart."""
+    """Supervises ovs-vswitchd and preserves its flows across restarts."""
 
     def __init__(self) -> None:
         self._flows = SavedFlows(run_directory())
         self._restoring = False
 
     def run(self) -> int:
-        """See `Supervisor.run`."""
+        """Run ovs-vswitchd and return its exit status."""
         return Supervisor(self.command, started=self.started, stopping=self.stopping).run()
 
     def command(self) -> Sequence[str]:
-        """Prepare the database; returns the command line. Raises ToolError."""
+        """Prepare the database and return the command line. Raises ToolError."""
         command = switch_command()
         self._restoring = self._flows.usable()
         # With flow-restore-wait, ovs-vswitchd leaves the kernel's cached flows alone and accepts no controller.
@@ -181,9 +181,9 @@ class Switch:
             try:
                 wait_for(BRIDGE, self._flows.wait_for_bridge, 0.05, seconds=_RESTORE_SECONDS)
                 self._flows.restore()
-                say(f"restored the flows of {BRIDGE}")
+                log_line(f"restored the flows of {BRIDGE}")
             except (ToolError, OSError) as error:
-                say(f"cannot restore the flows of {BRIDGE}; ovn-controller installs them again: {error}")
+                log_line(f"cannot restore the flows of {BRIDGE}; ovn-controller installs them again: {error}")
             self._flows.discard()
             wait_for("Open vSwitch's database", lambda: _set_or_remove("other_config", _RESTORING, ""))
             self._restoring = False
@@ -195,49 +195,49 @@ class Switch:
         """Save the flows for the next ovs-vswitchd."""
         if not self._restoring:
             try:
-                say(f"saved {self._flows.save()} flows of {BRIDGE}")
+                log_line(f"saved {self._flows.save()} flows of {BRIDGE}")
             except (ToolError, OSError) as error:
-                say(f"cannot save the flows of {BRIDGE}: {error}")
+                log_line(f"cannot save the flows of {BRIDGE}: {error}")
 
 
 class OvnController:
-    """ovn-controller, which is told where the members of SB are whenever that changes."""
+    """Supervises ovn-controller and updates its SB remotes when the members change."""
 
     def __init__(self) -> None:
-        self._told: frozenset[str] = frozenset()
+        self._members: frozenset[str] = frozenset()
         self._certificate: NodeCertificate | None = None
         self._release = ""
         self._mismatch: str | None = None
         self._ahead = False
-        """Whether ovn-controller works although northd is older."""
+        """Whether ovn-controller is allowed to run although northd is older."""
         self._compared = -math.inf
         self._saved = -math.inf
 
     def run(self) -> int:
-        """See `Supervisor.run`."""
-        return Supervisor(self.command, self.look_after, interval=_FOLLOW).run()
+        """Run ovn-controller and return its exit status."""
+        return Supervisor(self.command, self.look_after, interval=_CHECK_SECONDS).run()
 
     def command(self) -> Sequence[str]:
-        """Wait for the switch; returns ovn-controller's command line."""
+        """Wait for ovs-vswitchd, the certificate and the SB address, and return ovn-controller's command line."""
         self._release = versions.release(run("ovn-controller", "--version"))
         wait_for("ovs-vswitchd", self._have_switch, 0.5)
         if tls.of_node():
             self._certificate = NodeCertificate(system_id())
             wait_for("this node's certificate, which ovnbridge's controller signs", self._certificate.have, 1.0)
-        wait_for("an address of the southbound database", self._follow_members, 1.0)
+        wait_for("an address of the southbound database", self._update_remotes, 1.0)
         try:
             self._compare_versions()
-        except ToolError:  # ovn-controller starts all the same, but its rollout must wait
+        except ToolError:  # start anyway, but hold back the rollout
             self._publish("ovn-controller has not reached the southbound database to compare its version")
-        return [*_started("ovn-controller"), *tls.options(), _remote()]
+        return [*_daemon_command("ovn-controller"), *tls.options(), _remote()]
 
     def look_after(self) -> bool:
-        """Nothing here needs a restart: ovn-controller follows. Raises ToolError."""
-        self._follow_members()
+        """Update the remotes, the certificate and the version check. No restart is ever needed. Raises ToolError."""
+        self._update_remotes()
         connected = reconnect(run_directory() / "ovn-controller.ctl", "connection-status", "sb")
         if self._certificate is not None:
             if not connected:
-                self._certificate.check((address, NODES_PORT) for address in sorted(self._told))
+                self._certificate.check((address, NODES_PORT) for address in sorted(self._members))
             self._certificate.renew()
         if not connected:
             self._compared = -math.inf  # an upgrade of northd restarts the database too
@@ -246,34 +246,35 @@ class OvnController:
         return False
 
     def _have_switch(self) -> None:
-        """Raises ToolError until ovs-vswitchd runs in a pod that has no ovn-controller of its own.
+        """Raise ToolError unless ovs-vswitchd runs, in a pod without its own ovn-controller.
 
-        The ovs-ovn pods of Kube-OVN and of ovnbridge 0.1.0 have one, and do not save their flows for us when they end.
+        The ovs-ovn pods of Kube-OVN and of ovnbridge 0.1.0 include one. They do not save their flows on exit, so this
+        saves them.
         """
         directory = run_directory()
         # The control socket of Kube-OVN's ovs-vswitchd has the process ID in its name.
         sockets = (directory / "ovn-controller.ctl", *directory.glob("ovs-vswitchd.*.ctl"))
-        if not any(map(_answers, sockets)):
+        if not any(map(_listens, sockets)):
             _version(directory / "ovs-vswitchd.ctl")
             if _vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}"):
-                raise ToolError("it restores its flows")
+                raise ToolError("it is restoring its flows")
             return
         problem = "an older ovs-ovn pod still runs its own ovn-controller"
         self._publish(problem)
-        if time.monotonic() - self._saved > _FOLLOW:
+        if time.monotonic() - self._saved > _CHECK_SECONDS:
             self._saved = time.monotonic()
             SavedFlows(directory).save()
         raise ToolError(problem)
 
     def _compare_versions(self) -> None:
-        northd = versions.northd_version(_southbound_remotes(self._told))
+        northd = versions.northd_version(_southbound_remotes(self._members))
         mismatch = versions.mismatch(self._release, northd)
-        # The version check protects installed flows. A bridge without any, as after a reboot, forwards nothing until
-        # northd is upgraded, so there a newer ovn-controller goes first, as in OVN's rolling upgrade.
+        # The version check protects installed flows. An empty bridge, as after a reboot, would forward nothing until
+        # northd is upgraded. In that case a newer ovn-controller runs first, as in OVN's rolling upgrade.
         ahead = bool(mismatch) and versions.newer(self._release, northd)
         ahead = ahead and (self._ahead or SavedFlows(run_directory()).bridge_is_empty())
         self._ahead = ahead
-        # Written each time, because each start of ovs-vswitchd turns the check on. An equal value is no change.
+        # Always write this, because each start of ovs-vswitchd enables the check. Writing an equal value has no effect.
         _set_or_remove("external_ids", "ovn-match-northd-version", str(not ahead).lower())
         self._publish(mismatch)
         self._compared = time.monotonic()
@@ -282,19 +283,19 @@ class OvnController:
         if mismatch != self._mismatch:
             _set_or_remove("external_ids", versions.MISMATCH, mismatch)
             self._mismatch = mismatch
-            say(mismatch or f"ovn-controller {self._release} matches ovn-northd")
+            log_line(mismatch or f"ovn-controller {self._release} matches ovn-northd")
 
-    def _follow_members(self) -> None:
-        """Write `ovn-remote` when there is a new member.
+    def _update_remotes(self) -> None:
+        """Write `ovn-remote` when a member is added.
 
-        ovn-controller connects anew whenever the list changes, so one that only went away stays in it until then.
+        ovn-controller reconnects whenever the list changes, so a removed member stays listed until then.
         """
         addresses = southbound_addresses()
-        if not self._told.issuperset(addresses):
+        if not self._members.issuperset(addresses):
             remotes = ",".join(_southbound_remotes(addresses))
             _vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external({"ovn-remote": remotes}))
-            say(f"the southbound database is at {remotes}")
-            self._told = frozenset(addresses)
+            log_line(f"the southbound database is at {remotes}")
+            self._members = frozenset(addresses)
 
 
 def _southbound_remotes(addresses: Iterable[str]) -> list[str]:
@@ -303,7 +304,7 @@ def _southbound_remotes(addresses: Iterable[str]) -> list[str]:
 
 
 def southbound_addresses() -> tuple[str, ...]:
-    """A fixed list, else the Service's present endpoints, else its own address: there are no names yet."""
+    """Return the SB addresses: a fixed list, else the Service's endpoints, else its IP. DNS may not work yet."""
     if fixed := os.environ.get("OVN_DB_IPS"):
         return tuple(part.strip(" []") for part in fixed.split(","))
     service = os.environ.get("OVN_SB_SERVICE_HOST", "")
@@ -313,7 +314,7 @@ def southbound_addresses() -> tuple[str, ...]:
         try:
             slices = get(f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?{query}")["items"]
         except ToolError as error:
-            say(f"endpoints of ovn-sb: {error}")
+            log_line(f"endpoints of ovn-sb: {error}")
         else:
             endpoints = [one for part in slices for one in part.get("endpoints") or ()]
             if found := sorted({address for one in endpoints for address in one["addresses"]}):
@@ -322,19 +323,19 @@ def southbound_addresses() -> tuple[str, ...]:
 
 
 def move_addresses(source: str, target: str) -> None:
-    """Move an interface's addresses to another one, which is brought up; `ovnbridge uninstall` gives them back.
+    """Move an interface's addresses to another one, and set both up. Raises ToolError.
 
-    Raises ToolError.
+    The addresses are recorded, so that `ovnbridge uninstall` can move them back.
     """
     run("ip", "link", "set", target, "up")
     run("ip", "link", "set", source, "up")
-    note = database_directory() / "moved-addresses.json"
-    moved = set(json.loads(note.read_text())[source]) if note.exists() else set()
+    record = database_directory() / "moved-addresses.json"
+    moved = set(json.loads(record.read_text())[source]) if record.exists() else set()
     for family in ("-4", "-6"):
         for line in run("ip", "-o", family, "address", "show", "dev", source, "scope", "global").splitlines():
             moved.add(line.split()[3])
-    note.write_text(json.dumps({source: sorted(moved)}))
+    record.write_text(json.dumps({source: sorted(moved)}))
     for address in sorted(moved):
         run("ip", "address", "replace", address, "dev", target)
-        with contextlib.suppress(ToolError):  # it may have been moved before
+        with contextlib.suppress(ToolError):  # it may already have been moved
             run("ip", "address", "del", address, "dev", source)

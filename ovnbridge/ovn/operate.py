@@ -19,12 +19,12 @@ from ovnbridge.ovn.tools import ToolError, run
 
 _SECONDS: Final = 60
 _NOT_COMPARED: Final = frozenset({"Connection", "SSL"})
-"""Tables that a server changes by itself."""
+"""The tables that a server changes by itself."""
 
 
 @dataclass(frozen=True)
 class ServerState:
-    """What `ovn status` says of one database. `members` maps each address of its cluster to what is known of it."""
+    """The status of one database. `members` maps each member's address to a description of its state."""
 
     database: str
     healthy: bool
@@ -43,13 +43,13 @@ class Copied:
 
 @dataclass(frozen=True)
 class Recovering:
-    """The result of a recovery that was asked for."""
+    """The result of a recovery request."""
 
     database: str
 
 
 def status() -> Result[list[ServerState]]:
-    """What each database's server and its cluster are doing; exit status 1 if something is not as it should be."""
+    """Report the state of each database server and its cluster. The exit status is 1 if any is unhealthy."""
     found = [_status(database) for database in DATABASES.values()]
     return Result(found, _status_lines, 0 if all(one.healthy for one in found) else 1)
 
@@ -61,7 +61,7 @@ def _status_lines(found: list[ServerState]) -> Iterator[str]:
 
 
 def show_status() -> int:
-    """Print `status`. Returns its exit status."""
+    """Print `status` and return its exit status."""
     return show(status(), "text")
 
 
@@ -73,21 +73,21 @@ def _status(database: Database) -> ServerState:
             database.name, True, f"one server, {database.file.stat().st_size >> 10} KiB in {database.file}"
         )
     found = raft.status(database)
-    members = {raft.host(server.address): _heard(server, found) for server in found.servers}
+    members = {raft.host(server.address): _member_state(server, found) for server in found.servers}
     missing = {address: "has not joined" for address in latest(()) if address not in members}
     return ServerState(database.name, found.member and not missing, f"{found.state}, {found.role}", members | missing)
 
 
-def _heard(server: raft.Server, status: raft.Status) -> str:
+def _member_state(server: raft.Server, status: raft.Status) -> str:
     if server.id == status.own:
         return "this one"
     if status.role != "leader":
-        return "member; ask the leader when it was heard last"
+        return "member; run this on the leader for the time of its last message"
     return "silent" if server.silent == float("inf") else f"heard {server.silent:.1f} s ago"
 
 
 def back_up(database: Database, file: Path) -> Result[Copied]:
-    """Write all of a database to a file, which appears whole or not at all. Raises ToolError."""
+    """Write a complete backup of a database to a file, atomically. Raises ToolError."""
     command = ["ovsdb-client", f"--timeout={_SECONDS}", "backup", f"unix:{database.socket}", database.name]
     with tempfile.NamedTemporaryFile(dir=file.resolve().parent, prefix=f".{file.name}.", delete=False) as new:
         try:
@@ -103,14 +103,14 @@ def back_up(database: Database, file: Path) -> Result[Copied]:
 
 
 def restore(database: Database, file: Path) -> Result[Copied]:
-    """Replace all of a database by a backup in one transaction, while everything runs. Raises ToolError."""
+    """Replace a running database with a backup, in one transaction. Raises ToolError."""
     if (name := run("ovsdb-tool", "db-name", file)) != database.name:
         raise ToolError(f"{file} is a backup of {name}, not of {database.name}")
     wanted = _rows_of_file(file, database)
     remote = f"unix:{database.socket}"
     with file.open("rb") as content:
         _transfer(["ovsdb-client", f"--timeout={_SECONDS}", "--force", "restore", remote, database.name], stdin=content)
-    found = _count(database, list(wanted), lambda question: run("ovsdb-client", "query", remote, question))
+    found = _count(database, list(wanted), lambda query: run("ovsdb-client", "query", remote, query))
     wrong = [table for table, rows in wanted.items() if rows != found[table] and table not in _NOT_COMPARED]
     if wrong:
         raise ToolError(f"{', '.join(wrong)} differ from the backup already: ovnbridge or northd has written since")
@@ -125,28 +125,28 @@ def _transfer(command: list[str], **files: object) -> None:
 
 
 def _rows_of_file(file: Path, database: Database) -> dict[str, int]:
-    """Rows of each table in a backup. Raises ToolError when it is no whole database."""
+    """Count the rows of each table in a backup. Raises ToolError if the file is not a complete database."""
     with file.open("rb") as opened:
         opened.readline()
         try:
             tables = sorted(json.loads(opened.readline())["tables"])
         except (ValueError, LookupError):
-            raise ToolError(f"{file} is no backup of a database") from None
-    return _count(database, tables, lambda question: run("ovsdb-tool", "query", file, question))
+            raise ToolError(f"{file} is not a database backup") from None
+    return _count(database, tables, lambda query: run("ovsdb-tool", "query", file, query))
 
 
-def _count(database: Database, tables: list[str], ask: Callable[[str], str]) -> dict[str, int]:
+def _count(database: Database, tables: list[str], execute: Callable[[str], str]) -> dict[str, int]:
     selects = [{"op": "select", "table": table, "where": [], "columns": ["_uuid"]} for table in tables]
-    answers = json.loads(ask(json.dumps([database.name, *selects])))
+    answers = json.loads(execute(json.dumps([database.name, *selects])))
     return {table: len(answer["rows"]) for table, answer in zip(tables, answers, strict=True)}
 
 
 def recover(database: Database) -> Result[Recovering]:
-    """Let this member found a new cluster from what it has; others that come back join it. Raises ToolError."""
+    """Make this member bootstrap a new cluster from its data. Returning members join it. Raises ToolError."""
     if not store.clustered(database.file):
-        raise ToolError(f"{database.file} is no cluster member's: there is nothing to recover")
+        raise ToolError(f"{database.file} does not belong to a Raft cluster: there is nothing to recover")
     if any(one.connected for one in raft.ask(database, [own_address()])):
         raise ToolError("this member is part of a quorum: the cluster works")
     store.recovery_asked(database).touch()
-    told = "its server restarts within seconds; see `ovnbridge ovn status`"
-    return Result(Recovering(database.name), lambda done: [f"{done.database}: {told}"])
+    hint = "its server restarts within seconds; see `ovnbridge ovn status`"
+    return Result(Recovering(database.name), lambda done: [f"{done.database}: {hint}"])

@@ -1,12 +1,12 @@
-"""The handshake between the raft leader and a member that is about to join.
+"""The handshake between the Raft leader and a member that is about to join.
 
-Neither knows enough alone. The member knows that this is the only server at its address, and that all others which
-the cluster has there are gone for good; the leader knows who is in the list. So the member leaves a note with the
-leader and waits: a second entry for one machine would count as a dead voter, and a disk that is lost twice in a row
-would take the quorum with it. The leader removes what is gone, and answers whether this server is in the list at all;
-if it is not, its data is of no use to anybody.
+Only the member knows that it is the sole server at its address, so that any other entry for that address is stale. Only
+the leader knows the member list. The member therefore posts a request to the leader and waits. Without this, a stale
+entry would count as a dead voter, and losing one disk twice would cost the quorum. The leader removes the stale entries
+and replies whether the server is listed. If it is not, its data is useless.
 
-Notes are in the database of the leader's listeners (`store.listeners`), which every member can reach and no disk keeps.
+Requests are stored in the leader's listener database (`store.listeners`), which all members can reach and which is not
+persistent.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from collections.abc import Iterable
 
 from ovnbridge.ovn import raft
 from ovnbridge.ovn.databases import Database
-from ovnbridge.ovn.tools import run, say
+from ovnbridge.ovn.tools import log_line, run
 from ovnbridge.pki import tls
 
 _LISTED = "listed"
@@ -24,14 +24,14 @@ _UNKNOWN = "unknown"
 
 
 def listed(database: Database, leader: str, own: str, server: str) -> bool | None:
-    """Ask the leader at that address whether a server is in its list; None: ask again, it has not answered yet.
+    """Ask the leader whether a server is in its member list. Return None while there is no reply yet.
 
-    `server` is the beginning of the id of the only server at the address `own`, or where there is none yet a word that
-    was never used. Raises ToolError.
+    `server` is the ID prefix of the only server at the address `own` or, if there is none yet, a unique token. Raises
+    ToolError.
     """
     remote = tls.remote(leader, database.port)
-    said, _, answer = _notes(remote).get(own, "").partition(" ")
-    if said != server:
+    requested, _, answer = _requests(remote).get(own, "").partition(" ")
+    if requested != server:
         _write(remote, own, server)
     elif answer:
         _write(remote, own, "")
@@ -40,26 +40,26 @@ def listed(database: Database, leader: str, own: str, server: str) -> bool | Non
 
 
 def attend(database: Database, status: raft.Status) -> None:
-    """As the leader, remove servers that were replaced at their address, then answer. Raises ToolError.
+    """On the leader, remove the servers that were replaced at their address, and then reply. Raises ToolError.
 
-    A server that was heard a moment ago stays, whatever a note says.
+    A server that was active recently is never removed, whatever a request claims.
     """
     remote = f"unix:{database.socket}"
-    for address, note in _notes(remote).items():
-        server, _, answer = note.partition(" ")
+    for address, request in _requests(remote).items():
+        server, _, answer = request.partition(" ")
         if answer:
             continue
         before = [one for one in status.servers if raft.host(one.address) == address and one.id != server]
         if not before:
             _write(remote, address, f"{server} {_LISTED if _has(status.servers, server) else _UNKNOWN}")
         elif before[0].silent > status.election:
-            say(f"{database.name}: {before[0].id} at {address} has lost its data; removing it from the cluster")
+            log_line(f"{database.name}: {before[0].id} at {address} has lost its data; removing it from the cluster")
             raft.kick(database, before[0])
-            return  # one at a time: each is a vote
+            return  # one at a time, because each removal needs a quorum
 
 
 def forget(database: Database) -> None:
-    """Remove all notes: they were for an earlier leader. Raises ToolError."""
+    """Remove all requests, which were meant for an earlier leader. Raises ToolError."""
     _transact(f"unix:{database.socket}", {"op": "update", "row": {"external_ids": ["map", []]}})
 
 
@@ -67,19 +67,19 @@ def _has(servers: Iterable[raft.Server], id: str) -> bool:
     return any(one.id == id for one in servers)
 
 
-def _notes(remote: str) -> dict[str, str]:
-    """By address: a server's id, and after a space the answer."""
+def _requests(remote: str) -> dict[str, str]:
+    """Return the requests by address. Each is a server ID, followed by a space and the reply if there is one."""
     rows = _transact(remote, {"op": "select", "columns": ["external_ids"]})["rows"]
     return dict(rows[0]["external_ids"][1]) if rows else {}
 
 
-def _write(remote: str, address: str, note: str) -> None:
-    new = [["external_ids", "insert", ["map", [[address, note]]]]] if note else []
+def _write(remote: str, address: str, request: str) -> None:
+    new = [["external_ids", "insert", ["map", [[address, request]]]]] if request else []
     _transact(remote, {"op": "mutate", "mutations": [["external_ids", "delete", ["set", [address]]], *new]})
 
 
 def _transact(remote: str, operation: dict[str, object]) -> dict[str, list[dict[str, list[list[list[str]]]]]]:
-    question = json.dumps(["Local_Config", {"table": "Connection", "where": [], **operation}])
-    said = run("ovsdb-client", *tls.options(), "--timeout=3", "transact", remote, question, timeout=5)
-    result: dict[str, list[dict[str, list[list[list[str]]]]]] = json.loads(said)[0]
+    query = json.dumps(["Local_Config", {"table": "Connection", "where": [], **operation}])
+    output = run("ovsdb-client", *tls.options(), "--timeout=3", "transact", remote, query, timeout=5)
+    result: dict[str, list[dict[str, list[list[list[str]]]]]] = json.loads(output)[0]
     return result

@@ -1,4 +1,4 @@
-"""Reads the raft status of database servers: remote ones over the network, the local one by its control socket."""
+"""Reads the Raft status of database servers: remote ones over the network, and the local one by its control socket."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ from ovnbridge.pki import tls
 
 
 def patience() -> float:
-    """Seconds of silence after which a member is taken for gone, and a majority decides without it."""
+    """Return the seconds of silence after which a member counts as gone and a majority proceeds without it."""
     return float(os.environ.get("OVN_RAFT_PATIENCE", "30"))
 
 
 def settled() -> float:
-    """Seconds after which what all members say is no passing state, such as an election or a server's start."""
+    """Return the seconds after which a state is no longer considered transient, like an election or a start."""
     return patience() / 3
 
 
 class Other(NamedTuple):
-    """What another member's server says of itself."""
+    """The state that another member's server reports."""
 
     address: str
     answers: bool
     cluster: str = ""
-    """Id of the cluster whose data it has; empty while it waits to join one."""
+    """The ID of the cluster whose data it has. Empty while it waits to join."""
     connected: bool = False
     """Whether it is part of a quorum."""
     leads: bool = False
@@ -38,22 +38,22 @@ class Other(NamedTuple):
 
 
 def ask(database: Database, addresses: Iterable[str]) -> list[Other]:
-    """Ask servers at these addresses, all at once."""
+    """Query the servers at these addresses concurrently."""
     with ThreadPoolExecutor(8) as pool:
-        return list(pool.map(lambda address: _ask(database, address), addresses))
+        return list(pool.map(lambda address: _query(database, address), addresses))
 
 
-def _ask(database: Database, address: str) -> Other:
-    """A server that waits to join answers as well, and may know the cluster's id: but it has no schema yet."""
+def _query(database: Database, address: str) -> Other:
+    """Query one server. One that waits to join may know the cluster ID, but it has no schema yet."""
     where = [["name", "==", database.name]]
-    question = [
+    query = [
         "_Server",
         {"op": "select", "table": "Database", "columns": ["cid", "connected", "leader", "schema"], "where": where},
     ]
     remote = tls.remote(address, database.port)
     try:
-        said = run("ovsdb-client", *tls.options(), "--timeout=3", "query", remote, json.dumps(question), timeout=5)
-        row = json.loads(said)[0]["rows"][0]
+        output = run("ovsdb-client", *tls.options(), "--timeout=3", "query", remote, json.dumps(query), timeout=5)
+        row = json.loads(output)[0]["rows"][0]
     except (ToolError, ValueError, LookupError):
         return Other(address, answers=False)
     cluster = row["cid"][1] if row["cid"][0] == "uuid" and isinstance(row["schema"], str) else ""
@@ -62,22 +62,22 @@ def _ask(database: Database, address: str) -> Other:
 
 
 def leader(others: Iterable[Other]) -> str:
-    """The address of who leads a quorum; empty while nobody does, or several say so."""
+    """Return the leader's address, or "" unless exactly one server claims to lead."""
     leading = [one.address for one in others if one.leads]
     return leading[0] if len(leading) == 1 else ""
 
 
 class Server(NamedTuple):
-    """A member as the cluster's own list has it."""
+    """An entry of the cluster's member list."""
 
     id: str
     address: str
     silent: float
-    """Seconds since its last message; infinite when there was none. Only the leader knows."""
+    """The seconds since its last message, or infinity. Only the leader tracks this."""
 
 
 class Status(NamedTuple):
-    """What `cluster/status` says."""
+    """The parsed output of `cluster/status`."""
 
     state: str
     role: str
@@ -87,16 +87,16 @@ class Status(NamedTuple):
     """Whether it knows a leader."""
     servers: tuple[Server, ...]
     election: float
-    """Seconds without the leader after which the others elect one; who is alive is heard more often."""
+    """The election timeout in seconds. A live member sends messages more often than this."""
 
     @property
     def joining(self) -> bool:
-        """Whether it waits to be let into a cluster."""
+        """Whether the server is waiting to join a cluster."""
         return self.state == "joining cluster"
 
     @property
     def member(self) -> bool:
-        """Whether it takes part in a cluster that works."""
+        """Whether the server is a member of a cluster that has a leader."""
         return self.state == "cluster member" and self.led
 
 
@@ -105,7 +105,7 @@ _LAST = re.compile(r"last msg (\d+) ms ago")
 
 
 def parse_status(text: str) -> Status:
-    """Read the output of `cluster/status`."""
+    """Parse the output of `cluster/status`."""
 
     def value(name: str) -> str:
         found = re.search(rf"^{name}: (.*)$", text, re.MULTILINE)
@@ -132,7 +132,7 @@ def parse_status(text: str) -> Status:
 
 
 def status(database: Database) -> Status:
-    """Of this machine's server. Raises ToolError."""
+    """Return the status of the local server. Raises ToolError."""
     return parse_status(run("ovs-appctl", "-T", "5", "-t", database.control, "cluster/status", database.name))
 
 
@@ -142,5 +142,5 @@ def kick(database: Database, server: Server) -> None:
 
 
 def host(address: str) -> str:
-    """`10.0.0.1` of `tcp:10.0.0.1:6643`, `fd00::1` of `ssl:[fd00::1]:6643`."""
+    """Extract the IP address from a remote such as `tcp:10.0.0.1:6643` or `ssl:[fd00::1]:6643`."""
     return address.partition(":")[2].rpartition(":")[0].strip("[]")

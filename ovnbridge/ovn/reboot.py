@@ -11,7 +11,7 @@ import json
 from collections.abc import Callable
 from typing import Final
 
-from ovnbridge.ovn.tools import run, say
+from ovnbridge.ovn.tools import log_line, run
 
 _MAPPINGS: Final = "ovn-bridge-mappings"
 
@@ -34,9 +34,9 @@ def remove_stale_bridges(vsctl: Callable[..., str]) -> None:
     change = ("set", f'external_ids:{_MAPPINGS}="{kept}"') if kept else ("remove", "external_ids", _MAPPINGS)
     deletions = [word for name in stale for word in ("--", "del-br", name)]
     vsctl("--no-wait", *deletions, "--", change[0], "Open_vSwitch", ".", *change[1:])
-    say(f"removed the provider bridges of the previous boot, which the agent creates again: {', '.join(stale)}")
+    log_line(f"removed the provider bridges of the previous boot, which the agent creates again: {', '.join(stale)}")
 
 
 def _is_provider_bridge(name: str, ids: dict[str, str]) -> bool:
-    """Whether ovnbridge's agent or Kube-OVN's created the bridge for a ProviderNetwork."""
+    """Return whether ovnbridge's agent or Kube-OVN's created the bridge for a ProviderNetwork."""
     return "provider-network" in ids or (ids.get("vendor") == "kube-ovn" and name != "br-int")

@@ -1,9 +1,14 @@
-"""Where the OVN databases are and how they are reached: flags, else the environment of Kube-OVN's pods.
+"""Finds the remotes and TLS files of the OVN databases, from flags or from Kube-OVN's environment variables.
 
-Remotes: the flag or `OVN_NB_ADDR`; else `OVN_DB_IPS`, the addresses of the raft members, or `OVN_DB_NODES`, the label
-of their nodes; else the Service `OVN_NB_SERVICE_HOST`; for SB the same with `SB`. With `ENABLE_SSL=true` all but the
-first are reached by TLS. The files are
-those that Kube-OVN mounts; they are read at every connect, so a rotated certificate needs no restart.
+The NB remotes come from the first of these that is set; SB is analogous:
+
+- the flag, or `OVN_NB_ADDR`
+- `OVN_DB_IPS`, the addresses of the Raft members
+- `OVN_DB_NODES`, the label selector of their nodes
+- the Service, `OVN_NB_SERVICE_HOST`
+
+With `ENABLE_SSL=true`, all but the first use TLS. The TLS files are read on each connection, so a rotated certificate
+needs no restart.
 """
 
 from __future__ import annotations
@@ -26,9 +31,9 @@ from ovnbridge.settings import Flag, Unusable, comma_list
 
 log = logger(__name__)
 
-_FOLLOW_SECONDS: Final = 30.0
-_PATIENCE: Final = 120.0
-"""Seconds that the API server may take for its first answer."""
+_POLL_SECONDS: Final = 30.0
+_START_SECONDS: Final = 120.0
+"""The seconds to wait for the API server's first reply."""
 
 TLS_FLAGS: Final = (
     Flag("ovn-db-private-key", os.fspath(tls.directory() / "key"), "private key for ssl: remotes of the OVN databases"),
@@ -44,12 +49,12 @@ TLS_FLAGS: Final = (
 
 
 def northbound_remotes(given: str, environment: Mapping[str, str] = os.environ) -> tuple[str, ...]:
-    """Remotes of OVN NB; `given` is the flag's value. Empty when nothing says where it is."""
+    """Return the remotes of OVN NB, or none if nothing is configured. `given` is the flag's value."""
     return _remotes(given, environment, "OVN_NB_SERVICE", "6641")
 
 
 def southbound_remotes(given: str, environment: Mapping[str, str] = os.environ) -> tuple[str, ...]:
-    """The same for OVN SB."""
+    """Return the remotes of OVN SB, or none if nothing is configured. `given` is the flag's value."""
     return _remotes(given, environment, "OVN_SB_SERVICE", "6642")
 
 
@@ -70,32 +75,32 @@ def _remotes(given: str, environment: Mapping[str, str], service: str, port: str
 @cache
 def _members_at_start() -> tuple[str, ...]:
     try:
-        return members_at_start(seconds=_PATIENCE)
+        return members_at_start(seconds=_START_SECONDS)
     except ToolError as error:
         raise Unusable(f"cannot discover the members of OVN's databases: {error}") from None
 
 
 async def follow_members(databases: Iterable[Database]) -> None:
-    """Tell the databases' clients when another node has become a member, until cancelled (`OVN_DB_NODES`)."""
-    followed = list(databases)
+    """Update the clients' remotes when the nodes that `OVN_DB_NODES` selects change, until cancelled."""
+    clients = list(databases)
     ports = {one.name: one.port for one in DATABASES.values()}
     known = frozenset(_members_at_start()) if os.environ.get("OVN_DB_NODES") else frozenset()
     while known:
-        await asyncio.sleep(_FOLLOW_SECONDS)
+        await asyncio.sleep(_POLL_SECONDS)
         try:
             members = frozenset(await asyncio.to_thread(member_addresses))
         except ToolError as error:
-            log.warning("members of the databases are not known", error=error)
+            log.warning("cannot discover the OVN database members", error=error)
             continue
         if members and members != known:
             known = members
-            log.info("members of the databases have changed", members=sorted(members))
-            for database in followed:
+            log.info("OVN database members changed", members=sorted(members))
+            for database in clients:
                 database.use([tls.remote(address, ports[database.name]) for address in sorted(members)])
 
 
 def remote_problems(remotes: Iterable[str]) -> Iterator[str]:
-    """What is wrong with remotes of a database, in words."""
+    """Yield a message for each malformed remote."""
     for remote in remotes:
         try:
             Remote.parse(remote)
@@ -104,7 +109,7 @@ def remote_problems(remotes: Iterable[str]) -> Iterator[str]:
 
 
 def tls_files(settings: argparse.Namespace) -> TlsFiles:
-    """The files for ssl: remotes; others do not read them."""
+    """Return the TLS files from the flags. Only ssl: remotes read them."""
     return TlsFiles(
         private_key=settings.ovn_db_private_key,
         certificate=settings.ovn_db_certificate,

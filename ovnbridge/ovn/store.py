@@ -1,11 +1,11 @@
-"""Makes sure that there is a database file that the server can open, before each of its starts.
+"""Ensures, before each start, that the server has a database file that it can open.
 
-A file that cannot be read is put aside, never deleted. What then happens is the same as with a new disk: a raft member
-joins the others, and one server starts empty; ovnbridge's controller writes NB again from Kubernetes, northd and the
-nodes write SB.
+An unreadable file is renamed, never deleted. The server then proceeds as with an empty disk: a Raft member joins the
+others, and a standalone server starts empty. The controller rewrites NB from Kubernetes, and northd and the nodes
+rewrite SB.
 
-Who founds a raft cluster is the delicate question, since two clusters would each be right. The first member does, when
-a majority of all members say that they have no data either: then no other cluster can have a quorum.
+Bootstrapping must never create a second cluster. Only the first member bootstraps, and only when a majority of all
+members report that they have no data, so that no other cluster can have a quorum.
 """
 
 from __future__ import annotations
@@ -23,90 +23,90 @@ from typing import Final
 from ovnbridge.ovn import presence
 from ovnbridge.ovn.databases import Database, run_directory
 from ovnbridge.ovn.raft import Other, ask, leader, patience, settled
-from ovnbridge.ovn.tools import ToolError, run, say
+from ovnbridge.ovn.tools import ToolError, log_line, run
 from ovnbridge.pki import tls
 
 _PROBE: Final = 60_000
-"""Milliseconds after which a silent client is asked whether it is there. A busy ovn-controller is silent for long."""
+"""The inactivity probe interval in milliseconds. It is long because a busy ovn-controller may not reply for a while."""
 LOCAL_SCHEMA: Final = "/usr/share/openvswitch/local-config.ovsschema"
 
 
 def prepare(database: Database, members: Sequence[str], own: str) -> None:
-    """Leave a file that can be opened. Waits while it is not clear whether a cluster exists. Raises ToolError."""
+    """Create, convert or replace the file as necessary. Waits while a cluster may exist. Raises ToolError."""
     file = database.file
     file.parent.mkdir(parents=True, exist_ok=True)
     run_directory().mkdir(parents=True, exist_ok=True)
     if recovery_asked(database).exists():
-        found_anew(database, own or members[0])
+        bootstrap_again(database, own or members[0])
     if file.exists() and not readable(file):
         put_aside(file, "unreadable")
     if file.exists() and has_left(file):
         put_aside(file, "outside")
     if not file.exists():
         if members:
-            join_or_found(database, members, own)
+            join_or_bootstrap(database, members, own)
         else:
             run("ovsdb-tool", "create", file, database.schema)
-            say(f"{database.name}: new database")
+            log_line(f"{database.name}: new database")
     elif not clustered(file):
-        if members:  # from one server to several: this one has the data
-            _found(database, own)
+        if members:  # convert a standalone database to a cluster
+            _bootstrap(database, own)
         elif run("ovsdb-tool", "needs-conversion", file, database.schema) == "yes":
             run("ovsdb-tool", "convert", file, database.schema)
-            say(f"{database.name}: converted to the schema of this OVN")
+            log_line(f"{database.name}: converted to the schema of this OVN")
 
 
 def readable(file: Path) -> bool:
-    """Whether a server opens it. A last record that was cut off is no hindrance: the server leaves it out."""
+    """Return whether a server can open the file. A truncated last record is fine: the server ignores it."""
     try:
         run("ovsdb-tool", "db-cid" if clustered(file) else "db-version", file)
     except ToolError as error:
-        say(f"{file}: {error}")
+        log_line(f"{file}: {error}")
         return False
     return True
 
 
 def clustered(file: Path) -> bool:
-    """Whether it is a raft member's; looks at the first line alone."""
+    """Return whether the file belongs to a Raft member. Only the first line is read."""
     with file.open("rb") as opened:
         return opened.readline(64).startswith(b"OVSDB CLUSTER")
 
 
 def names_itself(file: Path) -> bool:
-    """Whether this member is in the list of members that it has.
+    """Return whether the file's member list includes this server.
 
-    The record that added it may have been in the end that a power cut took; no server opens such a file.
+    A power failure may have truncated the record that added it, and ovsdb-server cannot open such a file.
     """
-    command = ["ovsdb-tool", "show-log", os.fspath(file)]  # it fails where the damage begins, after all that is good
+    command = ["ovsdb-tool", "show-log", os.fspath(file)]  # prints the intact records, then fails
     log = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, check=False).stdout
     *_, members = ["", *re.findall(r"^ (?:prev_)?servers: (.*)$", log, re.MULTILINE)]
     return f'{run("ovsdb-tool", "db-sid", file)[:4]}("' in members
 
 
 def has_left(file: Path) -> bool:
-    """Whether the others removed this member while it could hear them: no server opens such a file again."""
+    """Return whether the file records that this member was removed. ovsdb-server cannot open such a file."""
     with file.open("rb") as opened:
         opened.seek(max(0, file.stat().st_size - 1024))
         return b'"note":"left"' in opened.read()
 
 
 def put_aside(file: Path, why: str) -> Path:
-    """Rename a file; one of each kind is kept."""
+    """Rename a file with `why` as its suffix, replacing any earlier file with that suffix."""
     target = file.with_suffix(f".{why}")
     file.replace(target)
     file.with_name(f".{file.name}.~lock~").unlink(missing_ok=True)
-    say(f"{file} is {why}: kept as {target}")
+    log_line(f"{file} is {why}: kept as {target}")
     return target
 
 
-def join_or_found(
+def join_or_bootstrap(
     database: Database, members: Sequence[str], own: str, pause: Callable[[float], None] = time.sleep
 ) -> None:
-    """A member without data. Returns when its file says what to do. Raises ToolError."""
+    """Create the file of a member without data, to join or bootstrap a cluster. Raises ToolError."""
     if own not in members:
-        raise ToolError(f"{own or 'this machine'} is not among the members {', '.join(members)}")
+        raise ToolError(f"{own or 'this host'} is not among the members {', '.join(members)}")
     others = [address for address in members if address != own]
-    since, told = time.monotonic(), 0.0
+    since, logged = time.monotonic(), 0.0
     while True:
         answers = ask(database, others)
         holders = [one for one in answers if one.cluster]
@@ -115,61 +115,61 @@ def join_or_found(
                 holders = _announce(database, own, others, pause) or holders
             _join(database, own, holders, members[0])
             return
-        if may_found(answers, time.monotonic() - since):
-            _found(database, own)
+        if may_bootstrap(answers, time.monotonic() - since):
+            _bootstrap(database, own)
             return
-        if time.monotonic() - told > patience():
-            told = time.monotonic()
+        if time.monotonic() - logged > patience():
+            logged = time.monotonic()
             silent = ", ".join(one.address for one in answers if not one.answers)
-            say(f"{database.name}: waiting for {silent}, which may have the cluster's data")
+            log_line(f"{database.name}: waiting for {silent}, which may have the cluster's data")
         pause(1.0)
 
 
-def may_found(answers: Sequence[Other], waited: float) -> bool:
-    """Whether the first member may found a cluster, after what the others say: all at first, later a majority."""
+def may_bootstrap(answers: Sequence[Other], waited: float) -> bool:
+    """Return whether the first member may bootstrap: all members are empty or, after a timeout, a majority is."""
     empty = 1 + sum(one.answers and not one.cluster for one in answers)
-    everybody = len(answers) + 1
-    return empty == everybody or (waited > patience() and 2 * empty > everybody)
+    total = len(answers) + 1
+    return empty == total or (waited > patience() and 2 * empty > total)
 
 
 def _announce(database: Database, own: str, others: Sequence[str], pause: Callable[[float], None]) -> list[Other]:
-    """Let the leader remove what this machine was before it lost its data; returns who has data after that.
+    """Have the leader remove this host's stale entry, and return the members that have data.
 
-    Where nobody has led for a while, this member has to be there for the others to see that it has none.
+    If there is no leader for a while, return anyway: this server must start so that the others see that it has no data.
     """
-    nobody = f"none-{secrets.token_hex(4)}"
+    token = f"none-{secrets.token_hex(4)}"
     led = time.monotonic()
-    end = led + patience()  # a leader of an older version does not know of notes
+    end = led + patience()  # a leader of an older version does not know the handshake
     while True:
         answers = ask(database, others)
         holders = [one for one in answers if one.cluster]
         if leading := leader(answers):
             led = time.monotonic()
-            with suppress(ToolError):  # it has just ended
-                if presence.listed(database, leading, own, nobody) is not None:
+            with suppress(ToolError):  # the leader has just stopped
+                if presence.listed(database, leading, own, token) is not None:
                     return holders
         if time.monotonic() > min(led + settled(), end):
             return holders
         pause(0.5)
 
 
-def _join(database: Database, own: str, holders: Sequence[Other], founder: str) -> None:
-    """Those with a quorum know best which cluster it is; without any the first that answers will do."""
+def _join(database: Database, own: str, holders: Sequence[Other], first_member: str) -> None:
+    """Create a file that joins the cluster with a quorum or, if there is none, any member that has data."""
     known = next((one.cluster for one in holders if one.connected), "")
-    addresses = [one.address for one in holders if one.cluster == known or not known] or [founder]
+    addresses = [one.address for one in holders if one.cluster == known or not known] or [first_member]
     name = [f"--cid={known}"] if known else []
     remotes = [tls.remote(address, database.raft_port) for address in addresses]
     own_remote = tls.remote(own, database.raft_port)
     run("ovsdb-tool", *name, "join-cluster", database.file, database.name, own_remote, *remotes)
-    say(f"{database.name}: joins the cluster of {', '.join(addresses)}")
+    log_line(f"{database.name}: joins the cluster of {', '.join(addresses)}")
 
 
-def _found(database: Database, own: str) -> None:
-    """Found a cluster with the data of a standalone file, if there is one."""
+def _bootstrap(database: Database, own: str) -> None:
+    """Bootstrap a cluster, with the data of the standalone file if there is one."""
     file, new = database.file, database.file.with_suffix(".new")
     new.unlink(missing_ok=True)
     contents = file if file.exists() else database.schema
-    election = os.environ.get("OVN_ELECTION_TIMER", "5000")  # OVS' own second is over soon on a busy disk
+    election = os.environ.get("OVN_ELECTION_TIMER", "5000")  # the default of 1 s is too short for a busy disk
     run(
         "ovsdb-tool",
         f"--election-timer={election}",
@@ -181,28 +181,28 @@ def _found(database: Database, own: str) -> None:
     if file.exists():
         put_aside(file, "standalone")
     new.replace(file)
-    say(f"{database.name}: founded a cluster at {own}")
+    log_line(f"{database.name}: bootstrapped a cluster at {own}")
 
 
 def recovery_asked(database: Database) -> Path:
-    """The file by which `ovnbridge ovn recover` asks for `found_anew`."""
+    """Return the marker file with which `ovnbridge ovn recover` requests `bootstrap_again`."""
     return database.file.with_suffix(".recover")
 
 
-def found_anew(database: Database, own: str) -> None:
-    """Make a new cluster of one from what this member has, when the old one will never have a quorum again."""
+def bootstrap_again(database: Database, own: str) -> None:
+    """Bootstrap a new one-member cluster from this member's data, after a permanent loss of quorum."""
     if database.file.exists() and clustered(database.file):
         old = put_aside(database.file, "before-recovery")
         run("ovsdb-tool", "cluster-to-standalone", database.file, old)
-    _found(database, own)
+    _bootstrap(database, own)
     recovery_asked(database).unlink()
 
 
 def listeners(name: str, port: int, addresses: Sequence[str], role: str = "") -> Path:
-    """A small database that tells the server where to listen and how long a client may be silent.
+    """Create a Local_Config database with the server's listeners and inactivity probe, and return its path.
 
-    It is this machine's own, unlike NB_Global.connections, which all members of a cluster share. What clients may write
-    is said by the database's RBAC_Role of that name, if one is given. Raises ToolError.
+    It is local to this host, unlike NB_Global.connections, which all members share. If `role` is set, the RBAC_Role of
+    that name restricts the clients' writes. Raises ToolError.
     """
     file = run_directory() / f"{name}_listeners.db"
     file.unlink(missing_ok=True)
@@ -217,3 +217,9 @@ def listeners(name: str, port: int, addresses: Sequence[str], role: str = "") ->
     config = f'{{"op":"insert","table":"Config","row":{{"connections":["set",[{names}]]}}}}'
     run("ovsdb-tool", "transact", file, f'["Local_Config",{rows},{config}]')
     return file
+
+
+# Former names, kept for compatibility.
+found_anew = bootstrap_again
+join_or_found = join_or_bootstrap
+may_found = may_bootstrap

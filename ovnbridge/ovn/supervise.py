@@ -1,7 +1,7 @@
-"""Keeps one daemon running in a container, and looks after it from time to time.
+"""Runs one daemon in a container and checks it periodically.
 
-The daemon's end is the container's, with the same status, unless it was asked for: then it starts again at once.
-SIGTERM goes to the daemon and nobody else: ovn-controller then leaves its chassis and flows as they are.
+If the daemon exits, the container exits with the same status, unless the supervisor requested a restart. SIGTERM is
+forwarded only to the daemon, so ovn-controller leaves its chassis and flows in place.
 """
 
 from __future__ import annotations
@@ -16,17 +16,18 @@ from collections.abc import Callable, Sequence
 from types import FrameType
 from typing import Final, TypeVar
 
-from ovnbridge.ovn.tools import ToolError, say
+from ovnbridge.ovn.tools import ToolError, log_line
 
 T = TypeVar("T")
 _OPEN_FILES: Final = 1 << 20
-"""Some runtimes have a hard limit of a billion, and daemons close each possible descriptor before they fork."""
+"""The cap on open files. Some runtimes allow a billion, and daemons close every possible descriptor before forking."""
 
 
 class Supervisor:
-    """Runs what `command` gives; `look_after` is called every `interval` seconds and may ask for a new start.
+    """Runs the command line that `command` returns.
 
-    `started` is called after each start of the daemon, and `stopping` before a signal is passed on to it.
+    `look_after` is called every `interval` seconds and returns True to restart the daemon. `started` is called after
+    each start, and `stopping` before a signal is forwarded.
     """
 
     def __init__(
@@ -47,10 +48,10 @@ class Supervisor:
         self._ending = False
 
     def run(self) -> int:
-        """Returns the daemon's exit status when it ends by itself or by a signal. Raises ToolError before its start."""
+        """Run the daemon and return the container's exit status. Raises ToolError if the preparation fails."""
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, self._stop)
-        # containerd 2 starts containers with a soft limit of 1024 files, less than a database has clients.
+        # containerd 2 sets a soft limit of 1024 open files, which is fewer than a database may have clients.
         hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, _OPEN_FILES), hard))
         while True:
@@ -62,11 +63,11 @@ class Supervisor:
             if self._ending:
                 return 0
             if not again:
-                say(f"{command[0]} ended with status {self._process.returncode}")
+                log_line(f"{command[0]} ended with status {self._process.returncode}")
                 return self._process.returncode or 1
 
     def _watch(self, process: subprocess.Popen[bytes]) -> bool:
-        """Until the process has ended; returns whether it is to start again."""
+        """Wait until the process exits, and return whether to restart it."""
         while True:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(self._interval)
@@ -77,7 +78,7 @@ class Supervisor:
                     process.wait()
                     return True
             except ToolError as error:
-                say(f"looking after {process.args[0]!s}: {error}")  # type: ignore[index]
+                log_line(f"cannot check {process.args[0]!s}: {error}")  # type: ignore[index]
 
     def _stop(self, _signal: int, _frame: FrameType | None) -> None:
         self._ending = True
@@ -91,13 +92,13 @@ class Supervisor:
 
 
 def wait_for(what: str, ready: Callable[[], T], pause: float = 0.2, seconds: float = math.inf) -> T:
-    """Ask again until nothing is in the way, and return the answer; says every minute what is.
+    """Call `ready` until it stops raising ToolError, and return its result. Log the error once a minute.
 
-    Whoever ends instead is started again by the kubelet, but after a pause that grows to minutes.
-    Raises ToolError after `seconds`.
+    This is faster than exiting, because the kubelet's restart backoff grows to minutes. Raises ToolError after
+    `seconds`.
     """
     started = time.monotonic()
-    told = started - 50
+    logged = started - 50
     while True:
         try:
             return ready()
@@ -105,7 +106,7 @@ def wait_for(what: str, ready: Callable[[], T], pause: float = 0.2, seconds: flo
             now = time.monotonic()
             if now - started > seconds:
                 raise
-            if now - told > 60:
-                told = now
-                say(f"waiting for {what}: {error}")
+            if now - logged > 60:
+                logged = now
+                log_line(f"waiting for {what}: {error}")
         time.sleep(pause)

@@ -1,4 +1,4 @@
-"""Runs the field's own tools (ovsdb-tool, ovsdb-client, ovs-appctl, ovs-vsctl) and says in words what went wrong."""
+"""Helpers that the supervisors share: running programs, resetting a daemon's connection, and logging."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from pathlib import Path
 
 from ovnbridge.programs import SECONDS, ToolError, run
 
-__all__ = ["SECONDS", "ToolError", "reconnect", "run", "say"]
+__all__ = ["SECONDS", "ToolError", "log_line", "reconnect", "run", "say"]
 
 
 def reconnect(control: Path, question: str, database: str) -> bool:
-    """Whether a daemon of OVN is connected to `nb` or `sb`. If not, let it take one that has less than it remembers.
+    """Return whether an OVN daemon is connected to `nb` or `sb`. If not, reset its cluster state.
 
-    It takes that for a member that lags behind, and waits for another one: for ever, if the cluster was founded anew or
-    lost the end of its files. Raises ToolError.
+    A daemon rejects a server whose index is lower than the one it has seen. Without the reset it would wait forever
+    after a cluster was bootstrapped again or lost its latest records. Raises ToolError.
     """
     command = ("ovs-appctl", "-T", "2", "-t", control)
     if run(*command, question) == "connected":
@@ -24,8 +24,12 @@ def reconnect(control: Path, question: str, database: str) -> bool:
     return False
 
 
-def say(text: str) -> None:
-    """A line of the container's log, in the form of OVS' own."""
+def log_line(text: str) -> None:
+    """Write a line to the container's log, in the format of Open vSwitch."""
     now = time.time()
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(now))
     print(f"{stamp}.{int(now % 1 * 1000):03d}Z|ovnbridge|INFO|{text}", file=sys.stderr, flush=True)
+
+
+# The former name, kept for compatibility.
+say = log_line

@@ -16,11 +16,11 @@ from ovnbridge.ovn.tools import ToolError, run
 from ovnbridge.pki import tls
 
 MISMATCH: Final = "ovn-version-mismatch"
-"""Key in external_ids of Open_vSwitch, present during a mismatch. The readiness probe and the agent read it."""
+"""The key in Open_vSwitch external_ids that is set during a mismatch. The readiness probe and the agent read it."""
 
 
 def northd_version(remotes: Iterable[str]) -> str:
-    """The release of the northd that last wrote SB; empty when none has. Raises ToolError when no server answers."""
+    """Return the release of the northd that last wrote SB, or "". Raises ToolError if no server replies."""
     query = [SOUTHBOUND.name, {"op": "select", "table": "SB_Global", "where": [], "columns": ["options"]}]
     failure = ToolError("the southbound database has no address")
     for remote in remotes:
@@ -36,16 +36,16 @@ def northd_version(remotes: Iterable[str]) -> str:
 
 
 def release(version_output: str) -> str:
-    """The release in what `ovn-controller --version` prints."""
+    """Extract the release from the output of `ovn-controller --version`."""
     return version_output.splitlines()[0].split()[-1]
 
 
 def newer(one: str, other: str) -> bool:
-    """Whether a release (26.03.1) or schema version (7.3.0) follows another. A suffix such as +g1a2b is ignored."""
+    """Return whether a release (26.03.1) or schema version (7.3.0) is newer. A suffix such as +g1a2b is ignored."""
     numbers = [[int(part) for part in re.findall(r"\d+", text)[:3]] for text in (one, other)]
     return numbers[0] > numbers[1]
 
 
 def mismatch(controller: str, northd: str) -> str:
-    """The message for two releases; empty when they match, or when northd has not run yet."""
+    """Describe a mismatch of two releases. Return "" if they match or northd has not run yet."""
     return "" if northd in ("", controller) else f"ovn-controller is {controller} and ovn-northd is {northd}"

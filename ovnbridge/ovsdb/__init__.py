@@ -1,8 +1,8 @@
-"""OVSDB edge: an asyncio client, a replica of the server's tables, and the committer that writes to them.
+"""An asyncio OVSDB client, with a replica of the server's tables and a committer that writes to them.
 
     server ──▶ transport ─▶ framing ─▶ session ─▶ client (Database: rows, resync, leader) ─▶ replica (natural keys)
                                                                                                   │
-    server ◀── session ◀── client.transact ◀── transaction (operations) ◀── committer ◀── engine/diff
+    server ◀── session ◀── client.transact ◀── commit/ (transaction, committer) ◀───────── engine/diff
 
-Fed by `roles/` (which database, which tables), drained by `engine/diff.py` through `Replica` and by the server.
+The roles choose the database and the tables. `engine/diff.py` reads the rows through `Replica`.
 """

@@ -1,11 +1,12 @@
-"""One OVSDB database: connection, replica of the monitored rows, transactions. Asyncio throughout, no threads.
+"""The client of one OVSDB database: connection, replica of the monitored rows, and transactions.
 
-Fed by a server through `session.py`; drained by `replica.py` (what is there) and `committer.py` (what to change).
-Promises:
-- `rows` never shows a half-applied state: an update, a first load or a re-synchronisation after a lost connection is
-  applied in one synchronous step, and listeners get exactly the difference (deletes included) in one call;
-- when `transact()` returns, everything that this transaction changed is already in `rows`;
-- a load is worked on in slices, so that the event loop goes on (the JSON parse of one document is the largest step).
+It uses asyncio and no threads, and it guarantees:
+
+- `rows` never shows a partial update. Each update, initial load or resync is applied in one synchronous step, and
+  listeners receive the exact difference, including deletions, in one call.
+- When `transact` returns, `rows` already contains the transaction's changes.
+- A load is processed in slices, so the event loop keeps running. The largest step is parsing one JSON document.
+
 Servers without `monitor_cond_since` (before OVS 2.12) are not supported.
 """
 
@@ -42,16 +43,16 @@ StateListener: TypeAlias = Callable[[str, str, str], None]
 _NO_TRANSACTION = "00000000-0000-0000-0000-000000000000"
 _FIRST_DELAY, _LAST_DELAY = 0.1, 5.0
 _CATCH_UP = 20.0
-"""Seconds in which a server that is behind has caught up, or no longer takes itself for a member."""
-_SAY_AGAIN = 60.0
-"""Seconds after which a failure that goes on is told again; in between only to those who debug."""
+"""The seconds after which a lagging server has either caught up or left its cluster."""
+_WARN_AGAIN = 60.0
+"""The seconds after which a persistent failure is logged as a warning again."""
 _LARGE = 10_000
 
 log = logger(__name__)
 
 
 class Database:
-    """A replicated database. `run()` keeps it connected; all else is safe to call from the same event loop."""
+    """A replicated database. `run` keeps it connected. Call all methods from the same event loop."""
 
     def __init__(
         self,
@@ -70,12 +71,15 @@ class Database:
         self.synced = asyncio.Event()
         """Set while `rows` is complete and up to date."""
         self.schema: DatabaseSchema | None = None
-        """The server's schema, the same object as long as it does not change; None before the first connection.
-        Listeners find the new one when they are called after the load that follows a change of it."""
+        """The server's schema, or None before the first connection.
+
+        It is the same object until the schema changes. Listeners see a new schema with the load that follows the
+        change.
+        """
         self.generation = 0
-        """Counts the times that the replica was synchronised."""
+        """The number of times that the replica has been synchronized."""
         self.rows: Rows = {table: {} for table in columns}
-        """table → uuid → column → value; see `tables.py` for what may be done with it."""
+        """The rows by table and UUID. See `tables.py` for the rules of access."""
         self.remote = ""
         self.server: server.ServerRow | None = None
         self._remotes = [Remote.parse(remote) for remote in remotes]
@@ -96,7 +100,7 @@ class Database:
         self._transaction = _NO_TRANSACTION
         self._cluster: str | None = None
         self._behind_since: float | None = None
-        self._told: dict[tuple[str, str], float] = {}  # (remote, why it failed) → when that was logged
+        self._warned: dict[tuple[str, str], float] = {}  # (remote, failure) → time of the last warning
 
     @property
     def connected(self) -> bool:
@@ -104,31 +108,30 @@ class Database:
         return self.synced.is_set()
 
     def use(self, remotes: Sequence[str]) -> None:
-        """Connect to these from the next time on; a connection that works is kept."""
+        """Use these remotes for future connections. A working connection is kept."""
         self._remotes = [Remote.parse(remote) for remote in remotes]
         self._texts = list(remotes)
 
     def subscribe(self, listener: Listener) -> None:
-        """Call `listener` synchronously after each batch of changes, and after each synchronisation even if it
-        brought none."""
+        """Call `listener` synchronously after each batch of changes and after each sync, even an empty one."""
         self._listeners.append(listener)
 
     def tell_again(self) -> None:
-        """Tell all listeners of every row as if it were new, for those that came after the load."""
+        """Publish every row as new, for listeners that subscribed after the load."""
         self._publish({t: {uuid: RowChange(None, row) for uuid, row in rows.items()} for t, rows in self.rows.items()})
 
     def on_state(self, listener: StateListener) -> None:
-        """Call `listener(state, remote, reason)` at every change of the connection's state."""
+        """Call `listener(state, remote, reason)` whenever the connection's state changes."""
         self._state_listeners.append(listener)
 
     def on_exchange(self, listener: Callable[[float, str], None]) -> None:
-        """Call `listener(seconds, error)` after each transaction; the error is "" for one that was committed."""
+        """Call `listener(seconds, error)` after each transaction. `error` is "" if it was committed."""
         self._exchange_listeners.append(listener)
 
     async def transact(self, operations: list[dict[str, Any]], *, timeout: float) -> list[Any]:
-        """Execute operations as one transaction; returns their results.
+        """Execute operations as one transaction and return their results.
 
-        Raises TransactionError (refused, nothing committed), OutcomeUnknown or NotConnected (nothing sent).
+        Raises TransactionError (rejected, nothing committed), OutcomeUnknown, or NotConnected (nothing sent).
         """
         if not self._exchange_listeners:
             return await self._transact(operations, timeout)
@@ -166,7 +169,7 @@ class Database:
         return _checked(results, len(operations))
 
     async def run(self) -> None:
-        """Connect, replicate, reconnect, for ever. Cancel to stop."""
+        """Connect, replicate and reconnect until cancelled."""
         backoff, loop = Backoff(first=_FIRST_DELAY, longest=_LAST_DELAY), asyncio.get_running_loop()
         while True:
             for text, remote in zip(self._texts, self._remotes, strict=True):
@@ -180,8 +183,8 @@ class Database:
                 finally:
                     self._session = None
                     self.synced.clear()
-                # It had worked for a while: someone else may be the leader at once. A server that takes us in and drops
-                # us again and again is not to load everything at that rate.
+                # Retry quickly after a stable connection, as another member may already lead. A server that keeps
+                # dropping new connections gets backoff, because each connection may reload everything.
                 if self.generation != generation and loop.time() - began > _LAST_DELAY:
                     backoff.reset()
             await asyncio.sleep(backoff.next())
@@ -196,7 +199,7 @@ class Database:
             reader, writer, probe_interval=self._probe_interval, notified=self._notified, closed=self.synced.clear
         )
         serving = asyncio.create_task(session.run())
-        working = asyncio.create_task(self._converse(session))
+        working = asyncio.create_task(self._replicate(session))
         try:
             await asyncio.wait((serving, working), return_when=asyncio.FIRST_COMPLETED)
             if not serving.done():
@@ -210,11 +213,11 @@ class Database:
                 task.cancel()
             await asyncio.gather(working, serving, return_exceptions=True)
 
-    async def _converse(self, session: Session) -> None:
-        """Handshake, load, then watch the server's role; ends when the session must be left."""
+    async def _replicate(self, session: Session) -> None:
+        """Do the handshake, load the rows, and watch the server's role. Raises when the server becomes unusable."""
         try:
             async with asyncio.timeout(self._connect_timeout):
-                schema = await self._meet(session)
+                schema = await self._handshake(session)
         except TimeoutError:
             raise SessionLost(f"handshake took more than {self._connect_timeout:g} s") from None
         self._prepare(schema)
@@ -226,24 +229,27 @@ class Database:
         while True:
             await self._server_changed.wait()
             self._server_changed.clear()
-            row = self._judge()
+            row = self._check_server()
             if self.server is not None and row.schema != self.server.schema:
                 raise SessionLost("schema changed")
             self.server = row
 
-    def _judge(self) -> server.ServerRow:
-        """What the server says about itself; leaves one that will not do."""
+    def _check_server(self) -> server.ServerRow:
+        """Return the server's `_Server` row. Raises SessionLost if the server must not be used."""
         served = self._server_rows.get("Database", {})
         if (row := server.find(served, self.name)) is None:
             raise SessionLost(server.not_served(served))
         index = self._least_index(row)
-        reason = server.refusal(row, leader_only=self._leader_only, least_index=index, cluster=self._cluster)
+        reason = server.unusable_reason(row, leader_only=self._leader_only, least_index=index, cluster=self._cluster)
         if reason is not None:
             raise SessionLost(reason)
         return row
 
     def _least_index(self, row: server.ServerRow) -> int:
-        """What a server must have to be no step back. After a power cut, all may have lost the end of their files."""
+        """Return the lowest acceptable Raft index.
+
+        It expires, since all members may lose records in a power failure.
+        """
         least = self.server.index if self.server is not None else 0
         if row.cid != self._cluster or row.index >= least:
             self._behind_since = None
@@ -252,8 +258,8 @@ class Database:
         self._behind_since = self._behind_since or now
         return least if now - self._behind_since < _CATCH_UP else 0
 
-    async def _meet(self, session: Session) -> DatabaseSchema:
-        """Learn the server's role and schema; raises SessionLost if it will not do."""
+    async def _handshake(self, session: Session) -> DatabaseSchema:
+        """Read the server's role and schema. Raises SessionLost if the server must not be used."""
         await session.send("set_db_change_aware", [True])
         self._server_changed.clear()
         served = _schema(await session.send("get_schema", ["_Server"]))
@@ -262,18 +268,17 @@ class Database:
         await session.send(
             "monitor_cond", ["_Server", [self.name, "server"], {"Database": [{"columns": known}]}], self._server_loaded
         )
-        row = self._judge()
+        row = self._check_server()
         while row.schema is None:  # it has just joined its cluster
             await self._server_changed.wait()
             self._server_changed.clear()
-            row = self._judge()
+            row = self._check_server()
         self.server, self._cluster = row, row.cid
-        # Not the row's own copy: OVS 3.1 leaves that at the old version after `ovsdb-client convert`.
+        # Do not use the row's copy of the schema: OVS 3.1 leaves it outdated after `ovsdb-client convert`.
         return _schema(await session.send("get_schema", [self.name]))
 
     def _prepare(self, schema: DatabaseSchema) -> None:
-        """Choose the columns that this server knows. Where they or the schema are not those that `rows` was made with,
-        the last transaction id is worthless."""
+        """Select the columns that this server has. If they or the schema changed, force a full reload."""
         self._columns = {
             table: tuple(name for name in names if schema.has_column(table, name))
             for table, names in self._wanted.items()
@@ -288,14 +293,14 @@ class Database:
             self.schema = schema
         self._tables = Tables(schema, self._columns)
 
-    # -- what the server says
+    # -- messages from the server
 
     async def _server_loaded(self, updates: dict[str, Any]) -> None:
         assert self._server_tables is not None
         self._server_rows = await self._server_tables.load(updates)
 
     async def _loaded(self, result: list[Any]) -> None:
-        """The reply to our monitor request: a difference to what we have, or everything."""
+        """Apply the reply to the monitor request, which is either a difference or a full dump."""
         assert self._tables is not None
         assert self._session is not None
         try:
@@ -320,7 +325,7 @@ class Database:
 
     async def _resynchronise(self, decoder: Tables, updates: dict[str, Any]) -> Changes:
         collecting = gc.isenabled()
-        gc.disable()  # hundreds of thousands of live containers, no garbage: collections would only cost
+        gc.disable()  # a load creates many containers and no garbage
         try:
             fresh = await decoder.load(updates)
             different = await tables.difference(self.rows, fresh)
@@ -329,16 +334,16 @@ class Database:
             if collecting:
                 gc.enable()
         if sum(map(len, changes.values())) >= _LARGE:
-            gc.freeze()  # keeps later collections from walking through the replica
+            gc.freeze()  # later collections skip the replica
         return changes
 
     def _apply(self, decoder: Tables, updates: Any) -> Changes:
-        """Apply an incremental update; raises ProtocolError, after which everything is loaded anew."""
+        """Apply an incremental update. Raises ProtocolError, which forces a full reload."""
         changes: Changes = {}
         try:
             decoder.apply(self.rows, updates, changes)
         except ProtocolError:
-            self._transaction = _NO_TRANSACTION  # differences of sets must not be applied twice
+            self._transaction = _NO_TRANSACTION  # set differences must not be applied twice
             self._publish(changes)
             raise
         return changes
@@ -369,16 +374,16 @@ class Database:
             listener(state, self.remote, reason)
 
     def _level(self, state: str, reason: str) -> int:
-        """How loud a state is told: a failure once, and again each minute as long as nothing works."""
+        """Choose the log level of a state. A persistent failure is a warning once a minute."""
         if state == "connecting":
             return logging.DEBUG
         if state not in ("disconnected", "failed"):
-            self._told.clear()
+            self._warned.clear()
             return logging.INFO
         now, place = asyncio.get_running_loop().time(), (self.remote, reason)
-        if now - self._told.get(place, -_SAY_AGAIN) < _SAY_AGAIN:
+        if now - self._warned.get(place, -_WARN_AGAIN) < _WARN_AGAIN:
             return logging.DEBUG
-        self._told[place] = now
+        self._warned[place] = now
         return logging.WARNING
 
 
@@ -390,13 +395,13 @@ def _schema(document: Any) -> DatabaseSchema:
 
 
 def _checked(results: Any, count: int) -> list[Any]:
-    """The results of a transaction of `count` operations; raises what they say (RFC 7047, 4.1.3)."""
+    """Return the results of `count` operations, or raise the error among them (RFC 7047, 4.1.3)."""
     if not isinstance(results, list):
         raise OutcomeUnknown("transaction reply is not an array")
     for index, result in enumerate(results):
         if isinstance(result, dict) and "error" in result:
             error, details = str(result["error"]), str(result.get("details", ""))
-            if error == "cluster error":  # leadership was lost half-way: may or may not be in the log
+            if error == "cluster error":  # leadership was lost, so the commit is uncertain
                 raise OutcomeUnknown(f"{error}: {details}")
             raise TransactionError(error, details, index if index < count else None)
     return results[:count]

@@ -1,9 +1,10 @@
-"""Dumps of a database as JSON: `ovsdb-client dump -f json`, and the readable form without UUIDs.
+"""Reads JSON dumps of a database: the output of `ovsdb-client dump -f json`, and a readable form without UUIDs.
 
-Used by `file.py`. Neither holds a schema. The readable form is one object, table → rows; references are written
-`Table:name`, empty columns and UUIDs are left out, and sets of one element are scalars. Rows without a name are
-referred to by another column (a route by its prefix, a policy or an ACL by its match), which several may share: the
-row then goes to the parent that it fits best by its external_ids and next hop.
+Neither contains a schema. The readable form is one object that maps tables to rows. It writes references as
+`Table:name`, omits empty columns and UUIDs, and writes one-element sets as scalars.
+
+A row without a name is referenced by another column: a route by its prefix, and a policy or ACL by its match. If
+several rows share that value, each goes to the parent that best fits its external_ids and next hop.
 """
 
 from __future__ import annotations
@@ -19,13 +20,13 @@ from ovnbridge.ovsdb.schema import Column, DatabaseSchema, Kind
 
 _NAMESPACE: Final = uuid.UUID("6f2b7f0e-4d0f-4d43-9b8e-2f6a5f0c9d11")
 _LABELS: Final = ("name", "match", "ip_prefix", "external_ip", "cidr", "vip", "dst_ip", "chassis_name", "target")
-"""Columns that a readable reference may hold, the first that a row has."""
+"""The columns that can label a row in a readable reference. The first non-empty one is used."""
 
 ReadableTables = Mapping[str, list[dict[str, Any]]]
 
 
 def documents(data: bytes) -> list[Any]:
-    """JSON values that follow each other, on one line or many. Raises ValueError."""
+    """Parse a sequence of concatenated JSON values. Raises ValueError."""
     text, position, found = data.decode(), 0, []
     decoder = json.JSONDecoder()
     while (rest := text[position:].lstrip()) != "":
@@ -36,12 +37,12 @@ def documents(data: bytes) -> list[Any]:
 
 
 def is_table_dump(found: list[Any]) -> bool:
-    """Whether these are the documents of `ovsdb-client dump -f json`."""
+    """Return whether the documents are the output of `ovsdb-client dump -f json`."""
     return bool(found) and all(isinstance(d, dict) and {"caption", "headings", "data"} <= set(d) for d in found)
 
 
 def is_readable(found: list[Any]) -> bool:
-    """Whether this is the readable form."""
+    """Return whether the documents are the readable form."""
     return (
         len(found) == 1
         and isinstance(found[0], dict)
@@ -51,7 +52,7 @@ def is_readable(found: list[Any]) -> bool:
 
 
 def read_table_dump(found: list[Any]) -> tuple[WireTables, dict[str, set[str]]]:
-    """Content, and the columns that each table has on the server that was dumped. Raises ValueError."""
+    """Return the rows of a table dump, and the columns of each table on the dumped server. Raises ValueError."""
     tables: WireTables = {}
     columns: dict[str, set[str]] = {}
     for document in found:
@@ -66,7 +67,7 @@ def read_table_dump(found: list[Any]) -> tuple[WireTables, dict[str, set[str]]]:
 
 
 def read_readable(found: ReadableTables, schema: DatabaseSchema) -> WireTables:
-    """Content of the readable form. Raises ValueError."""
+    """Return the rows of the readable form. Raises ValueError."""
     unknown = [table for table in found if not schema.has_table(table)]
     if unknown:
         raise ValueError(f"no {schema.name} database: it has no table {', '.join(sorted(unknown))}")
@@ -74,7 +75,7 @@ def read_readable(found: ReadableTables, schema: DatabaseSchema) -> WireTables:
 
 
 class _Readable:
-    """Rows by UUIDs that are made up from table and position."""
+    """Converts the readable form to wire rows, with UUIDs derived from each row's table and position."""
 
     def __init__(self, found: ReadableTables, schema: DatabaseSchema) -> None:
         self._schema = schema
@@ -100,7 +101,7 @@ class _Readable:
         wire: dict[str, Any] = {}
         for column_name, value in row.items():
             if not self._schema.has_column(table, column_name):
-                continue  # of a newer server
+                continue  # a column of a newer schema
             column = self._schema.column(table, column_name)
             if column.kind is Kind.MAP:
                 if not isinstance(value, dict):
@@ -116,7 +117,7 @@ class _Readable:
         return wire
 
     def _assign(self) -> None:
-        """Find the row that each reference means: those that fit best first."""
+        """Resolve each reference to a row, assigning the best fits first."""
         choices: list[tuple[int, int, tuple[str, str, str], int, str]] = []
         order = 0
         for place, column, labels in self._all_references():
@@ -140,7 +141,7 @@ class _Readable:
                 self._references.setdefault(place, []).append(target)
 
     def _owned(self, place: tuple[str, str, str]) -> bool:
-        """Whether a row that this column refers to belongs to one parent only."""
+        """Return whether a row that this column refers to has only one parent."""
         column = self._schema.column(place[0], place[2])
         assert column.ref_table is not None
         return column.ref_strong and column.kind is Kind.SET and not self._schema.tables[column.ref_table].root
@@ -160,7 +161,7 @@ class _Readable:
         assert column.ref_table is not None
         text = label.removeprefix(f"{column.ref_table}:")
         known = self._named.get((column.ref_table, text))
-        if known is None:  # named by a column that is not among the usual ones, or by none
+        if known is None:  # labelled by an unusual column, or by none
             rows = self._rows.get(column.ref_table, {})
             known = [name for name, row in rows.items() if text in row.values()]
             if not known and not any(row.get("name") for row in rows.values()):
@@ -172,7 +173,7 @@ class _Readable:
         return next((str(row[c]) for c in _LABELS if row.get(c)), "?")
 
     def _fit(self, place: tuple[str, str, str], column: Column, target: str) -> int:
-        """How well a row of several with the same label fits a parent."""
+        """Score how well one of several rows with the same label fits a parent."""
         assert column.ref_table is not None
         parent, row = self._rows[place[0]][place[1]], self._rows[column.ref_table][target]
         name, ids = str(parent.get("name", "")), row.get("external_ids") or {}
@@ -181,7 +182,7 @@ class _Readable:
         if name and name in {ids.get("parent"), ids.get("port"), ids.get("lr"), ids.get("vpc")}:
             return 4
         if ids.get("port"):
-            return -1  # another port's own
+            return -1  # it belongs to another port
         if ids.get("ls") and ids["ls"] == (parent.get("external_ids") or {}).get("ls"):
             return 3
         if subnet and f"Logical_Router_Port:{name}-{subnet}" in ports:
@@ -189,7 +190,7 @@ class _Readable:
         return self._hop_fit(ports, row)
 
     def _hop_fit(self, ports: list[Any], row: Mapping[str, Any]) -> int:
-        """Whether a route's or policy's next hop is in a network of one of a router's ports."""
+        """Score how well a route's or policy's next hop fits the networks of a router's ports."""
         hops = [str(hop) for hop in (*_list(row.get("nexthop")), *_list(row.get("nexthops")))]
         fits = 0
         for reference in ports:
@@ -200,7 +201,7 @@ class _Readable:
 
 
 def _hop_in(hop: str, network: str, policy: Any) -> int:
-    """A source route's next hop is the router's own address, that of others a neighbour's."""
+    """Score a next hop in a network. A source route uses the router's own address, and others a neighbour's."""
     try:
         interface, address = ipaddress.ip_interface(network), ipaddress.ip_address(hop)
     except ValueError:

@@ -1,7 +1,7 @@
-"""Python values ↔ OVSDB JSON (RFC 7047, 5.1), decided by the column's type.
+"""Converts between Python values and OVSDB JSON (RFC 7047, 5.1), according to the column's type.
 
-In Python: str, int, float, bool; a UUID is its str; None is an empty optional column; sets are sets, maps are dicts.
-`decoder()` and `encoder()` build one small function per column, since these run for every column of every row.
+Atoms are str, int, float or bool, and a UUID is a str. An empty optional column is None, a set is a set, and a map is a
+dict. `decoder` and `encoder` build a specialized function for each column, because these run for every value.
 """
 
 from __future__ import annotations
@@ -36,23 +36,23 @@ _ATOMS: Mapping[str | None, Decoder | None] = {
 
 
 def is_set(wire: Any) -> bool:
-    """Whether the wire value is the ["set", …] form."""
+    """Return whether a wire value has the ["set", …] form."""
     return wire.__class__ is list and wire[0] == "set"
 
 
 def atoms(wire: Any, atom: Decoder | None) -> Iterable[Any]:
-    """The elements of a wire set, which may be a lone atom."""
+    """Return the elements of a wire set, which may be a single atom."""
     elements = wire[1] if is_set(wire) else (wire,)
     return map(atom, elements) if atom else elements
 
 
 def atom_decoder(column: Column) -> Decoder | None:
-    """Decoder of the column's elements; None: they are as on the wire."""
+    """Return the decoder of a column's elements, or None if they need no conversion."""
     return _ATOMS[column.key]
 
 
 def decoder(column: Column) -> Decoder | None:
-    """Decoder of the column's whole values; None: they are as on the wire."""
+    """Return the decoder of a column's values, or None if they need no conversion."""
     atom = _ATOMS[column.key]
     match column.kind:
         case Kind.SCALAR:
@@ -72,7 +72,7 @@ def decoder(column: Column) -> Decoder | None:
             def elements(wire: Any) -> Any:
                 return set(atoms(wire, atom)) or EMPTY_SET
 
-            def plain(wire: Any) -> Any:  # the same where no atom is a list
+            def plain(wire: Any) -> Any:  # a faster variant for atoms that are never lists
                 return (set(wire[1]) or EMPTY_SET) if wire.__class__ is list else {wire}
 
             return elements if atom else plain
@@ -81,7 +81,7 @@ def decoder(column: Column) -> Decoder | None:
 
 
 def map_decoder(column: Column) -> Decoder:
-    """Decoder of ["map", …]. String keys are interned: the same few dozen words recur in every row."""
+    """Return the decoder of ["map", …]. String keys are interned, because the same few recur in every row."""
     key = _key if column.key == "string" else _ATOMS[column.key]
     value = _ATOMS[column.value]
     if key is _key and value is None:
@@ -99,10 +99,9 @@ class MissingReference(Exception):
 
 
 def encoder(column: Column) -> Encoder | None:
-    """Encoder of the column's whole values; None: they are as in Python.
+    """Return the encoder of a column's values, or None if they need no conversion.
 
-    References that the resolver does not know are left out of sets, maps and optional columns; in a mandatory one they
-    raise MissingReference.
+    Unresolved references are omitted from sets and optional columns. Elsewhere they raise MissingReference.
     """
     if column.kind is Kind.MAP:
         if "uuid" in (column.key, column.value):
@@ -122,7 +121,7 @@ def encoder(column: Column) -> Encoder | None:
 
 
 def encode_uuid(value: Any, resolve: Resolver) -> list[Any]:
-    """["uuid", …] of a Ref or a uuid string."""
+    """Encode a Ref or a UUID string as ["uuid", …]. Raises MissingReference."""
     if isinstance(value, Ref):
         uuid = resolve(value)
         if uuid is None:
@@ -132,7 +131,7 @@ def encode_uuid(value: Any, resolve: Resolver) -> list[Any]:
 
 
 def encode_uuids(values: Iterable[Any], resolve: Resolver) -> list[Any]:
-    """["set", [["uuid", …], …]] of those that exist."""
+    """Encode references as a set of UUIDs, omitting those that do not resolve."""
     found = (resolve(value) if isinstance(value, Ref) else value for value in values)
     return ["set", [["uuid", uuid] for uuid in found if uuid is not None]]
 

@@ -1,4 +1,4 @@
-"""What may go wrong with a database, as callers must tell it apart."""
+"""The errors of the OVSDB client."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from typing import Any
 
 
 class OvsdbError(Exception):
-    """Base of the errors of this package."""
+    """The base class of this package's errors."""
 
 
 class SessionLost(OvsdbError):
-    """The connection ended; the text says why."""
+    """The connection ended. The message gives the reason."""
 
 
 class ProtocolError(SessionLost):
@@ -18,15 +18,15 @@ class ProtocolError(SessionLost):
 
 
 class NotConnected(OvsdbError):
-    """Nothing was sent: there is no synchronised connection."""
+    """Nothing was sent, because there is no synchronized connection."""
 
 
 class Unsendable(OvsdbError):
-    """A request holds what an OVSDB server cannot read; nothing was sent."""
+    """A request contains data that an OVSDB server cannot parse. Nothing was sent."""
 
 
 class OutcomeUnknown(OvsdbError):
-    """The request was sent but its outcome did not arrive: it may or may not have been committed."""
+    """The request was sent but no result arrived. It may or may not have been committed."""
 
 
 class RequestError(OvsdbError):
@@ -43,9 +43,9 @@ class RequestError(OvsdbError):
 
 
 class TransactionError(OvsdbError):
-    """The server refused a transaction; nothing of it was committed.
+    """The server rejected a transaction, and nothing was committed.
 
-    `index` is the failing operation's, or None when the transaction failed as a whole at its commit.
+    `index` is that of the failing operation, or None if the commit as a whole failed.
     """
 
     def __init__(self, error: str, details: str, index: int | None) -> None:
@@ -56,4 +56,4 @@ class TransactionError(OvsdbError):
 
 
 class Deposed(OvsdbError):
-    """Another leader's epoch is in the database: this process must not write any more."""
+    """Another leader's epoch is in the database, so this process must stop writing."""

@@ -1,6 +1,6 @@
-"""An OVSDB database read from a file of any form (`log.py`, `dumps.py`).
+"""Reads an OVSDB database from a file in any of the formats of `log.py` and `dumps.py`.
 
-Used by `plan --nb FILE --sb FILE` and by tests in place of a live `Database`; it is filled once and never changes.
+`plan --nb FILE --sb FILE` and tests use it in place of a live `Database`. It is loaded once and never changes.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ _INSTALLED: Final = Path("/usr/share/ovn")
 
 
 def read_file(path: Path, stand_in: Path = NB_SCHEMA) -> tuple[dict[str, Any], WireTables, bool]:
-    """Schema and content of a database, and whether it says the rows' UUIDs. Raises OSError, ValueError.
+    """Return a database's schema, its rows, and whether the file has the real UUIDs. Raises OSError, ValueError.
 
-    Forms: a standalone file or a backup, a cluster member's file, `ovsdb-client dump -f json`, the readable form. The
-    schema in the file `stand_in` is for those that hold none.
+    The file may be a standalone database, a backup, a Raft member's file, the output of `ovsdb-client dump -f json`, or
+    the readable form. `stand_in` is the schema file for formats without a schema.
     """
     data = path.read_bytes()
     if data.startswith(b"OVSDB "):
@@ -49,7 +49,7 @@ def read_file(path: Path, stand_in: Path = NB_SCHEMA) -> tuple[dict[str, Any], W
 
 
 def _schema_of_dump(columns: Mapping[str, set[str]], known: dict[str, Any], path: Path) -> dict[str, Any]:
-    """The schema of the server that was dumped: the one in `path` if it has the same columns, else what is known."""
+    """Infer a dump's schema: the one at `path` if its columns match, or else `known` limited to the dump's columns."""
     if path.is_file():
         installed: dict[str, Any] = orjson.loads(path.read_bytes())
         if {name: set(table["columns"]) for name, table in installed["tables"].items()} == dict(columns):
@@ -65,22 +65,22 @@ def _schema_of_dump(columns: Mapping[str, set[str]], known: dict[str, Any], path
 
 
 class FileDatabase:
-    """What `Replica` and dry runs need of a `Database`, read from a file."""
+    """A read-only substitute for `Database`, for `Replica` and dry runs."""
 
     def __init__(self, schema: DatabaseSchema) -> None:
         self.name = schema.name
         self.schema: DatabaseSchema | None = schema
         self.rows: dict[str, dict[str, dict[str, Any]]] = {}
         self.unread: dict[str, int] = {}
-        """How many rows the tables have that were not asked for, those with none left out."""
+        """The row count of each non-empty table that was not requested."""
         self.says_uuids = True
-        """Whether the rows' UUIDs are those of the database that it was made from."""
+        """Whether the rows have the UUIDs of the original database."""
         self.synced = asyncio.Event()
         self._listeners: list[Any] = []
 
     @classmethod
     async def read(cls, path: Path, columns: Mapping[str, Sequence[str]], stand_in: Path = NB_SCHEMA) -> FileDatabase:
-        """Read a database from a file; `stand_in` as for `read_file`. Raises OSError, ValueError."""
+        """Read a database from a file. `stand_in` is as for `read_file`. Raises OSError, ValueError."""
         document, tables, says_uuids = read_file(path, stand_in)
         database = cls(DatabaseSchema.from_json(document))
         database.says_uuids = says_uuids
@@ -92,7 +92,7 @@ class FileDatabase:
 
     @classmethod
     def empty(cls, tables: Iterable[str], schema: Path = NB_SCHEMA) -> FileDatabase:
-        """A database without rows."""
+        """Return a database without rows."""
         database = cls(DatabaseSchema.from_json(orjson.loads(schema.read_bytes())))
         database.rows = {table: {} for table in tables}
         return database
@@ -123,7 +123,7 @@ class FileDatabase:
         self._listeners.append(listener)
 
     def publish(self) -> None:
-        """Tell the listeners of all rows, once."""
+        """Publish all rows to the listeners. Call this once."""
         changes = {
             table: {uuid: RowChange(None, row) for uuid, row in rows.items()} for table, rows in self.rows.items()
         }

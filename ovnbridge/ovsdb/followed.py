@@ -1,7 +1,7 @@
-"""Copies facts about existing rows into the World, where compile units can read them.
+"""Copies observed values of existing rows into the World, where units can read them.
 
-A unit does not read the database. Where a rule depends on an existing row (a session that a route may name,
-a UUID that a status shows, a MAC address that stands), the feature says which fact of a row it is (`feature.Fact`).
+Units do not read the database. If a rule depends on an existing row, such as a BFD session, a UUID for a status or a
+MAC address to preserve, its feature declares the value as a `feature.Fact`.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from ovnbridge.ovsdb.tables import Changes
 
 
 class RowFacts:
-    """Keeps the World's facts about rows as the database changes."""
+    """Keeps the observed values in the World in sync with the database."""
 
     def __init__(self, world: World, facts: Iterable[Fact], key_of: Callable[[str, str], Key | None]) -> None:
         self._world = world
         self._facts = tuple(facts)
         self._key_of = key_of
-        self._told: dict[tuple[str, str], tuple[str, Any]] = {}
-        """Kind of the fact and UUID of a row → what the World was told of it."""
+        self._stored: dict[tuple[str, str], tuple[str, Any]] = {}
+        """The World key and value last stored for each (kind, row UUID)."""
 
     def follow(self, changes: Changes) -> bool:
-        """Take changes in, after the replica has; whether the World has changed."""
+        """Apply changes that the replica has already processed. Return whether the World changed."""
         changed = False
         for table, kind, fact in self._facts:
             facts: dict[str, Any] = {}
             for uuid, change in changes.get(table, {}).items():
-                before = self._told.pop((kind, uuid), None)
-                # A row that took another's place under its key may have come first: its fact stays.
+                before = self._stored.pop((kind, uuid), None)
+                # A replacement row with the same key may have arrived first. Keep its value.
                 if before is not None and self._world.get(kind, before[0]) == before[1]:
                     facts.setdefault(before[0], None)
                 key = self._key_of(table, uuid) if change.new is not None else None
@@ -40,7 +40,7 @@ class RowFacts:
                     name, value = fact(uuid, key, change.new)
                     facts[name] = value
                     if value is not None:
-                        self._told[kind, uuid] = name, value
+                        self._stored[kind, uuid] = name, value
             for name, value in facts.items():
                 changed |= self._world.put(kind, name, value)
         return changed

@@ -1,11 +1,11 @@
 """Splits the byte stream of a JSON-RPC peer into decoded JSON objects.
 
-Fed by `session.py` with whatever the socket gave, drained by it document by document. OVSDB has no length prefix, so
-the end of a document is where the braces outside string literals balance. Promise: linear time and a few C-speed passes
-over the bytes, whatever the sizes of chunks and documents. Most ends are guessed
-("}{", or the end of what was read) and proved by decoding: what decodes is a document, for no object is the beginning
-of another. The first wrong guess, or a large document, ends the guessing until
-a document has ended.
+OVSDB has no length prefix, so a document ends where the braces outside string literals balance. Splitting takes linear
+time and a few passes at C speed, for any size of chunks and documents.
+
+The fast path guesses that a document ends at "}{" or at the end of the chunk, and verifies the guess by decoding. This
+is safe because no JSON object is a prefix of another. After a wrong guess, or for a large document, braces are counted
+exactly until a document ends.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import orjson
 _BLANK = b" \t\r\n"
 _OPEN = ord("{")
 _GUESSED = 1 << 18
-"""Bytes of a document up to which its end is guessed."""
+"""The document size in bytes up to which the fast path is used."""
 _SEAM = re.compile(rb"}(?=[ \t\r\n]*{)")
 
 
@@ -27,19 +27,19 @@ class FramingError(ValueError):
 
 
 class Framer:
-    """Bytes in, decoded JSON objects out."""
+    """An incremental decoder for a stream of JSON objects."""
 
     def __init__(self) -> None:
         self._chunks: list[bytes] = []
         self.pending = 0
-        """Bytes of the unfinished document."""
+        """The number of buffered bytes of the unfinished document."""
         self._carry = b""  # a backslash whose escaped byte has not arrived yet
         self._depth = 0
         self._in_literal = False
-        self._exact = False  # whether carry, depth and literal are kept
+        self._exact = False  # whether the exact path is active
 
     def feed(self, chunk: bytes) -> list[Any]:
-        """The documents that this chunk completes, in order; raises FramingError."""
+        """Return the documents that this chunk completes, in order. Raises FramingError."""
         if self._exact:
             return self._feed(chunk)
         documents: list[Any] = []
@@ -55,7 +55,7 @@ class Framer:
                 if not proper:
                     raise FramingError("blanks, or no document")
                 documents.append(orjson.loads(self._joined()))
-            except ValueError:  # so it is, or the seam is within a literal, or the document goes on
+            except ValueError:  # invalid, or the guess is inside a literal, or the document continues
                 self._depth, self._in_literal, self._carry = 0, False, b""
                 documents += self._feed(self._joined(restart=True) + chunk[seam:])
                 break
@@ -70,7 +70,7 @@ class Framer:
         return joined
 
     def _feed(self, chunk: bytes) -> list[Any]:
-        """The exact way, which needs several passes over the bytes; kept to until a document has ended."""
+        """Process a chunk on the exact path, which stays active until a document ends."""
         documents = self._feed_exactly(chunk)
         self._exact = not documents or self.pending >= _GUESSED
         if not self._exact and self._carry:
@@ -86,7 +86,7 @@ class Framer:
         self._depth += shape.count(b"{") - shape.count(b"}")
         if self._depth < 0:
             raise FramingError("unbalanced braces")
-        # Inside a document a comma or colon stands between "}" and "{", so "}{" is exactly where a document ends.
+        # Inside a document, a comma or colon always separates "}" from "{", so "}{" marks a document boundary.
         if b"}{" not in shape:
             if shape or depth or self._chunks:
                 self._keep(text)
@@ -106,7 +106,7 @@ class Framer:
         return text
 
     def _shape(self, text: bytes) -> bytes:
-        """What stands outside string literals, without blanks."""
+        """Return the bytes outside string literals, without white space."""
         if b"\\" in text:
             text = text.replace(b"\\\\", b"").replace(b'\\"', b"")
         parts = text.split(b'"')
@@ -116,7 +116,7 @@ class Framer:
         return b"".join(outside).translate(None, _BLANK)
 
     def _split(self, text: bytes, depth: int, in_literal: bool) -> list[Any]:
-        """Cut at every "}" "{" that stands outside literals and at depth 0."""
+        """Split at every "}{" that is outside literals and at depth 0."""
         documents: list[Any] = []
         start = position = 0
         self._in_literal = in_literal

@@ -1,6 +1,6 @@
-"""Natural keys (`model.ovn.TableFacts.key`) of replicated rows, and the UUIDs derived from them.
+"""Computes the natural keys (`model.ovn.TableFacts.key`) of rows, and derives UUIDs from them.
 
-Used by `replica.py` for every row that comes in: one small function per table, built once.
+`replica.py` needs the key of every incoming row, so one specialized function is built for each table.
 """
 
 from __future__ import annotations
@@ -13,19 +13,19 @@ from typing import Any, Final, TypeAlias
 from ovnbridge.model.ovn import Key, TableFacts
 
 KeyFunction: TypeAlias = Callable[[Mapping[str, Any], Key], Key]
-"""(row, natural key of the parent) → natural key."""
+"""Computes a row's natural key from the row and its parent's natural key."""
 
 NAMESPACE: Final = uuid.UUID("6f766e62-7269-5467-8565-000000000000").bytes
 _NUMBERS: Final = frozenset({"tier", "priority", "tag"})
-"""Key columns that count as 0, not "", on a server whose schema lacks them."""
+"""The key columns that default to 0, not "", if the server's schema lacks them."""
 _VARIANT: Final = {digit: "89ab"[int(digit, 16) & 3] for digit in "0123456789abcdef"}
-"""The digit of a UUID whose upper two bits are 10 (RFC 4122, 4.1.1)."""
+"""Maps a hex digit to one whose upper two bits are 10, the UUID variant (RFC 4122, 4.1.1)."""
 
 _prefixes: dict[tuple[str, str], bytes] = {}
 
 
 def key_function(facts: TableFacts) -> KeyFunction:
-    """How the table's natural keys are made. An empty or missing part is "" (0 for numbers)."""
+    """Build the key function of a table. An empty or missing part is "", or 0 for a number."""
     parts = [_part(entry) for entry in facts.key]
     if not parts:
         return lambda row, parent: ()
@@ -51,12 +51,12 @@ def _part(entry: str) -> Callable[[Mapping[str, Any], Key], Any]:
 
 
 def key_columns(facts: TableFacts) -> frozenset[str]:
-    """Columns whose change may change a row's key."""
+    """Return the columns that a row's key depends on."""
     return frozenset(entry.partition(":")[0] for entry in facts.key if entry != "@parent")
 
 
 def derive(database: str, table: str, key: Key, salt: str = "") -> str:
-    """UUID (version 5) that a new row gets: the same for the same key, so that no insert can happen twice."""
+    """Derive a new row's version 5 UUID from its key, so that the same row cannot be inserted twice."""
     if (prefix := _prefixes.get((database, table))) is None:
         prefix = _prefixes[database, table] = NAMESPACE + f"{database}/{table}/".encode()
     text = hashlib.sha1(prefix + f"{key!r}/{salt}".encode("utf-8", "surrogatepass")).hexdigest()

@@ -1,6 +1,6 @@
-"""Database files of ovsdb-server: standalone ones, backups (`ovsdb-client backup`) and members of a raft cluster.
+"""Reads ovsdb-server's database files: standalone databases, backups, and the files of Raft members.
 
-Used by `file.py`. Formats: ovsdb(5), "File formats"; a cluster's records as in OVS's raft-private.c.
+The formats are described in ovsdb(5), "File formats", and for cluster records in OVS's raft-private.c.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ STANDALONE: Final = b"OVSDB JSON "
 CLUSTER: Final = b"OVSDB CLUSTER "
 
 WireTables: TypeAlias = dict[str, dict[str, dict[str, Any]]]
-"""table → uuid → column → OVSDB JSON; columns with default values are left out."""
+"""OVSDB JSON values by table, UUID and column. Columns with default values are omitted."""
 
 
 def read_log(data: bytes) -> tuple[dict[str, Any], WireTables]:
-    """Schema and content of a database file. Raises ValueError when it is damaged or no database file."""
+    """Return the schema and rows of a database file. Raises ValueError if it is damaged or of another format."""
     if data.startswith(CLUSTER):
         return _replayed(_cluster_entries(_records(data, CLUSTER)))
     records = _records(data, STANDALONE)
@@ -30,18 +30,18 @@ def read_log(data: bytes) -> tuple[dict[str, Any], WireTables]:
 
 
 def _replayed(entries: Iterator[tuple[Any, Any]]) -> tuple[dict[str, Any], WireTables]:
-    """Apply (new schema or None, transaction or None) in order."""
+    """Replay (schema, transaction) entries in order. Either part may be None."""
     schema: Any = None
     tables: WireTables = {}
     for changed, transaction in entries:
         if changed is not None:
             schema = changed
-            if transaction is not None:  # a conversion that brings all rows with it
+            if transaction is not None:  # a schema conversion that includes all rows
                 tables = {}
         if transaction is None:
             continue
         try:
-            # A record marked so holds differences of sets and maps instead of whole values (ovsdb(5)).
+            # Such a record holds differences of sets and maps, not whole values (ovsdb(5)).
             differences = bool(transaction.get("_is_diff", False))
             for name, rows in transaction.items():
                 if not name.startswith("_"):
@@ -54,9 +54,9 @@ def _replayed(entries: Iterator[tuple[Any, Any]]) -> tuple[dict[str, Any], WireT
 
 
 def _cluster_entries(records: Iterator[Any]) -> Iterator[tuple[Any, Any]]:
-    """What a member of a cluster has logged: its snapshot, then the entries that no later leader replaced.
+    """Yield a Raft member's snapshot, and then the log entries that no later leader replaced.
 
-    As `ovsdb-tool cluster-to-standalone` does, entries count that the member did not know to be committed.
+    As in `ovsdb-tool cluster-to-standalone`, this includes entries that are not known to be committed.
     """
     header = next(records, None)
     if not isinstance(header, dict):
@@ -127,7 +127,7 @@ def _composite(spec: Any) -> bool:
 
 
 def _difference(before: Any, change: Any) -> Any:
-    """A set or map after a difference: elements in both go, others come; a map's changed value replaces the old one."""
+    """Apply a difference to a set or map: remove elements that are in both, and add or replace the others."""
     if change and isinstance(change, list) and change[0] == "map":
         entries = {orjson.dumps(k): (k, v) for k, v in (before[1] if before else ())}
         for key, value in change[1]:

@@ -12,7 +12,7 @@ _PREFIX = "ovnbridge_committer"
 
 
 def figures(database: Database, committer: Committer | None = None) -> Iterator[Figure]:
-    """The replicated database's and, while there is one, its committer's figures."""
+    """Yield the metrics of the database and, if there is one, of its committer."""
     labels = {"database": database.name}
     doc = "Whether the replica is complete and up to date"
     yield Figure("ovnbridge_ovsdb_connected", doc, int(database.connected), labels)
@@ -22,7 +22,7 @@ def figures(database: Database, committer: Committer | None = None) -> Iterator[
         return
     for name, doc, value in (
         ("queue", "Rows to be compared", committer.queued),
-        ("refused_rows", "Rows that the database refuses at present", len(committer.deferred.refused)),
+        ("refused_rows", "Rows that the database currently rejects", len(committer.deferred.refused)),
         ("waiting_rows", "Rows that wait for rows that do not exist", len(committer.deferred.waiting)),
     ):
         yield Figure(f"{_PREFIX}_{name}", doc, value, labels)
@@ -32,8 +32,8 @@ def figures(database: Database, committer: Committer | None = None) -> Iterator[
         ("operations", "Operations in transactions sent", stats.operations),
         ("items", "Rows in transactions sent", stats.items),
         ("conflicts", "Rows compared again because another client had changed them", stats.conflicts),
-        ("bisects", "Refused transactions that were divided", stats.bisects),
-        ("retries", "Transactions repeated: outcome unknown, or trouble of the server", stats.retries),
-        ("bad_rows", "Refusals of single rows", stats.bad_rows),
+        ("bisects", "Rejected transactions that were bisected", stats.bisects),
+        ("retries", "Transactions retried after an unknown outcome or a server error", stats.retries),
+        ("bad_rows", "Rejections of single rows", stats.bad_rows),
     ):
         yield Figure(f"{_PREFIX}_{name}_total", doc, value, labels, total=True)

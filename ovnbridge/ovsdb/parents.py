@@ -1,8 +1,8 @@
-"""Which row holds each row of the tables that live through references (`TableFacts.parents`).
+"""Tracks the parent of each row in the non-root tables (`TableFacts.parents`), for `replica.py`.
 
-Part of `replica.py`. Follows the parents' reference sets incrementally; a row may, against good habit, be held by
-several parents, the oldest known of which counts. Sets that are not replicated cannot be followed: their tables name
-the parent in a map entry instead (`parent_hint`), which `replica.py` looks up.
+The parents' reference sets are processed incrementally. If a row has several parents, the oldest known one counts. A
+reference set that is not replicated cannot be tracked. Its rows name their parent in a map entry instead
+(`parent_hint`), which `replica.py` looks up.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from ovnbridge.model.ovn import TableFacts
 from ovnbridge.ovsdb.tables import Changes, RowChange, SetDelta
 
 Parent: TypeAlias = tuple[str, str]
-"""(table, uuid)."""
+"""The table and UUID of a parent row."""
 
 
 def _references(value: Any) -> Iterable[str]:
@@ -24,16 +24,16 @@ def _references(value: Any) -> Iterable[str]:
 
 
 class Parents:
-    """child uuid → the row that refers to it."""
+    """An index from a child's UUID to the rows that refer to it."""
 
     def __init__(self, facts: Mapping[str, TableFacts]) -> None:
-        self._followed: dict[str, list[tuple[str, str]]] = {}  # parent table → [(column, child table)]
+        self._tracked: dict[str, list[tuple[str, str]]] = {}  # parent table → [(column, child table)]
         for child in facts.values():
             for table, column in child.parents:
                 if table in facts and column not in facts[table].write_only:
-                    self._followed.setdefault(table, []).append((column, child.name))
-        self.children = frozenset(child for columns in self._followed.values() for _, child in columns)
-        """Tables whose parents are followed."""
+                    self._tracked.setdefault(table, []).append((column, child.name))
+        self.children = frozenset(child for columns in self._tracked.values() for _, child in columns)
+        """The tables whose parents are tracked."""
         self._parent: dict[str, Parent] = {}
         self._others: dict[str, list[Parent]] = {}
 
@@ -41,20 +41,20 @@ class Parents:
         return self._parent.get(child)
 
     def all_of(self, child: str) -> list[Parent]:
-        """Every row known to refer to the child."""
+        """Return every row that is known to refer to the child."""
         first = self._parent.get(child)
         return [] if first is None else [first, *self._others.get(child, ())]
 
     def children_of(self, table: str, row: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
-        """(child table, child uuid) of everything that the row refers to."""
-        for column, child in self._followed.get(table, ()):
+        """Yield the table and UUID of each child that the row refers to."""
+        for column, child in self._tracked.get(table, ()):
             for uuid in _references(row.get(column)):
                 yield child, uuid
 
     def apply(self, changes: Changes) -> set[tuple[str, str]]:
-        """Follow a batch; returns (child table, uuid) whose parent may have changed."""
+        """Apply a batch of changes. Return the table and UUID of each child whose parent may have changed."""
         touched: set[tuple[str, str]] = set()
-        for table, columns in self._followed.items():
+        for table, columns in self._tracked.items():
             for uuid, change in changes.get(table, {}).items():
                 for column, child in columns:
                     added, removed = _reference_changes(change, column)
@@ -87,7 +87,7 @@ class Parents:
 
 
 def _reference_changes(change: RowChange, column: str) -> tuple[Iterable[str], Iterable[str]]:
-    """(added, removed) references of one column."""
+    """Return the added and the removed references of one column."""
     old, new = change.old, change.new
     if old is None:
         return _references(new.get(column) if new is not None else None), ()

@@ -1,8 +1,7 @@
-"""The database by natural keys: what `engine/diff.py` calls the actual rows.
+"""Indexes a database's rows by natural key. These are the actual rows of `engine/diff.py`.
 
-Fed by `client.Database` (batches of row changes), drained by the diff (`find`, `extra`, `uuid_of`), by the committer
-and by everyone who wants to know which natural keys a change touched (`subscribe`). Everything is updated in time
-proportional to the change; nothing is ever scanned.
+It consumes the change batches of `client.Database` and reports the touched keys to its subscribers. An update takes
+time proportional to the change, and no table is scanned.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from ovnbridge.ovsdb.schema import DatabaseSchema
 from ovnbridge.ovsdb.tables import Changes
 
 RowKey: TypeAlias = tuple[str, Key]
-"""(table, natural key)."""
+"""A table name and a natural key."""
 
 _NOTHING: frozenset[str] = frozenset()
 
@@ -26,12 +25,12 @@ KeyListener: TypeAlias = Callable[[set[RowKey]], None]
 
 
 def monitored_columns(facts: Mapping[str, TableFacts]) -> dict[str, tuple[str, ...]]:
-    """The columns that a `Database` under a `Replica` must replicate."""
+    """Return the columns that a `Database` must monitor for a `Replica` of these tables."""
     return {t.name: tuple(c for c in t.columns if c not in t.write_only) for t in facts.values()}
 
 
 class Replicated(Protocol):
-    """What a replica needs of a database: `client.Database`, or `file.FileDatabase`."""
+    """The interface that a replica needs. `client.Database` and `file.FileDatabase` implement it."""
 
     name: str
     schema: DatabaseSchema | None
@@ -42,12 +41,12 @@ class Replicated(Protocol):
 
 
 class Replica:
-    """Implements `ovnbridge.engine.diff.Actual`."""
+    """The rows of a database by natural key. Implements `ovnbridge.engine.diff.Actual`."""
 
     def __init__(self, database: Replicated, facts: Mapping[str, TableFacts]) -> None:
         self.facts = facts
         self.pending: dict[RowKey, str] = {}
-        """UUIDs of rows whose insert is on its way; kept by the committer."""
+        """The UUIDs of the rows whose insert is in flight. The committer maintains this."""
         self._database = database
         self._parents = Parents(facts)
         self._keys: dict[str, dict[str, Key]] = {table: {} for table in facts}
@@ -58,7 +57,7 @@ class Replica:
         self._nested = frozenset(table for table, t in facts.items() if "@parent" in t.key)
         self._order = sorted(facts, key=self._depth)  # parents' keys are part of their children's keys
         self._schema: DatabaseSchema | None = None
-        self._known: dict[str, frozenset[str]] = {}  # the schema's columns: asked for more often than anything else
+        self._known: dict[str, frozenset[str]] = {}  # the schema's columns, cached because lookups are very frequent
         self._listeners: list[KeyListener] = []
         database.subscribe(self._apply)
 
@@ -74,58 +73,61 @@ class Replica:
     # -- engine.diff.Actual
 
     def find(self, table: str, key: Key) -> ActualRow | None:
-        """The row with this natural key, or None. With duplicates: the first, the others are in `extra`."""
+        """Return the first row with this natural key, or None. `extra` returns any duplicates."""
         uuid = self._index[table].get(key)
         return None if uuid is None else self._actual(table, uuid)
 
     def extra(self, table: str, key: Key) -> Iterable[ActualRow]:
-        """Further rows that share the natural key."""
+        """Return the duplicate rows with this natural key."""
         if not self._extra:
             return ()
         return [self._actual(table, uuid) for uuid in self._extra.get((table, key), ())]
 
     def uuid_of(self, ref: Ref) -> str:
-        """UUID of the referenced row: the existing row's, else the derived one that its insert will use."""
+        """Return the UUID of the referenced row, or the derived UUID that its insert will use."""
         return self.existing(ref) or self.derived(ref.table, ref.key)
 
     def has_column(self, table: str, column: str) -> bool:
-        """Whether the server's schema knows the column."""
+        """Return whether the server's schema has the column."""
         return column in self.known_columns(table)
 
     def known_columns(self, table: str) -> frozenset[str]:
-        """The columns of the table that the server's schema knows."""
+        """Return the table's columns in the server's schema."""
         if self._database.schema is not self._schema:
             self._schema = self._database.schema
             tables = self._schema.tables.values() if self._schema is not None else ()
             self._known = {known.name: frozenset(known.columns) for known in tables}
         return self._known.get(table, _NOTHING)
 
-    # -- more about rows
+    # -- other lookups
 
     def existing(self, ref: Ref) -> str | None:
-        """UUID of the row if it exists or is being inserted."""
+        """Return the UUID of a row that exists or is being inserted, or None."""
         uuid = self.pending.get((ref.table, ref.key)) if self.pending else None
         return uuid or self._index[ref.table].get(ref.key)
 
     def derived(self, table: str, key: Key, salt: str = "") -> str:
-        """UUID for a new row. A row that takes the place of another within one transaction needs a salt, since OVSDB
-        refuses a UUID that the same transaction deletes."""
+        """Return the UUID for a new row.
+
+        A row that replaces another in one transaction needs a salt, because OVSDB rejects a UUID that the transaction
+        deletes.
+        """
         return derive(self._database.name, table, key, salt)
 
     def key_of(self, table: str, uuid: str) -> Key | None:
-        """Natural key of a row."""
+        """Return the natural key of a row."""
         return self._keys[table].get(uuid)
 
     def keys(self, table: str) -> Iterable[Key]:
-        """All natural keys of a table."""
+        """Return all natural keys of a table."""
         return self._index[table].keys()
 
     def columns(self, table: str) -> tuple[str, ...]:
-        """The declared columns that the server's schema knows."""
+        """Return the declared columns that the server's schema has."""
         return tuple(c for c in self.facts[table].columns if self.has_column(table, c))
 
     def parents_of(self, uuid: str) -> list[Parent]:
-        """(table, uuid) of every row known to refer to a row whose parents are followed."""
+        """Return the table and UUID of every known parent of a row."""
         return self._parents.all_of(uuid)
 
     def _actual(self, table: str, uuid: str) -> ActualRow:
@@ -149,7 +151,7 @@ class Replica:
             return 0
         return 1 + max((self._depth(parent) for parent, _ in self.facts[table].parents), default=0)
 
-    # -- keeping up
+    # -- applying changes
 
     def _apply(self, changes: Changes) -> None:
         touched: set[RowKey] = set()
@@ -169,7 +171,7 @@ class Replica:
         key_of, index = self._functions[table], self._index[table]
         alone = table not in self._nested
         for uuid, change in changes.items():
-            if alone and change.old is None and change.new is not None and uuid not in keys:  # most are of this kind
+            if alone and change.old is None and change.new is not None and uuid not in keys:  # the common case
                 keys[uuid] = key = key_of(change.new, "")
                 touched.add((table, key))
                 if index.setdefault(key, uuid) != uuid:
@@ -191,7 +193,7 @@ class Replica:
         moved: dict[str, set[str]],
         touched: set[RowKey],
     ) -> None:
-        """Index a row under its present key."""
+        """Index a row under its current key, or remove it if `row` is None."""
         keys = self._keys[table]
         old = keys.get(uuid)
         if row is None:

@@ -1,7 +1,7 @@
-"""A database's schema as its server states it, reduced to what values look like.
+"""The parts of a database schema that determine the types of values.
 
-Fed by `client.py` at every connect; used for feature gating (`has_table`, `has_column`) and by `encode.py` to decide
-how a column's values are written in Python and on the wire.
+`client.py` reads the schema on each connection. It is used to detect server features (`has_table`, `has_column`), and
+by `encode.py` to convert values.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _DEFAULTS: Final[Mapping[str, Any]] = {
 
 
 class Kind(enum.Enum):
-    """How values of a column look in Python."""
+    """The Python representation of a column's values."""
 
     SCALAR = enum.auto()
     OPTIONAL = enum.auto()
@@ -32,7 +32,7 @@ class Kind(enum.Enum):
 
 
 class Column(msgspec.Struct, frozen=True):
-    """One column's type. `key` and `value` are base types; `composite`: changes come as differences."""
+    """The type of a column. `key` and `value` are base types. A `composite` column is updated by differences."""
 
     name: str
     kind: Kind
@@ -42,11 +42,11 @@ class Column(msgspec.Struct, frozen=True):
     ref_table: str | None
     ref_strong: bool
     allowed: frozenset[Any] | None = None
-    """The only values that the column's keys may have; None for any."""
+    """The enumerated values that the column's keys may have, or None for any."""
 
     @property
     def default(self) -> Any:
-        """The value that the server leaves out (RFC 7047, 5.2.1). Shared: never modify it."""
+        """The default value, which the server omits (RFC 7047, 5.2.1). It is shared, so never modify it."""
         if self.kind is Kind.SCALAR:
             return _DEFAULTS[self.key]
         if self.kind is Kind.OPTIONAL:
@@ -55,7 +55,7 @@ class Column(msgspec.Struct, frozen=True):
 
 
 class Table(msgspec.Struct, frozen=True):
-    """One table. Rows of a table that is not `root` vanish with the last strong reference to them."""
+    """A table. Rows of a non-`root` table are deleted with the last strong reference to them."""
 
     name: str
     columns: Mapping[str, Column]
@@ -63,7 +63,7 @@ class Table(msgspec.Struct, frozen=True):
 
 
 class DatabaseSchema(msgspec.Struct, frozen=True):
-    """Tables and columns that the server knows."""
+    """The tables and columns of a server's database."""
 
     name: str
     version: str
@@ -77,7 +77,7 @@ class DatabaseSchema(msgspec.Struct, frozen=True):
         return known is not None and column in known.columns
 
     def allows(self, table: str, column: str, value: Any) -> bool:
-        """Whether the column exists and its enumeration, if it has one, holds the value."""
+        """Return whether the column exists and its enumeration, if any, includes the value."""
         if not self.has_column(table, column):
             return False
         allowed = self.tables[table].columns[column].allowed
@@ -132,7 +132,7 @@ def _column(name: str, spec: Any) -> Column:
 
 
 def _allowed(enumeration: Any) -> frozenset[Any] | None:
-    """The values of an `enum`: a set, or one atom (RFC 7047, 3.2)."""
+    """Parse an `enum`, which is a set or a single atom (RFC 7047, 3.2)."""
     if enumeration is None:
         return None
     return frozenset(enumeration[1]) if isinstance(enumeration, list) else frozenset((enumeration,))

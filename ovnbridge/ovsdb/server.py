@@ -1,7 +1,7 @@
 """Reads the `_Server` database, and decides whether the connected server is usable.
 
-Used by `client.py` between connecting and monitoring, and afterwards whenever the row changes: in a raft cluster only
-the leader is written to, and a server that fell out of the cluster or lags behind what we have seen is left.
+`client.py` checks this after connecting and whenever the row changes. In a Raft cluster, writers use only the leader. A
+server that is disconnected from its cluster, or lags behind the data already seen, is not used.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ COLUMNS = ("name", "model", "connected", "leader", "schema", "cid", "sid", "inde
 
 
 class ServerRow(msgspec.Struct, frozen=True):
-    """`_Server` Database row (ovsdb-server(5))."""
+    """A row of the Database table in `_Server` (ovsdb-server(5))."""
 
     name: str = ""
     model: str = "standalone"
@@ -32,7 +32,7 @@ class ServerRow(msgspec.Struct, frozen=True):
 
 
 def find(rows: Mapping[str, Mapping[str, Any]], database: str) -> ServerRow | None:
-    """The row of `database` among the replicated `_Server` rows."""
+    """Return the `_Server` row of `database`, or None."""
     for row in rows.values():
         if row["name"] == database:
             known = {name: row[name] for name in COLUMNS if row.get(name) is not None}
@@ -42,13 +42,13 @@ def find(rows: Mapping[str, Mapping[str, Any]], database: str) -> ServerRow | No
 
 
 def not_served(rows: Mapping[str, Mapping[str, Any]]) -> str:
-    """Why a server without a row of the wanted database must not be used; names those that it has."""
+    """Return the error message for a server that lacks the database. It lists the databases that the server has."""
     others = sorted(row["name"] for row in rows.values() if not row["name"].startswith("_"))
     return f"database not served here, but {', '.join(others) or 'none'}"
 
 
-def refusal(row: ServerRow, *, leader_only: bool, least_index: int, cluster: str | None) -> str | None:
-    """Why this server must not be used, or None."""
+def unusable_reason(row: ServerRow, *, leader_only: bool, least_index: int, cluster: str | None) -> str | None:
+    """Return why this server must not be used, or None."""
     if not row.connected:
         return "server is not connected to its cluster"
     if not row.clustered:
@@ -58,3 +58,7 @@ def refusal(row: ServerRow, *, leader_only: bool, least_index: int, cluster: str
     if cluster is not None and row.cid == cluster and row.index < least_index:
         return f"server is stale (index {row.index} < {least_index})"
     return None
+
+
+# The former name, kept for compatibility.
+refusal = unusable_reason

@@ -1,8 +1,8 @@
-"""JSON-RPC over one byte stream: requests, notifications in order, probes both ways.
+"""JSON-RPC over one connection: requests, notifications and inactivity probes.
 
-Owned by `client.py`, one per connection. Promises: replies and notifications are handled strictly in the order in
-which the server sent them (an update that belongs to a transaction is applied before the transaction's reply is seen);
-the server's probes are answered even while a long load is being worked on; a full queue stops reading (back-pressure).
+Replies and notifications are handled in the order in which the server sent them, so a transaction's update is applied
+before its reply is seen. The server's probes are answered even during a long load. When the queue is full, reading
+stops, which applies back-pressure.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ ReplyHandler: TypeAlias = Callable[[Any], Awaitable[Any]]
 _CHUNK = 1 << 20
 _QUEUE = 256
 _NUL = re.compile(rb"(?<!\\)(?:\\\\)*\\u0000")
-"""The escape, and not a backslash before the text u0000."""
+"""Matches the JSON escape of NUL, but not an escaped backslash followed by u0000."""
 
 
 def encoded(value: Any) -> bytes:
-    """A value as JSON that OVSDB servers can read; raises Unsendable.
+    """Encode a value as JSON for an OVSDB server. Raises Unsendable.
 
-    They end the connection at a NUL character, whatever JSON says of it.
+    NUL characters are rejected: although they are valid JSON, the server closes the connection on them.
     """
     try:
         text = orjson.dumps(value)
@@ -42,7 +42,7 @@ def encoded(value: Any) -> bytes:
 
 
 def sendable(value: Any) -> bool:
-    """Whether `encoded` takes it."""
+    """Return whether `encoded` accepts the value."""
     try:
         encoded(value)
     except Unsendable:
@@ -51,7 +51,7 @@ def sendable(value: Any) -> bool:
 
 
 class Session:
-    """One connection's life; `run()` ends with SessionLost."""
+    """One JSON-RPC connection. `run` raises SessionLost when it ends."""
 
     def __init__(
         self,
@@ -80,13 +80,13 @@ class Session:
         return not self._lost.done()
 
     def close(self, reason: str) -> None:
-        """End the session: `closed` is called, then requests fail and `run()` raises SessionLost with this reason."""
+        """End the session. This calls `closed`, fails pending requests, and makes `run` raise SessionLost."""
         if not self._lost.done():
             self._lost.set_result(reason)
             self._closed()
 
     async def run(self) -> None:
-        """Serve the connection until it ends; always raises (SessionLost, or what a handler raised)."""
+        """Serve the connection until it ends. Always raises SessionLost or a handler's exception."""
         tasks = [asyncio.create_task(work()) for work in (self._read, self._dispatch, self._probe)]
         ends: list[asyncio.Future[Any]] = [*tasks, self._lost]
         try:
@@ -105,13 +105,16 @@ class Session:
             for _, future, _ in self._pending.values():
                 if not future.done():
                     future.set_exception(SessionLost(self._lost.result()))
-                    future.exception()  # a caller that was cancelled does not read it
+                    future.exception()  # mark it as retrieved, in case the caller was cancelled
             self._pending.clear()
             self._writer.transport.abort()
 
     def send(self, method: str, params: list[Any], handler: ReplyHandler | None = None) -> asyncio.Future[Any]:
-        """Send a request. The future gets its result (through `handler`, awaited in message order), RequestError or
-        SessionLost. Raises SessionLost if nothing can be sent and Unsendable if `params` is not what OVSDB can read."""
+        """Send a request and return a future for its result, RequestError or SessionLost.
+
+        `handler` transforms the result and is awaited in message order. Raises SessionLost if the session is closed,
+        and Unsendable if OVSDB could not parse `params`.
+        """
         if self._lost.done() or self._writer.transport.is_closing():
             raise SessionLost("closed")
         self._next_id += 1
@@ -141,7 +144,7 @@ class Session:
     def _parse(framer: Framer, chunk: bytes) -> list[Any]:
         if framer.pending < _CHUNK or not gc.isenabled():
             return framer.feed(chunk)
-        gc.disable()  # a large document is hundreds of thousands of containers, none of them garbage
+        gc.disable()  # a large document creates many containers and no garbage
         try:
             return framer.feed(chunk)
         finally:
@@ -169,13 +172,13 @@ class Session:
             return
         result = message.get("result")
         if handler is not None:
-            message.clear()  # lets the handler free a large result while it works through it
+            message.clear()  # lets the handler free a large result as it proceeds
             result = await handler(result)
         if not future.done():
             future.set_result(result)
 
     async def _probe(self) -> None:
-        """Echo after a silent interval, give up after a second one."""
+        """Send an echo after one idle interval, and end the session after a second."""
         interval = self._probe_interval
         if interval <= 0:
             await self._loop.create_future()
@@ -183,13 +186,13 @@ class Session:
             if (silent := self._loop.time() - self._received) < interval:
                 await asyncio.sleep(interval - silent)
                 continue
-            if self._incoming.full():  # it is us who do not read
+            if self._incoming.full():  # the silence is caused by back-pressure
                 await asyncio.sleep(interval)
                 continue
             heard = self._received
             self.send("echo", [])
             await asyncio.sleep(interval)
             if self._received == heard:
-                await asyncio.sleep(interval / 10)  # if the process stood still, the answer lies in the socket
+                await asyncio.sleep(interval / 10)  # after a pause of this process, the reply may be unread
             if self._received == heard:
                 raise SessionLost(f"no answer to a probe for {interval:g} s")

@@ -1,9 +1,8 @@
-"""The replicated tables: decodes <table-updates2> (ovsdb-server(7), 4.1.14) into rows and tells what changed.
+"""Decodes <table-updates2> (ovsdb-server(7), 4.1.14) into the replicated rows, and reports what changed.
 
-Owned by `client.py`. Rows are plain dicts with every monitored column; a row's dict lives as long as the row and is
-updated in place. Set columns hold a mutable `set` that is also updated in place, so that a change of one element costs
-the same in a set of ten and of ten thousand (an empty one may be the shared frozenset); nobody outside may modify them,
-or keep them across an await without copying.
+A row is a dict with every monitored column, and it is updated in place. So is the `set` of a set column, which makes
+the cost of a change independent of the set's size. An empty set may be a shared frozenset. Callers must not modify
+rows, and must copy any value that they keep across an await.
 """
 
 from __future__ import annotations
@@ -24,19 +23,22 @@ Rows: TypeAlias = dict[str, dict[str, RowValues]]
 _SLICE = 1000
 _ABSENT: Any = object()
 _MALFORMED = (AttributeError, KeyError, TypeError, ValueError)
-"""What decoding raises when rows are not what schema and protocol say."""
+"""The exceptions that decoding raises for rows that violate the schema or the protocol."""
 
 
 class SetDelta(msgspec.Struct, frozen=True, gc=False):
-    """How a set column changed; stands for its old value in `RowChange.old`."""
+    """The change of a set column. It replaces the old value in `RowChange.old`."""
 
     added: frozenset[Any]
     removed: frozenset[Any]
 
 
 class RowChange(msgspec.Struct, frozen=True, gc=False):
-    """One row's change. `old`: None for a new row; for a modified one the old values of the changed columns (a SetDelta
-    for sets); for a deleted one the whole row. `new`: the live row, None when it is gone."""
+    """The change of one row.
+
+    `old` is None for an inserted row and the whole row for a deleted one. For a modified row it has the old values of
+    the changed columns, with a SetDelta for sets. `new` is the live row, or None if it was deleted.
+    """
 
     old: Mapping[str, Any] | None
     new: Mapping[str, Any] | None
@@ -46,7 +48,7 @@ Changes: TypeAlias = dict[str, dict[str, RowChange]]
 
 
 class _Codec:
-    """How rows of one table are decoded."""
+    """Decodes the rows of one table."""
 
     def __init__(self, columns: Mapping[str, Column]) -> None:
         self.columns = columns
@@ -63,7 +65,7 @@ class _Codec:
         return row
 
     def modify(self, row: RowValues, wire: Mapping[str, Any], old: dict[str, Any]) -> None:
-        """Apply a difference; the old values go into `old`."""
+        """Apply a difference to a row, and store the previous values in `old`."""
         for name, value in wire.items():
             column = self.columns[name]
             if column.kind is Kind.SET:
@@ -102,7 +104,7 @@ def _modified_map(before: dict[Any, Any], difference: dict[Any, Any]) -> dict[An
 
 
 class Tables:
-    """Decodes what the server sends for a fixed set of monitored columns."""
+    """Decodes the server's updates for a fixed set of monitored columns."""
 
     def __init__(self, schema: DatabaseSchema, columns: Mapping[str, tuple[str, ...]]) -> None:
         self._codecs = {
@@ -114,10 +116,7 @@ class Tables:
         return {table: {} for table in self.columns}
 
     async def load(self, updates: dict[str, Any]) -> Rows:
-        """Rows of a complete dump, decoded in slices; consumes `updates` so that memory is freed on the way.
-
-        Raises ProtocolError.
-        """
+        """Decode a full dump in slices. `updates` is consumed, which frees its memory early. Raises ProtocolError."""
         rows = self.empty()
         count = 0
         try:
@@ -134,7 +133,7 @@ class Tables:
         return rows
 
     def apply(self, rows: Rows, updates: Mapping[str, Any], changes: Changes) -> None:
-        """Apply an incremental update; what changed goes into `changes`, also what did before a ProtocolError."""
+        """Apply an incremental update and add it to `changes`, including the part before a ProtocolError."""
         try:
             for table, wire in updates.items():
                 changed = changes.setdefault(table, {})
@@ -177,7 +176,7 @@ class Tables:
 
 
 def row_difference(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
-    """Old values of the columns that differ (SetDelta for sets); a column that is new counts as having been None."""
+    """Return the old values of the differing columns, with a SetDelta for sets. A new column was None."""
     old: dict[str, Any] = {}
     for name in before.keys() | after.keys():
         was, now = before.get(name), after.get(name)
@@ -191,13 +190,13 @@ def row_difference(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[
 
 
 def replace(row: RowValues, values: Mapping[str, Any]) -> None:
-    """Give a live row new contents."""
+    """Replace the contents of a live row in place."""
     row.clear()
     row.update(values)
 
 
 async def difference(before: Rows, after: Rows) -> dict[str, dict[str, RowValues | None]]:
-    """Rows of `after` that are new or differ, None for those that vanished; computed in slices."""
+    """Return the new and changed rows of `after`, and None for each deleted row. Computed in slices."""
     found: dict[str, dict[str, RowValues | None]] = {}
     for count, (table, uuid, row) in enumerate(_differences(before, after), 1):
         if row is not _ABSENT:
@@ -208,7 +207,7 @@ async def difference(before: Rows, after: Rows) -> dict[str, dict[str, RowValues
 
 
 def _differences(before: Rows, after: Rows) -> Iterator[tuple[str, str, Any]]:
-    """(table, uuid, row), with _ABSENT for an equal row."""
+    """Yield (table, UUID, row), with _ABSENT in place of an unchanged row."""
     for table in before.keys() | after.keys():
         old, new = before.get(table, {}), after.get(table, {})
         for uuid in old.keys() - new.keys():
@@ -218,7 +217,7 @@ def _differences(before: Rows, after: Rows) -> Iterator[tuple[str, str, Any]]:
 
 
 def adopt(rows: Rows, differences: Mapping[str, Mapping[str, RowValues | None]]) -> Changes:
-    """Make `rows` what `difference()` was computed from; returns what changed."""
+    """Apply the result of `difference` to `rows`, and return the changes."""
     changes: Changes = {}
     for table, different in differences.items():
         current, changed = rows.setdefault(table, {}), changes.setdefault(table, {})

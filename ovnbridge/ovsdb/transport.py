@@ -1,6 +1,6 @@
-"""Opens byte streams to OVSDB remotes: `unix:/path`, `tcp:host:port`, `ssl:host:port` (IPv6 in brackets).
+"""Connects to OVSDB remotes: `unix:/path`, `tcp:host:port` and `ssl:host:port`, with IPv6 hosts in brackets.
 
-Used by `client.py` at every (re)connect; TLS files are read anew each time, so rotated certificates take effect.
+The TLS files are read for each connection, so rotated certificates take effect.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ _READ_BUFFER = 4 << 20
 
 
 class TlsFiles(msgspec.Struct, frozen=True):
-    """Paths of PEM files; read at every (re)connect."""
+    """The paths of the PEM files, which are read for each connection."""
 
     private_key: str
     certificate: str
     ca_certificate: str
 
     def arguments(self, remotes: str) -> tuple[str, ...]:
-        """What programs of OVS and OVN need to speak with these remotes; nothing for clear text."""
+        """Return the TLS arguments that OVS and OVN programs need for these remotes, or none for plain text."""
         files = ("-p", self.private_key, "-c", self.certificate, "-C", self.ca_certificate)
         return files if "ssl:" in remotes else ()
 
@@ -54,9 +54,9 @@ class Remote(msgspec.Struct, frozen=True):
 
 
 def tls_context(files: TlsFiles) -> ssl.SSLContext:
-    """Mutual TLS as OVN does it: the CA decides, host names do not. Raises OSError, which names a file that lacks."""
+    """Build a mutual TLS context. As in OVN, it verifies the CA but not the host name. Raises OSError."""
     for path in (files.ca_certificate, files.certificate, files.private_key):
-        with open(path, "rb"):  # the context's own errors do not name it
+        with open(path, "rb"):  # unlike the context's error, this one names the file
             pass
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -64,14 +64,14 @@ def tls_context(files: TlsFiles) -> ssl.SSLContext:
     with _naming(files.ca_certificate):
         context.load_verify_locations(files.ca_certificate)
     with _naming(files.certificate, files.private_key):
-        # With a password, even none, an encrypted key is an error; without, it would be asked for on the terminal.
+        # An empty password makes an encrypted key an error, instead of a prompt on the terminal.
         context.load_cert_chain(files.certificate, files.private_key, password="")
     return context
 
 
 @contextlib.contextmanager
 def _naming(*files: str) -> Iterator[None]:
-    """Say which files an error of the TLS library, which says nothing, is about."""
+    """Add the file names to an error of the TLS library, which omits them."""
     try:
         yield
     except OSError as error:
@@ -81,7 +81,7 @@ def _naming(*files: str) -> Iterator[None]:
 async def connect(
     remote: Remote, tls: TlsFiles | None, deadline: float
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """A connected stream; raises OSError (TimeoutError and ssl.SSLError included)."""
+    """Open a connection. Raises OSError, which includes TimeoutError and ssl.SSLError."""
     async with asyncio.timeout(deadline):
         if remote.scheme == "unix":
             return await asyncio.open_unix_connection(remote.host, limit=_READ_BUFFER)

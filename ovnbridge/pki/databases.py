@@ -1,14 +1,14 @@
-"""The certificates of the OVN databases: made by the controller, and renewed while everything runs.
+"""Creates and renews the certificates of the OVN databases, in the controller.
 
-The Secret `kube-ovn-tls` has Kube-OVN's keys: `cacert`, `cert`, `key`. Whoever speaks with the databases mounts it. The
-authority's own key is in another Secret, `ovnbridge-ovn-ca`, that only the controller reads. A renewed certificate is
-signed by the same authority: it does not matter that mounted Secrets change at different times on different machines.
+The Secret `kube-ovn-tls` has Kube-OVN's keys `cacert`, `cert` and `key`, and database clients mount it. The CA's key is
+in the Secret `ovnbridge-ovn-ca`, which only the controller reads. Renewal keeps the CA, so it does not matter that
+mounted Secrets update at different times on different hosts.
 
-Whoever has a certificate of this authority may write everything. Nodes have others, of an authority of their own
-(`pki/signer.py`), whose certificate is under the key `nodes`: `ovnbridge ovn relay` lets them in.
+A certificate of this CA grants full write access. Nodes get certificates from a separate CA (`pki/signer.py`), which is
+stored under the key `nodes` and is trusted by `ovnbridge ovn relay`.
 
-The controller itself cannot mount what does not exist yet: it writes the files where its database clients read them.
-The databases' pods start without the Secret and wait for it: a kubelet that cannot mount one tries ever more seldom.
+The controller cannot mount a Secret that it has yet to create, so it writes its own copy of the files. The database
+pods start without the Secret and wait for it, because the kubelet retries a failed mount with growing delays.
 """
 
 from __future__ import annotations
@@ -35,32 +35,32 @@ from ovnbridge.settings import duration
 
 log = logger(__name__)
 
-_LEAVES: Final = "kube-ovn-tls"
-_NODES_AUTHORITY: Final = "ovnbridge-node-ca"
+_TLS_SECRET: Final = "kube-ovn-tls"
+_NODES_CA: Final = "ovnbridge-node-ca"
 _NODES: Final = "nodes"
 _MADE: Final = "ovnbridge.io/made"
 _VERSION: Final = "ovnbridge.io/certificate"
 _READERS: Final = "app in (ovn-central,ovn-ic-controller)"
 _NODE_DAYS: Final = "365"
-_LOOK_SECONDS: Final = 60.0
+_CHECK_SECONDS: Final = 60.0
 
 
 class Secrets:
-    """Those of the controller's namespace that it makes itself."""
+    """Reads and writes the Secrets that the controller creates in its namespace."""
 
     def __init__(self, connection: Connection, namespace: str) -> None:
         self._connection = connection
         self._namespace = namespace
 
     async def authority(self, name: str) -> dict[str, bytes]:
-        """`cacert` and `cakey` of an authority, made when there is none. Raises ApiError, CertificateError."""
+        """Return a CA's `cacert` and `cakey`, creating the CA if necessary. Raises ApiError, CertificateError."""
         found = await self.get(name)
         if found is None:
             found = await self.put(name, await asyncio.to_thread(make_authority, name), None)
         return {name: base64.b64decode(value) for name, value in found["data"].items()}
 
     async def get(self, name: str) -> dict[str, Any] | None:
-        """A Secret, if there is one. Raises ApiError."""
+        """Return a Secret, or None if it does not exist. Raises ApiError."""
         try:
             return await self._connection.get(SECRET, self._namespace, name)
         except ApiError as error:
@@ -71,7 +71,7 @@ class Secrets:
     async def put(
         self, name: str, content: dict[str, bytes], old: dict[str, Any] | None, made: str = ""
     ) -> dict[str, Any]:
-        """Store a Secret; when another controller was faster, its content counts."""
+        """Store a Secret and return it. After a conflict, return the version that another controller stored."""
         made = made or datetime.now(UTC).isoformat(timespec="seconds")
         body: dict[str, Any] = {
             "apiVersion": "v1",
@@ -91,7 +91,7 @@ class Secrets:
 
 
 class DatabaseCertificates:
-    """Keeps both Secrets and this process's files; does nothing unless ENABLE_SSL is set."""
+    """Maintains the Secrets and this process's TLS files. Does nothing unless ENABLE_SSL is true."""
 
     def __init__(self, connection: Connection, namespace: str, files: TlsFiles) -> None:
         self._connection = connection
@@ -102,55 +102,55 @@ class DatabaseCertificates:
         self._life = timedelta(seconds=interval) if interval > 0 else timedelta.max
 
     async def keep(self) -> None:
-        """Renew in time, and follow what another controller has renewed, until cancelled."""
+        """Renew the certificate when it is due, and pick up other controllers' renewals, until cancelled."""
         while enabled():
-            await asyncio.sleep(_LOOK_SECONDS)
+            await asyncio.sleep(_CHECK_SECONDS)
             try:
                 await self.ensure()
             except (ApiError, CertificateError) as error:
                 log.warning("database certificates not checked or renewed", error=error)
 
     async def ensure(self) -> None:
-        """Make what is missing or old; write the files. Raises ApiError, CertificateError."""
+        """Create or renew the certificate if necessary, and write the files. Raises ApiError, CertificateError."""
         if not enabled():
             return
-        found = await self._secrets.get(_LEAVES)
+        found = await self._secrets.get(_TLS_SECRET)
         if found is None or _age(found) > self._life:
             found = await self._renew(found)
         else:
             content = {name: base64.b64decode(value) for name, value in found["data"].items()}
             nodes = (await self.nodes_authority())["cacert"]
-            if content.get(_NODES) != nodes:  # Kube-OVN's Secret has none; the authority's own one may have been lost
-                found = await self._secrets.put(_LEAVES, {**content, _NODES: nodes}, found, made=_made(found))
-                await self._hand_out(found)
+            if content.get(_NODES) != nodes:  # Kube-OVN's Secret lacks it, or the nodes' CA was recreated
+                found = await self._secrets.put(_TLS_SECRET, {**content, _NODES: nodes}, found, made=_made(found))
+                await self._refresh_mounts(found)
         data = {name: base64.b64decode(found["data"][name]) for name in self._files}
         await asyncio.to_thread(self._write, data)
 
     async def nodes_authority(self) -> dict[str, bytes]:
-        """`cacert` and `cakey` of who signs nodes' certificates. Raises ApiError, CertificateError."""
-        return await self._secrets.authority(_NODES_AUTHORITY)
+        """Return `cacert` and `cakey` of the nodes' CA. Raises ApiError, CertificateError."""
+        return await self._secrets.authority(_NODES_CA)
 
     async def issue(self, request: bytes, _seconds: int) -> bytes:
-        """A node's certificate for a year, and that of the databases' authority. Raises ApiError, CertificateError."""
+        """Return a one-year node certificate, followed by the databases' CA. Raises ApiError, CertificateError."""
         certificate = await asyncio.to_thread(sign, await self.nodes_authority(), request, _NODE_DAYS)
         return certificate + Path(self._files["cacert"]).read_bytes()
 
     async def _renew(self, old: dict[str, Any] | None) -> dict[str, Any]:
         leaves = await asyncio.to_thread(make_certificate, await self._secrets.authority(DATABASE_CA))
         leaves[_NODES] = (await self.nodes_authority())["cacert"]
-        log.info("database certificate made", renewed=old is not None)
-        found = await self._secrets.put(_LEAVES, leaves, old)
-        await self._hand_out(found)
+        log.info("database certificate issued", renewed=old is not None)
+        found = await self._secrets.put(_TLS_SECRET, leaves, old)
+        await self._refresh_mounts(found)
         return found
 
-    async def _hand_out(self, secret: dict[str, Any]) -> None:
-        """Change the pods that mount the Secret: kubelets then look at it at once, and else after a minute or more."""
+    async def _refresh_mounts(self, secret: dict[str, Any]) -> None:
+        """Annotate the pods that mount the Secret, so that the kubelet refreshes it now and not after a minute."""
         change = {"metadata": {"annotations": {_VERSION: secret["metadata"]["resourceVersion"]}}}
         try:
             for pod in (await self._connection.list(POD, self._namespace, params={"labelSelector": _READERS}))["items"]:
                 await self._connection.patch(POD, self._namespace, pod["metadata"]["name"], change)
         except ApiError as error:
-            log.warning("database certificate postponed", error=error)
+            log.warning("cannot trigger the refresh of the database certificate in pods", error=error)
 
     def _write(self, data: dict[str, bytes]) -> None:
         for name, content in data.items():

@@ -1,9 +1,8 @@
-"""The CA that signs the nodes' IPsec certificates.
+"""Manages the CA that signs the nodes' IPsec certificates.
 
-The authority is in Kube-OVN's Secret `ovn-ipsec-ca` (`cacert`, `cakey`), which only the controller reads. Whom nodes
-trust is in the ConfigMap of the same name, the present authority first. When the Secret is replaced or deleted, the one
-before stays in the ConfigMap for a day: nodes ask for another certificate when all of them know the new one
-(`node/ipsec/keys.py`).
+The CA is in Kube-OVN's Secret `ovn-ipsec-ca` (`cacert`, `cakey`), which only the controller reads. The ConfigMap of the
+same name holds the nodes' trust bundle, with the current CA first. If the Secret is replaced or deleted, the previous
+CA stays in the bundle for a day, while nodes obtain new certificates (`node/ipsec/keys.py`).
 """
 
 from __future__ import annotations
@@ -22,14 +21,14 @@ from ovnbridge.pki.requests import IPSEC_CA
 log = logger(__name__)
 
 _CHANGED: Final = "ovnbridge.io/changed"
-_BOTH: Final = timedelta(days=1)
-_LOOK_SECONDS: Final = 60.0
+_OVERLAP: Final = timedelta(days=1)
+_CHECK_SECONDS: Final = 60.0
 _DAYS: Final = range(1, 3651)
-_USUAL: Final = 730
+_DEFAULT_DAYS: Final = 730
 
 
 class TunnelAuthority:
-    """Keeps the ConfigMap as the Secret says, and signs."""
+    """Keeps the trust bundle in step with the CA's Secret, and signs IPsec certificates."""
 
     def __init__(self, connection: Connection, namespace: str) -> None:
         self._connection = connection
@@ -37,36 +36,36 @@ class TunnelAuthority:
         self._secrets = Secrets(connection, namespace)
 
     async def keep(self) -> None:
-        """Follow the Secret until cancelled."""
+        """Check the Secret and the trust bundle once a minute, until cancelled."""
         while True:
             try:
                 await self.ensure()
             except (ApiError, CertificateError) as error:
                 log.warning("IPsec CA not checked or renewed", error=error)
-            await asyncio.sleep(_LOOK_SECONDS)
+            await asyncio.sleep(_CHECK_SECONDS)
 
     async def ensure(self) -> dict[str, bytes]:
-        """The present authority, which nodes are told of. Raises ApiError, CertificateError."""
+        """Return the current CA, after publishing it in the trust bundle. Raises ApiError, CertificateError."""
         authority = await self._secrets.authority(IPSEC_CA)
         present = "".join(each(authority["cacert"].decode()))
-        told = await self._told()
-        before = each(told["data"]["cacert"]) if told else []
+        bundle = await self._read_bundle()
+        before = each(bundle["data"]["cacert"]) if bundle else []
         if not before or before[0] != present:
             log.info("IPsec CA written", changed=bool(before))
-            await self._tell([present, *before[:1]], told)
-        elif told and len(before) > 1:
-            changed = datetime.fromisoformat(told["metadata"]["annotations"][_CHANGED])
-            if datetime.now(UTC) - changed > _BOTH:
-                await self._tell([present], told)
+            await self._write_bundle([present, *before[:1]], bundle)
+        elif bundle and len(before) > 1:
+            changed = datetime.fromisoformat(bundle["metadata"]["annotations"][_CHANGED])
+            if datetime.now(UTC) - changed > _OVERLAP:
+                await self._write_bundle([present], bundle)
         return authority
 
     async def issue(self, request: bytes, seconds: int) -> bytes:
-        """A node's certificate. Raises ApiError, CertificateError."""
+        """Sign a node's request. Raises ApiError, CertificateError."""
         authority = await self.ensure()
-        days = min(max(seconds // 86400, _DAYS[0]), _DAYS[-1]) if seconds else _USUAL
+        days = min(max(seconds // 86400, _DAYS[0]), _DAYS[-1]) if seconds else _DEFAULT_DAYS
         return await asyncio.to_thread(sign, authority, request, str(days))
 
-    async def _told(self) -> dict[str, Any] | None:
+    async def _read_bundle(self) -> dict[str, Any] | None:
         try:
             return await self._connection.get(CONFIG_MAP, self._namespace, IPSEC_CA)
         except ApiError as error:
@@ -74,15 +73,15 @@ class TunnelAuthority:
                 return None
             raise
 
-    async def _tell(self, authorities: list[str], told: dict[str, Any] | None) -> None:
+    async def _write_bundle(self, authorities: list[str], bundle: dict[str, Any] | None) -> None:
         metadata: dict[str, Any] = {
             "name": IPSEC_CA,
             "namespace": self._namespace,
             "annotations": {_CHANGED: datetime.now(UTC).isoformat(timespec="seconds")},
         }
         body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"cacert": "".join(authorities)}}
-        if told is None:
+        if bundle is None:
             await self._connection.create(CONFIG_MAP, self._namespace, body)
         else:
-            metadata["resourceVersion"] = told["metadata"]["resourceVersion"]
+            metadata["resourceVersion"] = bundle["metadata"]["resourceVersion"]
             await self._connection.replace(CONFIG_MAP, self._namespace, IPSEC_CA, body)

@@ -1,6 +1,6 @@
-"""Asks for certificates by CertificateSigningRequests; ovnbridge's controller answers (`pki/signer.py`).
+"""Requests a node's certificates with CertificateSigningRequests, which the controller signs (`pki/signer.py`).
 
-Keys never leave the node. They stay the same when a certificate is renewed: whoever uses the two files reads them at
+Private keys never leave the node. A renewal keeps the key, because programs read the key and the certificate at
 different moments.
 """
 
@@ -18,55 +18,55 @@ from ovnbridge.pki.openssl import make_request
 from ovnbridge.programs import ToolError
 
 _REQUESTS: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
-_REFUSED_SECONDS: Final = 60.0
+_DENIED_SECONDS: Final = 60.0
 IPSEC_CA: Final = "ovn-ipsec-ca"
 """The name of the Secret with the IPsec CA, and of the ConfigMap with the trust bundle."""
 
 
 class Signer:
-    """One who signs for the chassis of this node. Nothing here waits: each call goes one step further."""
+    """The client of one signer. It never waits for the signature; callers retry."""
 
     def __init__(self, name: str, requests: str, *usages: str, seconds: int = 0) -> None:
-        """`requests`: how their names begin; `seconds`: how long certificates are to be valid, 0: the signer says."""
+        """`requests` is the name prefix of the requests. `seconds` is the validity, or 0 for the signer's default."""
         self._spec: dict[str, Any] = {"signerName": name, "usages": list(usages)}
         if seconds:
             self._spec["expirationSeconds"] = seconds
         self._requests = requests
-        self._asked = ""
-        """Name of the request that is to be answered."""
-        self._refused = (0.0, "")
-        """When the last one was refused, and why."""
+        self._pending = ""
+        """The name of the pending request."""
+        self._denied = (0.0, "")
+        """The time and the reason of the last denial."""
 
     def certificate(self, chassis: str, key: Path) -> str:
-        """What was signed, PEM. Raises ToolError as long as nothing is."""
-        since, reason = self._refused
-        if not self._asked:
-            if reason and time.monotonic() - since < _REFUSED_SECONDS:
+        """Return the signed certificate chain as PEM. Raises ToolError while the request is pending or denied."""
+        since, reason = self._denied
+        if not self._pending:
+            if reason and time.monotonic() - since < _DENIED_SECONDS:
                 raise ToolError(f"no certificate for chassis {chassis}: {reason}")
-            self._asked = self._ask(chassis, key)
-        answer = self._answer()
-        self._asked = ""
+            self._pending = self._submit(chassis, key)
+        answer = self._read_certificate()
+        self._pending = ""
         return answer
 
-    def _ask(self, chassis: str, key: Path) -> str:
-        """Post a request; returns its name."""
+    def _submit(self, chassis: str, key: Path) -> str:
+        """Create a request and return its name."""
         request = make_request(key, chassis)
         spec = {**self._spec, "request": base64.b64encode(request.encode()).decode()}
         head = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest"}
         made = call(_REQUESTS, {**head, "metadata": {"generateName": self._requests}, "spec": spec})
         return str(made["metadata"]["name"])
 
-    def _answer(self) -> str:
-        name = self._asked
+    def _read_certificate(self) -> str:
+        name = self._pending
         try:
             status: dict[str, Any] = call(f"{_REQUESTS}/{name}").get("status") or {}
-        except NotFound:  # nobody has answered for a day
-            self._asked = ""
+        except NotFound:  # Kubernetes deletes a request that is pending for a day
+            self._pending = ""
             raise
         for condition in status.get("conditions") or ():
             if condition["type"] in ("Denied", "Failed"):
-                self._asked, self._refused = "", (time.monotonic(), condition.get("message") or condition["type"])
-                raise ToolError(f"request {name} was refused: {self._refused[1]}")
+                self._pending, self._denied = "", (time.monotonic(), condition.get("message") or condition["type"])
+                raise ToolError(f"request {name} was denied: {self._denied[1]}")
         if not status.get("certificate"):
-            raise ToolError(f"request {name} is not signed yet: ovnbridge's leading controller does it")
+            raise ToolError(f"request {name} is not signed yet: waiting for ovnbridge's leading controller")
         return base64.b64decode(status["certificate"]).decode()

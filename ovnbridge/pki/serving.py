@@ -18,7 +18,7 @@ SECRET: Final = Resource("", "v1", "secrets", "Secret", True)
 
 
 class KeyPair(msgspec.Struct, frozen=True):
-    """A server certificate (with its chain) and its key, as PEM."""
+    """A server certificate with its chain, and its key, in PEM format."""
 
     certificate: bytes
     key: bytes
@@ -32,7 +32,7 @@ async def make_key_pair(names: tuple[str, ...]) -> KeyPair:
 
 
 async def shared_key_pair(connection: Connection, namespace: str, secret: str, names: tuple[str, ...]) -> KeyPair:
-    """The key pair in the Secret; made and stored when there is none. Raises ApiError, CertificateError."""
+    """Return the key pair in the Secret, creating it if necessary. Raises ApiError, CertificateError."""
     try:
         return _stored(await connection.get(SECRET, namespace, secret))
     except ApiError as error:
@@ -67,7 +67,7 @@ def _stored(secret: dict[str, Any]) -> KeyPair:
 
 
 def read_key_pair(directory: Path) -> KeyPair:
-    """The key pair in a directory as cert-manager's Secret is mounted. Raises CertificateError."""
+    """Read `tls.crt` and `tls.key` from a directory, such as a mounted TLS Secret. Raises CertificateError."""
     try:
         return KeyPair((directory / "tls.crt").read_bytes(), (directory / "tls.key").read_bytes())
     except OSError as error:

@@ -1,11 +1,10 @@
-"""Signs nodes' certificates, each for the node's own chassis only.
+"""Signs the CertificateSigningRequests of nodes, each only for the node's own chassis.
 
-There are two kinds (`Issuer`). By one nodes speak with OVN SB: OVN's own access control compares the name in it with
-the chassis of a row (`ovnbridge ovn relay`). By the other they know each other where tunnels are encrypted
-(`tunnel_authority.py`).
+There are two kinds of certificates (`Issuer`). One authenticates a node to OVN SB, whose RBAC compares the common name
+with a row's chassis (`ovnbridge ovn relay`). The other authenticates IPsec peers (`pki/ipsec.py`).
 
-A node asks by a CertificateSigningRequest (`pki/requests.py`); the API server adds who it was: the account, and the pod
-whose token it was. The leading controller answers.
+A node submits its request with `pki/requests.py`. The API server adds the service account and the pod that the token is
+bound to. The leading controller verifies these and signs.
 """
 
 from __future__ import annotations
@@ -59,26 +58,26 @@ class SigningRequest(msgspec.Struct, frozen=True):
 
     @property
     def waits(self) -> bool:
-        """Whether nobody has answered it; one that was approved and not signed is answered again."""
+        """Whether the request is pending. One that is approved but not signed counts as pending."""
         return not self.status.certificate and not {"Denied", "Failed"} & {one.type for one in self.status.conditions}
 
 
-class Refused(Exception):
-    """Why a request is denied, in words for the node's log."""
+class Denied(Exception):
+    """A request is denied. The message appears in the node's log."""
 
 
 class Issuer(NamedTuple):
-    """One kind of certificates."""
+    """One kind of node certificate."""
 
     signer: str
     account: str
-    """Whose requests are answered: the service account of a node's pods."""
+    """The service account whose requests are accepted."""
     issue: Callable[[bytes, int], Awaitable[bytes]]
-    """Request and wished life in seconds (0 for none) → what the node gets. Raises ApiError, CertificateError."""
+    """Signs a request for a validity in seconds (0 for the default). Raises ApiError, CertificateError."""
 
 
 class NodeCertificates:
-    """Answers requests while leading. `nodes` are those that exist."""
+    """Approves and signs, or denies, the requests for one issuer. `nodes` returns all Nodes."""
 
     def __init__(
         self,
@@ -95,13 +94,13 @@ class NodeCertificates:
         self._changed = asyncio.Event()
 
     def replace(self, _: Resource, objects: dict[str, Any] | None) -> None:
-        """All requests."""
+        """Replace all requests after a list."""
         self._waiting.clear()
         for key, request in (objects or {}).items():
             self.apply(REQUEST, key, request)
 
     def apply(self, _: Resource, key: str, request: SigningRequest | None) -> None:
-        """One request."""
+        """Track one changed request."""
         if request is not None and request.waits:
             self._waiting[key] = request
             self._changed.set()
@@ -109,7 +108,7 @@ class NodeCertificates:
             self._waiting.pop(key, None)
 
     async def run(self, watched: Connection) -> None:
-        """Answer until cancelled. `watched` tells of requests."""
+        """Process requests until cancelled. `watched` is the connection for the watch."""
         selector = f"spec.signerName={self._issuer.signer}"
         reflector = Reflector(
             connection=watched, resource=REQUEST, decoder=SigningRequest, sink=self, field_selector=selector
@@ -124,7 +123,7 @@ class NodeCertificates:
                         await self.answer(request)
                         self._waiting.pop(name, None)
                     except (ApiError, CertificateError) as error:
-                        log.warning("certificate of a node not signed", request=name, error=error)
+                        log.warning("cannot sign a node certificate", request=name, error=error)
                         asyncio.get_running_loop().call_later(_RETRY_SECONDS, self._changed.set)
 
     async def answer(self, request: SigningRequest) -> None:
@@ -133,43 +132,43 @@ class NodeCertificates:
         try:
             node = await self._node(request)
             chassis = await self._chassis(node, pem)
-        except Refused as reason:
-            log.warning("certificate of a node refused", request=name, reason=reason)
+        except Denied as reason:
+            log.warning("node certificate denied", request=name, reason=reason)
             await self._conclude(name, "Denied", str(reason))
             return
         chain = await self._issuer.issue(pem, request.spec.expiration_seconds)
         await self._conclude(name, "Approved", f"node {node} has this chassis")
         status = {"status": {"certificate": base64.b64encode(chain).decode()}}
         await self._connection.patch(REQUEST, "", name, status, subresource="status")
-        log.info("certificate of a node signed", node=node, chassis=chassis, signer=self._issuer.signer)
+        log.info("node certificate signed", node=node, chassis=chassis, signer=self._issuer.signer)
 
     async def _node(self, request: SigningRequest) -> str:
-        """The node on which the pod runs whose token was shown."""
+        """Return the node of the pod that the requester's token is bound to. Raises Denied."""
         spec = request.spec
         if spec.username != f"system:serviceaccount:{self._namespace}:{self._issuer.account}":
-            raise Refused(f"{spec.username} is not the account of nodes' daemons")
+            raise Denied(f"{spec.username} is not the service account of the node daemons")
         name, uid = (next(iter(spec.extra.get(f"{_POD}{part}", ())), "") for part in ("name", "uid"))
         if not name:
-            raise Refused("the token is not bound to a pod")
+            raise Denied("the token is not bound to a pod")
         try:
             pod = await self._connection.get(POD, self._namespace, name)
         except ApiError as error:
             if error.status != 404:
                 raise
-            raise Refused(f"pod {name} does not exist any more") from None
+            raise Denied(f"pod {name} does not exist any more") from None
         if pod["metadata"]["uid"] != uid or not pod["spec"].get("nodeName"):
-            raise Refused(f"pod {name} is another one now")
+            raise Denied(f"pod {name} was replaced or has no node")
         return str(pod["spec"]["nodeName"])
 
     async def _chassis(self, node: str, pem: bytes) -> str:
-        """The chassis that is asked for, if it is no other node's."""
+        """Return the requested chassis name. Raises Denied if it is invalid or belongs to another node."""
         try:
             chassis = await asyncio.to_thread(requested_name, pem)
         except CertificateError as error:
-            raise Refused(str(error)) from None
+            raise Denied(str(error)) from None
         for other in self._nodes():
             if other.metadata.annotation(annotation("chassis")) == chassis and other.metadata.name != node:
-                raise Refused(f"chassis {chassis} is that of node {other.metadata.name}, not of {node}")
+                raise Denied(f"chassis {chassis} belongs to node {other.metadata.name}, not to {node}")
         return chassis
 
     async def _conclude(self, name: str, kind: str, message: str) -> None:
@@ -177,3 +176,7 @@ class NodeCertificates:
         condition = {"type": kind, "status": "True", "reason": "ovnbridge", "message": message, "lastUpdateTime": now}
         change = {"status": {"conditions": [condition]}}
         await self._connection.patch(REQUEST, "", name, change, subresource="approval")
+
+
+# The former name, kept for compatibility.
+Refused = Denied

@@ -1,9 +1,8 @@
-"""Clear text or TLS towards the databases: ENABLE_SSL, and the files of the Secret kube-ovn-tls.
+"""The TLS settings for connections to the OVN databases: ENABLE_SSL and the files of the Secret kube-ovn-tls.
 
-With OVN_NODE_CERTIFICATE a node has a certificate of its own (`certificate.py`) instead of that Secret, which lets
-everybody who has it write everything. It reaches SB at a port of its own, where OVN's access control is in force.
-
-Daemons read the files again when they change, so a renewed certificate needs no restart.
+That Secret grants full write access. With OVN_NODE_CERTIFICATE, a node uses its own certificate instead
+(`ovn/certificate.py`) and reaches SB on a separate port, where OVN's RBAC applies. The daemons reload changed files, so
+a renewal needs no restart.
 """
 
 from __future__ import annotations
@@ -18,28 +17,28 @@ _OPTIONS: Final = {"private-key": "key", "certificate": "cert", "ca-cert": "cace
 
 
 def enabled() -> bool:
-    """Whether connections over the network are encrypted and both sides prove who they are."""
+    """Return whether network connections use mutual TLS."""
     return os.environ.get("ENABLE_SSL", "").lower() == "true"
 
 
 def of_node() -> bool:
-    """Whether this node has a certificate of its own."""
+    """Return whether this node uses its own certificate."""
     return enabled() and os.environ.get("OVN_NODE_CERTIFICATE", "").lower() == "true"
 
 
 def directory() -> Path:
-    """Where the files are."""
+    """Return the directory of the key and the certificates."""
     return Path(os.environ.get("OVN_TLS_DIR", "/var/run/tls"))
 
 
 def options(**files: str) -> list[str]:
-    """Of each daemon and tool of OVS and OVN. `files` are others than usual, such as `cacert="nodes"`."""
+    """Return the TLS options of OVS and OVN programs. `files` overrides file names, as in `cacert="nodes"`."""
     names = {option: files.get(file, file) for option, file in _OPTIONS.items()}
     return [f"--{option}={directory() / file}" for option, file in names.items()] if enabled() else []
 
 
 def have(**files: str) -> None:
-    """Raises ToolError as long as one of the files of `options` is missing."""
+    """Raise ToolError if TLS is enabled and a file of `options` is missing."""
     for file in _OPTIONS.values():
         path = directory() / files.get(file, file)
         if enabled() and not path.exists():
@@ -47,10 +46,10 @@ def have(**files: str) -> None:
 
 
 def remote(address: str, port: int) -> str:
-    """A server's address as clients are given it."""
+    """Return the OVSDB remote for connecting to an address and port."""
     return f"{'ssl' if enabled() else 'tcp'}:[{address}]:{port}"
 
 
 def listener(address: str, port: int) -> str:
-    """The same for the server itself."""
+    """Return the OVSDB remote for listening on an address and port."""
     return f"{'pssl' if enabled() else 'ptcp'}:{port}:[{address}]"

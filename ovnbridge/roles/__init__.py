@@ -1,7 +1,7 @@
-"""The roles: one module each, wiring sources, compilers, sinks and servers together. No logic lives here.
+"""The roles. Each role's module declares its flags and wires together components from the other packages.
 
-A role is found through the entry-point group `ovnbridge.roles`, so another package can plug one in. Several roles of
-one process share the event loop, the Kubernetes connection and cache, and the HTTP server (`Shared`).
+Roles are found through the entry-point group `ovnbridge.roles`, so other packages can add one. Roles in one process
+share the event loop, the Kubernetes connection and cache, and the HTTP server (`Shared`).
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ __all__ = ["Role", "Shared"]
 
 
 class Role(Protocol):
-    """What `cli` needs of a role."""
+    """The interface that `cli` uses to run a role."""
 
     name: str
     flags: Sequence[Flag]
-    """The role's flags; klog's are added by `cli`."""
+    """The role's flags. `cli` adds those of klog."""
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """What in the settings does not fit together, in words; the process then does not start."""
+        """Return a message for each invalid or inconsistent setting. Any message prevents the start."""
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """Work until cancelled. Raises when it cannot go on; the process then ends with status 1."""
+        """Run until cancelled. An exception ends the process with status 1."""

@@ -1,7 +1,4 @@
-"""The cni role: Kubernetes objects of this node, the local Open vSwitch and the kernel in, pods connected.
-
-Flags and environment are Kube-OVN's; `node/agent` does the work.
-"""
+"""The cni role: runs the node agent (`node/agent`) with Kube-OVN's flags and environment variables."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni import install
 from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
-from ovnbridge.node.dataplane import metrics as traffic
+from ovnbridge.node.dataplane import metrics as dataplane_metrics
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.host import HostOptions
 from ovnbridge.node.ovs import LocalSwitch
@@ -42,22 +39,22 @@ from ovnbridge.settings import comma_list
 log = logger(__name__)
 
 PROBE_RELAY: Final = 8102
-"""Port on the loopback interface."""
+"""The loopback port of the relay for kubelet probes."""
 _DEFAULT_OVS: Final = "unix:/run/openvswitch/db.sock"
 
 
 class CniRole:
-    """The role; see `Role`."""
+    """Implements `Role` for the node agent."""
 
     name = "cni"
     flags = FLAGS
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """What of the flags cannot be; the rest is judged with the node in view."""
+        """Validate the serving flags. The other flags can only be checked against the node."""
         return problems(settings)
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """Work until cancelled. With --install-cni-config only install, as the init container does."""
+        """Run the agent until cancelled. With --install-cni-config, only install the files, as an init container."""
         options = agent_options(settings)
         if settings.install_cni_config:
             _install_only(options)
@@ -101,24 +98,24 @@ class CniRole:
             return [*found, Observation("agent", problem)] if (problem := agent.not_ready()) else found
 
         shared.health.observer(observe)
-        shared.health.before_scrape(lambda: traffic.publish(agent.machine, shared.health.metrics))
-        shared.health.action("rows", agent.machine.report, refusal="ask on the node itself: ovnbridge plan --node")
+        shared.health.before_scrape(lambda: dataplane_metrics.publish(agent.machine, shared.health.metrics))
+        shared.health.action("rows", agent.machine.report, refusal="run this on the node itself: ovnbridge plan --node")
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port, pod_ips)
 
 
 def ovs_remote(text: str) -> str:
-    """The OVSDB remote that --ovs-socket means: a path, or a remote as it is."""
+    """Convert --ovs-socket, which is a path or an OVSDB remote, to a remote."""
     if not text:
         return _DEFAULT_OVS
     return f"unix:{text}" if text.startswith("/") else text
 
 
 def agent_options(settings: argparse.Namespace) -> AgentOptions:
-    """The agent's options from the flags and the environment."""
+    """Build the agent's options from the flags and the environment."""
     directory = Path(settings.cni_bin_dir) if settings.cni_bin_dir else None
     configuration = Path(settings.cni_conf_dir, settings.cni_conf_name)
-    # A runtime takes the first configuration that it finds: beside another CNI ours would take its place.
+    # The runtime uses the first configuration that it finds, so this one would displace a primary CNI's.
     connects = settings.install_cni_config or (directory is not None and not settings.non_primary_cni_mode)
     pod_ips = tuple(ip for ip in comma_list(settings.pod_ips or settings.pod_ip) if _is_ip(ip))
     return AgentOptions(

@@ -1,4 +1,4 @@
-"""Flags of the cni role: Kube-OVN's names and defaults, and two of ours for the plug-in binary."""
+"""The flags of the cni role. Most have Kube-OVN's names and defaults."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 from ovnbridge.roles.serving import SERVING_FLAGS
 from ovnbridge.settings import Flag, boolean, with_unsupported
 
-_OBJECTS: Final = "the controller makes objects that say it"
+_OBJECTS: Final = "the agent reads it from the ProviderNetwork"
 
 _DECLARED: Final = (
     Flag("install-cni-config", False, "install plug-in and network configuration, then exit", boolean),
@@ -16,19 +16,19 @@ _DECLARED: Final = (
     Flag("cni-conf-name", "01-kube-ovn.conflist", "file name of the network configuration"),
     Flag("cni-bin-dir", "", "directory to install the CNI plug-in in; nothing is installed when empty"),
     Flag("cni-shim", "", "the built CNI plug-in; found beside the package when empty"),
-    Flag("iface", "", "tunnel interface: names or patterns, comma separated; owner of POD_IP when empty"),
-    Flag("host-tunnel-src", False, "let /32 and /128 addresses be tunnel addresses", boolean),
+    Flag("iface", "", "tunnel interface: names or patterns, comma separated; by default the one with POD_IP"),
+    Flag("host-tunnel-src", False, "allow /32 and /128 addresses as tunnel addresses", boolean),
     Flag("dpdk-tunnel-iface", "br-phy", "tunnel interface of nodes labelled for the userspace datapath"),
     Flag("mtu", 0, "MTU of pods; derived from the tunnel interface when 0", int),
-    Flag("max-mtu", 0, "largest MTU of pods where it is derived; 0 for any (ovnbridge only)", int),
-    Flag("enable-mirror", False, "copy all traffic of pods to --mirror-iface", boolean),
-    Flag("mirror-iface", "mirror0", "interface that copies of traffic go to"),
-    Flag("bind-socket", "/run/openvswitch/kube-ovn-daemon.sock", "socket that the CNI plug-in talks to"),
+    Flag("max-mtu", 0, "upper limit of the pod MTU; 0 for none (ovnbridge only)", int),
+    Flag("enable-mirror", False, "mirror all pod traffic to --mirror-iface", boolean),
+    Flag("mirror-iface", "mirror0", "interface that receives mirrored traffic"),
+    Flag("bind-socket", "/run/openvswitch/kube-ovn-daemon.sock", "socket of the CNI server"),
     Flag("ovs-socket", "", "database of the local Open vSwitch"),
     Flag("service-cluster-ip-range", "10.96.0.0/12", "service CIDRs"),
-    Flag("kube-proxy-replacement", False, "serve Services to this host and to clients outside", boolean),
+    Flag("kube-proxy-replacement", False, "implement Services for the host and external clients", boolean),
     Flag("cluster-router", "ovn-cluster", "router of the default VPC"),
-    Flag("node-switch", "join", "subnet that joins nodes and pods", inert="the node's annotations say it"),
+    Flag("node-switch", "join", "subnet that joins nodes and pods", inert="the Node's annotations specify it"),
     Flag("encap-checksum", True, "checksum tunnel packets", boolean),
     Flag("enable-pprof", False, "serve profiles", boolean, inert="it profiles Go programs"),
     Flag("pprof-port", 10665, "port of /metrics, /livez and /readyz; 0 for none", int),
@@ -40,17 +40,17 @@ _DECLARED: Final = (
     Flag("external-gateway-switch", "external", "switch of the external gateway"),
     Flag("enable-metrics", True, "serve metrics", boolean),
     Flag("enable-arp-detect-ip-conflict", True, "detect address conflicts in underlay subnets", boolean),
-    Flag("kubelet-dir", "/var/lib/kubelet", "directory of the kubelet", inert="the runtime says where a pod is"),
-    Flag("enable-verbose-conn-check", False, "answer on two ports, so that pingers can check connections", boolean),
-    Flag("tcp-conn-check-port", 8100, "TCP port of that answer", int),
-    Flag("udp-conn-check-port", 8101, "UDP port of that answer", int),
-    Flag("enable-tproxy", False, "let kubelets' probes reach pods of custom VPCs", boolean),
-    Flag("ovs-vsctl-concurrency", 100, "ovs-vsctl processes at once", int, inert="writes are batched"),
-    Flag("enable-ovn-ipsec", False, "encrypt what nodes send each other through tunnels", boolean),
+    Flag("kubelet-dir", "/var/lib/kubelet", "directory of the kubelet", inert="the runtime supplies the paths"),
+    Flag("enable-verbose-conn-check", False, "listen on a TCP and a UDP port for the pingers' checks", boolean),
+    Flag("tcp-conn-check-port", 8100, "TCP port of the connection check", int),
+    Flag("udp-conn-check-port", 8101, "UDP port of the connection check", int),
+    Flag("enable-tproxy", False, "relay kubelet probes to pods in custom VPCs", boolean),
+    Flag("ovs-vsctl-concurrency", 100, "concurrent ovs-vsctl processes", int, inert="writes are batched"),
+    Flag("enable-ovn-ipsec", False, "encrypt the tunnels between nodes with IPsec", boolean),
     Flag("cert-manager-ipsec-cert", False, "let cert-manager sign IPsec certificates", boolean),
     Flag("cert-manager-issuer-name", "kube-ovn", "issuer of IPsec certificates"),
-    Flag("ovn-ipsec-cert-duration", 63072000, "life of IPsec certificates in seconds", int),
-    Flag("set-vxlan-tx-off", False, "make checksums of the vxlan link in software", boolean),
+    Flag("ovn-ipsec-cert-duration", 63072000, "validity of IPsec certificates in seconds", int),
+    Flag("set-vxlan-tx-off", False, "disable transmit checksum offload on the VXLAN link", boolean),
     *SERVING_FLAGS,
     Flag("non-primary-cni-mode", False, "another CNI connects the pods' default interface", boolean),
     Flag("node-name", "", "name of this node", env="NODE_NAME"),

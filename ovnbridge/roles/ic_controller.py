@@ -1,8 +1,4 @@
-"""The role ic-controller: joins this cluster with others by OVN-IC, as the ConfigMap `ovn-ic-config` says.
-
-It runs OVN's program `ovn-ic` and tells the controller, by an annotation of the default Vpc, what this cluster is to
-the others. When it is to leave, everything of it goes, here and in the shared databases.
-"""
+"""The ic-controller role: connects this cluster to others with OVN-IC (see `interconnect/`)."""
 
 from __future__ import annotations
 
@@ -36,12 +32,12 @@ class _Role:
     flags = FLAGS
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """Remotes that are none."""
+        """Validate the remotes of the local databases."""
         remotes = (*northbound_remotes(settings.ovn_nb_addr), *southbound_remotes(settings.ovn_sb_addr))
         return remote_problems(remotes) if remotes else ["no OVN databases: give --ovn-nb-addr and --ovn-sb-addr"]
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """Keep the connection as it is asked for, until cancelled."""
+        """Reconcile the interconnection until cancelled."""
         world, changed = World(()), asyncio.Event()
         shared.objects.subscribe(KubeSource(world, changed.set))
         cache = await shared.cache()

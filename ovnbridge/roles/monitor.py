@@ -1,4 +1,4 @@
-"""The monitor role: OVN's databases, northd, switches and chassis as metrics."""
+"""The monitor role: exports metrics of OVN's databases, northd, logical switches and chassis."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ FLAGS: Final = (
     Flag("node-name", "", "name of this node", env="NODE_NAME"),
     Flag("ovs.timeout", 2, "accepted, without effect", int),
     Flag("ovs.poll-interval", 30, "minimum seconds between two polls of OVN", int),
-    Flag("ovn-nb-addr", "", "OVN NB; $OVN_NB_ADDR, else the addresses of Kube-OVN's pods", env="OVN_NB_ADDR"),
-    Flag("ovn-sb-addr", "", "OVN SB, likewise", env="OVN_SB_ADDR"),
+    Flag("ovn-nb-addr", "", "OVN NB remotes; by default from OVN_DB_IPS or the Service", env="OVN_NB_ADDR"),
+    Flag("ovn-sb-addr", "", "OVN SB remotes; by default from OVN_DB_IPS or the Service", env="OVN_SB_ADDR"),
     *TLS_FLAGS,
     *SERVING_FLAGS,
     Flag("system.run.dir", "/run/ovn", "directory of northd's pid file and socket"),
     Flag("database.northbound.socket.control", "/run/ovn/ovnnb_db.ctl", "control socket of NB's server"),
-    Flag("database.northbound.file.data.path", "/etc/ovn/ovnnb_db.db", "its database"),
-    Flag("database.northbound.file.log.path", "/var/log/ovn/ovsdb-server-nb.log", "its log"),
+    Flag("database.northbound.file.data.path", "/etc/ovn/ovnnb_db.db", "database file of NB"),
+    Flag("database.northbound.file.log.path", "/var/log/ovn/ovsdb-server-nb.log", "log of NB's server"),
     Flag("database.southbound.socket.control", "/run/ovn/ovnsb_db.ctl", "control socket of SB's server"),
-    Flag("database.southbound.file.data.path", "/etc/ovn/ovnsb_db.db", "its database"),
-    Flag("database.southbound.file.log.path", "/var/log/ovn/ovsdb-server-sb.log", "its log"),
+    Flag("database.southbound.file.data.path", "/etc/ovn/ovnsb_db.db", "database file of SB"),
+    Flag("database.southbound.file.log.path", "/var/log/ovn/ovsdb-server-sb.log", "log of SB's server"),
     Flag("service.ovn.northd.file.log.path", "/var/log/ovn/ovn-northd.log", "log of ovn-northd"),
 )
 
@@ -44,19 +44,19 @@ class _Role:
     flags = FLAGS
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """Both databases must be known."""
+        """Check that both databases have valid remotes."""
         for name, remotes in (
             ("NB", northbound_remotes(settings.ovn_nb_addr)),
             ("SB", southbound_remotes(settings.ovn_sb_addr)),
         ):
             if not remotes:
                 flag = f"--ovn-{name.lower()}-addr"
-                yield f"where is OVN {name}? Give {flag}, or set OVN_{name}_ADDR or OVN_DB_IPS"
+                yield f"no address of OVN {name}: give {flag}, or set OVN_{name}_ADDR or OVN_DB_IPS"
             yield from remote_problems(remotes)
         yield from problems(settings)
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """Follow OVN until cancelled."""
+        """Monitor OVN until cancelled."""
         values = vars(settings)
         controls = {
             _NORTH: Path(values["database.northbound.socket.control"]),
@@ -64,7 +64,7 @@ class _Role:
         }
         try:
             controls["northd"] = control_socket(Path(values["system.run.dir"]), "ovn-northd")
-        except ControlError:  # elsewhere: its machine's monitor tells of it
+        except ControlError:  # northd runs on another host, whose monitor reports it
             pass
         monitor = OvnMonitor(
             node=settings.node_name or socket.gethostname(),

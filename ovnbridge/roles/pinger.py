@@ -1,4 +1,4 @@
-"""The pinger role: the network as this node sees it, every few seconds or once with an exit status."""
+"""The pinger role: probes the network from this node, periodically or once as a job with an exit status."""
 
 from __future__ import annotations
 
@@ -35,28 +35,28 @@ _RUN = "/var/run/openvswitch"
 FLAGS: Final = (
     Flag("port", 8080, "port of /metrics, /livez and /readyz; 0 for none", int),
     Flag("interval", 5, "seconds between two rounds", float),
-    Flag("mode", _SERVER, "server: go on for ever; job: one round, then end", choices=(_SERVER, _JOB)),
-    Flag("exit-code", 0, "exit status of a job in which something failed", int),
-    Flag("internal-dns", "kubernetes.default", "name that the cluster's DNS must know"),
+    Flag("mode", _SERVER, "server: probe continuously; job: probe once and exit", choices=(_SERVER, _JOB)),
+    Flag("exit-code", 0, "exit status of a job with a failed probe", int),
+    Flag("internal-dns", "kubernetes.default", "name that the cluster's DNS must resolve"),
     Flag("external-dns", "", "name outside the cluster; none when empty"),
     Flag("external-address", (), "addresses outside the cluster, comma separated", comma_list),
     Flag("target-ip-ports", (), "servers such as tcp-10.0.0.1-80, comma separated", comma_list),
     Flag("network-mode", "kube-ovn", "kube-ovn: also check OVS and ovn-controller"),
     Flag("enable-metrics", True, "serve /metrics", boolean),
     Flag("enable-verbose-conn-check", False, "also probe the other pingers by TCP and UDP", boolean),
-    Flag("tcp-conn-check-port", 8100, "their TCP port", int),
-    Flag("udp-conn-check-port", 8101, "their UDP port", int),
-    Flag("node-name", "", "this node", env="NODE_NAME"),
+    Flag("tcp-conn-check-port", 8100, "TCP port of the other pingers", int),
+    Flag("udp-conn-check-port", 8101, "UDP port of the other pingers", int),
+    Flag("node-name", "", "name of this node", env="NODE_NAME"),
     Flag("host-ip", "", "address of this node", env="HOST_IP"),
     Flag("pod-ip", "", "address of this pod", env="POD_IP"),
     Flag("pod-name", "", "name of this pod", env="POD_NAME"),
-    Flag("pod-namespace", "kube-system", "its namespace", env="POD_NAMESPACE"),
+    Flag("pod-namespace", "kube-system", "namespace of this pod", env="POD_NAMESPACE"),
     *SERVING_FLAGS,
-    Flag("ovs.timeout", 2, "seconds that a daemon has to answer", int),
+    Flag("ovs.timeout", 2, "timeout for a daemon's reply in seconds", int),
     Flag("ovs.poll-interval", 15, "accepted, without effect: each scrape polls the daemons", int),
     Flag("system.run.dir", _RUN, "directory of Open vSwitch's sockets"),
     Flag("service.ovncontroller.file.pid.path", "/var/run/ovn/ovn-controller.pid", "pid file of ovn-controller"),
-    Flag("service.ovncontroller.file.log.path", "/var/log/ovn/ovn-controller.log", "its log"),
+    Flag("service.ovncontroller.file.log.path", "/var/log/ovn/ovn-controller.log", "log of ovn-controller"),
     Flag("service.vswitchd.file.log.path", "/var/log/openvswitch/ovs-vswitchd.log", "log of ovs-vswitchd"),
     Flag("database.vswitch.file.log.path", "/var/log/openvswitch/ovsdb-server.log", "log of ovsdb-server"),
     Flag("database.vswitch.file.data.path", "/etc/openvswitch/conf.db", "database of Open vSwitch"),
@@ -65,9 +65,9 @@ FLAGS: Final = (
 
 
 class JobEnded(Exception):
-    """A job has printed what it found; the process ends with this status."""
+    """A job has printed its results, and the process should exit with this status."""
 
-    has_told = True
+    reported = True
 
     def __init__(self, status: int) -> None:
         super().__init__(status)
@@ -75,7 +75,7 @@ class JobEnded(Exception):
 
 
 class Pinger:
-    """One process's prober; `run` is the role."""
+    """Runs the probe rounds of one process."""
 
     def __init__(self, settings: argparse.Namespace, shared: Shared) -> None:
         self._settings = settings
@@ -87,7 +87,7 @@ class Pinger:
         self._last: list[Observation] = []
 
     async def run(self) -> None:
-        """Ask until cancelled; a job asks once."""
+        """Probe until cancelled, or once in job mode."""
         settings, shared = self._settings, self._shared
         connection = await shared.connection()
         selector = await _own_selector(connection, settings)
@@ -98,7 +98,7 @@ class Pinger:
         shared.health.observer(self._observed)
         async with asyncio.TaskGroup() as tasks:
             if settings.network_mode == "kube-ovn":
-                self._follow_switch(tasks)
+                self._monitor_switch(tasks)
             if settings.port and settings.mode == _SERVER:
                 await serve(settings, shared, settings.port)
             if settings.enable_verbose_conn_check:
@@ -137,7 +137,7 @@ class Pinger:
             external_name=self._settings.external_dns,
         )
         found, switch = await asyncio.gather(
-            prober.round(plan, spread=0.0 if self._settings.mode == _JOB else 1.0), self._look_at_switch()
+            prober.round(plan, spread=0.0 if self._settings.mode == _JOB else 1.0), self._check_switch()
         )
         self._rounds += 1
         inside = {*switch, *prober.unreached}
@@ -151,9 +151,9 @@ class Pinger:
             yield targets.Port("tcp", pod.address, self._settings.tcp_conn_check_port)
             yield targets.Port("udp", pod.address, self._settings.udp_conn_check_port)
 
-    # -- this node's switch --------------------------------------------------------------------------------------------
+    # ---- the local Open vSwitch
 
-    def _follow_switch(self, tasks: asyncio.TaskGroup) -> None:
+    def _monitor_switch(self, tasks: asyncio.TaskGroup) -> None:
         values = vars(self._settings)
         remote = values["database.vswitch.socket.remote"]
         self._local = Database(name="Open_vSwitch", remotes=[remote], columns=COLUMNS, leader_only=False)
@@ -172,8 +172,8 @@ class Pinger:
         switch = self._switch
         self._shared.health.before_scrape(lambda: switch.publish(self._shared.health.metrics))
 
-    async def _look_at_switch(self) -> list[str]:
-        """Daemons that do not answer, and ports that OVN does not know here."""
+    async def _check_switch(self) -> list[str]:
+        """Check the local daemons and ports, publish the metrics, and return the problems."""
         if self._local is None:
             return []
         values = vars(self._settings)
@@ -196,7 +196,7 @@ class Pinger:
 
 
 async def _own_selector(connection: Connection, settings: argparse.Namespace) -> str:
-    """What selects the pods of the DaemonSet that this pod is of; "" outside of one."""
+    """Return the label selector of this pod's DaemonSet, or "" if it has none."""
     if not settings.pod_name:
         return ""
     try:
@@ -217,7 +217,7 @@ class _Role:
     flags = FLAGS
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """What is no address or no server."""
+        """Validate the target addresses and the serving flags."""
         for text in settings.target_ip_ports:
             try:
                 targets.read_port(text)
@@ -229,12 +229,12 @@ class _Role:
         yield from problems(settings)
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """See `Pinger`."""
+        """Run the pinger until cancelled, or once in job mode."""
         try:
             await Pinger(settings, shared).run()
         except* PermissionError as error:
             raise Unusable(
-                "this process may send no ICMP: allow its group in net.ipv4.ping_group_range, or give it CAP_NET_RAW"
+                "this process cannot send ICMP: allow its group in net.ipv4.ping_group_range, or give it CAP_NET_RAW"
             ) from error
 
 

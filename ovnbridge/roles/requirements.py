@@ -1,7 +1,7 @@
 """Checks at start that Kubernetes and the kernel meet the minimum requirements.
 
-An old version is logged as an error and the role goes on: vendors backport kernel features, and a role that exits
-would take the network from a cluster that works.
+An old version is logged as an error, but the role continues. Vendors backport kernel features, and exiting would break
+the network of a working cluster.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Where and how a process serves /metrics and its health: `ENABLE_BIND_LOCAL_IP`, `--secure-serving`, `--tls-*`.
+"""Configures the metrics and health server from `ENABLE_BIND_LOCAL_IP`, `--secure-serving` and `--tls-*`.
 
-Used by every role that listens. What the flags ask for is done, or ends the process: a port that was to be protected
-must not be open instead.
+If these settings cannot be applied, the process exits, so that a port that should be protected is never left open.
 """
 
 from __future__ import annotations
@@ -22,30 +21,30 @@ from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, Unusable, boolean, comma_list
 
 SERVING_FLAGS: Final = (
-    Flag("secure-serving", False, "serve metrics over TLS, to whom Kubernetes lets read them", boolean),
+    Flag("secure-serving", False, "serve metrics over TLS, authorized by Kubernetes RBAC", boolean),
     Flag("tls-min-version", "", "lowest TLS version of the metrics server"),
     Flag("tls-max-version", "", "highest TLS version of the metrics server"),
-    Flag("tls-cipher-suites", (), "its cipher suites, comma separated", comma_list),
+    Flag("tls-cipher-suites", (), "cipher suites of the metrics server, comma separated", comma_list),
 )
-"""Of every role that serves metrics."""
+"""The flags of every role that serves metrics."""
 _VERSIONS: Final = {"12": ssl.TLSVersion.TLSv1_2, "13": ssl.TLSVersion.TLSv1_3}
 _VERSION: Final = re.compile(r"(?:version)?(?:tls)?v?1[._]?([0-3])", re.IGNORECASE)
 
 
 async def serve(settings: argparse.Namespace, shared: Shared, port: int, pod_ips: Iterable[str] = ()) -> None:
-    """Serve health, and metrics unless --enable-metrics=false. Raises Unusable."""
+    """Serve the health endpoints and, unless --enable-metrics=false, the metrics. Raises Unusable."""
     metrics = getattr(settings, "enable_metrics", True)
     pod_ips = tuple(pod_ips) or comma_list(os.environ.get("POD_IPS") or os.environ.get("POD_IP", ""))
     local = os.environ.get("ENABLE_BIND_LOCAL_IP", "").lower() == "true"
     if settings.secure_serving:
         shared.health.secure(await _context(settings), Guard(await shared.connection()))
-    # Loopback too: actions are for callers there (`plan --node`, `doctor --fix`).
+    # Also listen on loopback, because actions (`plan --node`, `doctor --fix`) accept only local callers.
     for address in dict.fromkeys((*pod_ips, "127.0.0.1")) if local and pod_ips else ("0.0.0.0",):
         await shared.health.listen(address, port, metrics=metrics)
 
 
 def problems(settings: argparse.Namespace) -> Iterator[str]:
-    """What cannot be done of what the flags ask for."""
+    """Yield a message for each invalid TLS flag."""
     given = (settings.tls_min_version, settings.tls_max_version, *settings.tls_cipher_suites)
     if any(given) and not settings.secure_serving:
         yield "--tls-min-version, --tls-max-version and --tls-cipher-suites need --secure-serving"
@@ -53,11 +52,11 @@ def problems(settings: argparse.Namespace) -> Iterator[str]:
     for name in ("tls_min_version", "tls_max_version"):
         text = getattr(settings, name)
         if text and _version(text) is None:
-            yield f"--{name.replace('_', '-')} {text!r} is not served: TLS12 and TLS13 are"
+            yield f"--{name.replace('_', '-')} {text!r} is not supported: use TLS12 or TLS13"
 
 
 async def _context(settings: argparse.Namespace) -> ssl.SSLContext:
-    """A context with a certificate made for this process, as Kube-OVN does it."""
+    """Return a TLS context with a self-signed certificate for this process, as in Kube-OVN."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = _version(settings.tls_min_version) or ssl.TLSVersion.TLSv1_2
     context.maximum_version = _version(settings.tls_max_version) or ssl.TLSVersion.MAXIMUM_SUPPORTED
@@ -79,12 +78,15 @@ async def _context(settings: argparse.Namespace) -> ssl.SSLContext:
 
 
 def _version(text: str) -> ssl.TLSVersion | None:
-    """`TLS12`, `VersionTLS12`, `1.2` …"""
+    """Parse a TLS version such as `TLS12`, `VersionTLS12` or `1.2`. Return None if it is not supported."""
     found = _VERSION.fullmatch(text.strip())
     return _VERSIONS.get(f"1{found[1]}") if found else None
 
 
 def _openssl_name(suite: str) -> str:
-    """`TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256` → `ECDHE-RSA-AES128-GCM-SHA256`; those of TLS 1.3 are always there."""
+    """Convert an IANA cipher suite name to OpenSSL's. The suites of TLS 1.3 are always enabled.
+
+    For example, `TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256` becomes `ECDHE-RSA-AES128-GCM-SHA256`.
+    """
     name = suite.removeprefix("TLS_").replace("_WITH_", "_").replace("AES_", "AES")
     return name.removesuffix("_SHA256").replace("_", "-") if "CHACHA20" in name else name.replace("_", "-")

@@ -1,4 +1,4 @@
-"""What the roles of one process have in common: one Kubernetes connection and cache, one health and metrics server."""
+"""The resources that the roles of one process share: the Kubernetes connection and cache, and the HTTP server."""
 
 from __future__ import annotations
 
@@ -23,26 +23,26 @@ log = logger(__name__)
 
 
 class FanOut:
-    """The cache's sink: hands every object to each role's World."""
+    """The cache's sink, which forwards every object to the sink of each role."""
 
     def __init__(self) -> None:
         self._sinks: list[Sink[Any]] = []
         self._objects: dict[Resource, dict[str, Any] | None] = {}
 
     def subscribe(self, sink: Sink[Any]) -> None:
-        """Add a role's sink; it is given at once what has been listed already."""
+        """Add a role's sink, and pass it the objects that are already listed."""
         self._sinks.append(sink)
         for resource, objects in self._objects.items():
             sink.replace(resource, objects)
 
     def replace(self, resource: Resource, objects: dict[str, Any] | None) -> None:
-        """A complete list."""
+        """Pass a complete list to all sinks."""
         for _ in self.replace_in_steps(resource, objects):
             pass
 
     def replace_in_steps(self, resource: Resource, objects: dict[str, Any] | None) -> Iterator[None]:
-        """A complete list, in the steps of those sinks that know any."""
-        self._objects[resource] = objects  # the reflector's own, which it keeps up to date until the next list
+        """Pass a complete list to all sinks, yielding between steps so that the event loop can run."""
+        self._objects[resource] = objects  # the reflector keeps this dict current until the next list
         for sink in self._sinks:
             if isinstance(sink, SteppedSink):
                 yield from sink.replace_in_steps(resource, objects)
@@ -51,13 +51,13 @@ class FanOut:
                 yield
 
     def apply(self, resource: Resource, key: str, obj: Any | None) -> None:
-        """One event."""
+        """Pass one watch event to all sinks."""
         for sink in self._sinks:
             sink.apply(resource, key, obj)
 
 
 class Shared:
-    """Process-wide resources, opened on first use and closed by `cli` at the end."""
+    """Process-wide resources, which are opened on first use and closed by `cli` at exit."""
 
     def __init__(self, *, kubeconfig: str = "") -> None:
         lines = CountedLines()
@@ -68,13 +68,13 @@ class Shared:
         self._reading: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
         self.objects = FanOut()
-        """Roles subscribe their sinks here before they `want` kinds of the cache."""
+        """Roles subscribe their sinks here before they request kinds with `Cache.want`."""
         self.health = HealthServer()
-        """Readiness and liveness checks, metrics, listeners."""
+        """The HTTP server for readiness, liveness and metrics."""
         self.health.before_scrape(expose(self.health.metrics, lambda: figures(lines)))
 
     async def connection(self) -> Connection:
-        """The Kubernetes connection (kubeconfig flag, $KUBECONFIG, in-cluster). Raises Unusable."""
+        """Return the Kubernetes connection, from --kubeconfig, $KUBECONFIG or the pod's account. Raises Unusable."""
         async with self._lock:
             if self._connection is None:
                 try:
@@ -86,7 +86,7 @@ class Shared:
             return self._connection
 
     async def cache(self) -> Cache:
-        """The informer cache: one reflector per resource, however many roles ask. Running."""
+        """Return the running informer cache. It has one reflector for each resource, shared by all roles."""
         connection = await self.connection()
         if self._cache is None:
             self._cache = Cache(connection=connection, sink=self.objects, on_malformed=_malformed)
@@ -94,7 +94,7 @@ class Shared:
         return self._cache
 
     async def close(self) -> None:
-        """Stop reflectors, servers and the connection."""
+        """Stop the reflectors and the servers, and close the connection."""
         if self._reading is not None:
             self._reading.cancel()
             with contextlib.suppress(asyncio.CancelledError):

@@ -1,4 +1,4 @@
-"""The speaker role: Subnets, Pods, Services and EIPs in, BGP announcements out."""
+"""The speaker role: announces the addresses of Subnets, Pods, Services and EIPs with BGP."""
 
 from __future__ import annotations
 
@@ -33,19 +33,19 @@ FLAGS: Final = (
     Flag("neighbor-ipv6-address", (), "IPv6 addresses of neighbours, comma separated", comma_list),
     Flag("router-id", "", "BGP identifier; the first IPv4 address of the speaker when empty"),
     Flag("node-ips", (), "next hops to announce in place of the speaker's own addresses", comma_list, env="NODE_IPS"),
-    Flag("allowed-source-addresses", (), "addresses from which neighbours may be reached", comma_list),
-    Flag("allowed-source-ipv6-addresses", (), "the same for IPv6", comma_list),
-    Flag("node-name", "", "this node", env="NODE_NAME"),
+    Flag("allowed-source-addresses", (), "IPv4 source addresses allowed for sessions", comma_list),
+    Flag("allowed-source-ipv6-addresses", (), "IPv6 source addresses allowed for sessions", comma_list),
+    Flag("node-name", "", "name of this node", env="NODE_NAME"),
     Flag("pod-ip", "", "address of this pod", env="POD_IP"),
     Flag("pod-ips", "", "addresses of this pod, comma separated", env="POD_IPS"),
     Flag("auth-password", "", "TCP MD5 password of the sessions"),
-    Flag("holdtime", 90.0, "silence after which a neighbour counts as down, 3s to 65536s", duration),
+    Flag("holdtime", 90.0, "BGP hold time, 3s to 65536s", duration),
     Flag("graceful-restart", False, "neighbours keep the routes while the speaker restarts", boolean),
-    Flag("graceful-restart-time", 90.0, "for how long they do, 1s to 4095s", duration),
-    Flag("graceful-restart-deferral-time", 360.0, "time until routes are chosen after a restart", duration),
+    Flag("graceful-restart-time", 90.0, "how long neighbours keep the routes, 1s to 4095s", duration),
+    Flag("graceful-restart-deferral-time", 360.0, "route selection delay after a restart", duration),
     Flag("announce-cluster-ip", False, "announce the cluster IPs of annotated Services", boolean),
     Flag("passivemode", False, "wait for neighbours on port 179 instead of connecting to them", boolean),
-    Flag("ebgp-multihop", 1, "routers between the speaker and its neighbours, 1 to 255", int),
+    Flag("ebgp-multihop", 1, "maximum hops to a neighbour, 1 to 255", int),
     Flag("extended-nexthop", False, "announce IPv4 and IPv6 routes to every neighbour", boolean),
     Flag("nat-gw-mode", False, "announce EIPs of the gateway in $GATEWAY_NAME only", boolean),
     Flag("gateway-name", "", "VpcNatGateway whose EIPs are announced", env="GATEWAY_NAME"),
@@ -64,7 +64,7 @@ FLAGS: Final = (
 
 
 def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
-    """What is missing or out of range."""
+    """Yield a message for each flag that is missing or out of range."""
     missing = [name for name in ("cluster-as", "neighbor-as") if not getattr(settings, name.replace("-", "_"))]
     peers = (*settings.neighbor_address, *settings.neighbor_ipv6_address)
     missing += [] if peers else ["neighbor-address or neighbor-ipv6-address"]
@@ -96,7 +96,7 @@ def _own_addresses(settings: argparse.Namespace) -> tuple[str, ...]:
 
 
 def bgp_settings(settings: argparse.Namespace) -> Settings:
-    """The sessions that the flags ask for."""
+    """Build the BGP session settings from the flags."""
     own = next((ip for ip in _own_addresses(settings) if host_family(ip) == 4), "0.0.0.0")
     return Settings(
         local_as=settings.cluster_as,
@@ -122,12 +122,12 @@ class _Role:
     flags = FLAGS
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """See `flag_problems`."""
+        """Validate the BGP and serving flags."""
         yield from flag_problems(settings)
         yield from problems(settings)
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """Announce until cancelled."""
+        """Announce routes until cancelled."""
         hops = NextHops(
             (*settings.neighbor_address, *settings.neighbor_ipv6_address),
             pod_ips=_own_addresses(settings),

@@ -1,6 +1,6 @@
-"""The webhook role: the admission webhook `kube-ovn-webhook`.
+"""The webhook role: serves the admission webhook `kube-ovn-webhook`.
 
-It follows the same kinds as the controller and answers from that World; see `validation/`.
+It watches the same kinds as the controller and validates against that World (see `validation/`).
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ from ovnbridge.webhook.server import AdmissionServer
 _OWN: Final = (
     Flag("port", 8443, "port of the webhook (HTTPS)", int),
     Flag("health-probe-port", 8080, "port of /healthz, /readyz and /metrics; 0 for none", int),
-    Flag("cert-dir", "/tmp/k8s-webhook-server/serving-certs", "directory of tls.crt and tls.key, if they are there"),
+    Flag("cert-dir", "/tmp/k8s-webhook-server/serving-certs", "directory of tls.crt and tls.key, if they exist"),
     Flag("webhook-service", "kube-ovn-webhook", "Service in front of the webhook"),
     Flag("webhook-configuration", "kube-ovn-webhook", "ValidatingWebhookConfiguration that gets the caBundle"),
-    Flag("webhook-secret", "kube-ovn-webhook-serving-cert", "Secret that keeps a certificate made here"),
-    Flag("inject-ca", True, "make a certificate and inject its caBundle when --cert-dir holds none", boolean),
+    Flag("webhook-secret", "kube-ovn-webhook-serving-cert", "Secret that stores the self-signed certificate"),
+    Flag("inject-ca", True, "self-sign a certificate and inject its caBundle if --cert-dir has none", boolean),
 )
 _SHARED: Final = frozenset(flag.name for flag in _OWN)
 FLAGS: Final = (*(flag for flag in CONTROLLER_FLAGS if flag.name not in _SHARED), *_OWN)
-"""The controller's flags say what is valid (CIDRs, names), so they are the webhook's as well."""
+"""The webhook accepts the controller's flags too, because they define which CIDRs and names are valid."""
 
 
 class Webhook:
-    """One process's webhook; `run` is the role."""
+    """Connects the cache, the validator and the HTTPS server."""
 
     def __init__(self, settings: argparse.Namespace, shared: Shared) -> None:
         self._settings = settings
@@ -51,7 +51,7 @@ class Webhook:
         )
 
     async def run(self) -> None:
-        """Follow the cluster and answer reviews until cancelled."""
+        """Watch the cluster and answer reviews until cancelled."""
         settings, shared = self._settings, self._shared
         shared.health.ready("webhook", self.not_ready)
         if settings.health_probe_port:
@@ -75,12 +75,12 @@ class Webhook:
             await self.server.close()
 
     def not_ready(self) -> str | None:
-        """What is missing before reviews can be answered."""
+        """Return why reviews cannot be answered yet, or None."""
         missing = sorted(set(self._cache.unsynced()) & self._kinds) if self._cache is not None else ["cache"]
         return f"not listed yet: {', '.join(missing)}" if missing else None
 
     async def _keep_up(self) -> None:
-        """Take in changes as they come, so that a review does not have to."""
+        """Process changes as they arrive, so that a review does not have to wait for them."""
         while True:
             await self._changed.wait()
             self._changed.clear()
@@ -93,12 +93,12 @@ class _Role:
     flags = FLAGS
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """See `flag_problems`."""
+        """Validate the controller's flags and the serving flags."""
         yield from flag_problems(settings)
         yield from problems(settings)
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """See `Webhook`."""
+        """Run the webhook until cancelled."""
         await Webhook(settings, shared).run()
 
 

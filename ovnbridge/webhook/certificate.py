@@ -23,7 +23,7 @@ _RETRY_SECONDS: Final = 5.0
 
 
 async def serve_with_certificate(server: AdmissionServer, settings: argparse.Namespace, connection: Connection) -> None:
-    """Serve with the certificate in --cert-dir, or with one made here, as soon as there is one."""
+    """Serve with the certificate in --cert-dir, or else with a self-signed one, until cancelled."""
     directory = Path(settings.cert_dir)
     while True:
         try:
@@ -50,11 +50,11 @@ async def _serve_self_signed(server: AdmissionServer, settings: argparse.Namespa
                 await server.listen("", settings.port)
             if not await inject(connection, settings.webhook_configuration, pair.certificate):
                 log.warning("no webhook configuration", configuration=settings.webhook_configuration)
-                await asyncio.sleep(_RETRY_SECONDS)  # it may be the next object of the manifest
+                await asyncio.sleep(_RETRY_SECONDS)  # the manifest may not be fully applied yet
                 continue
         except (ApiError, CertificateError) as error:
-            log.warning("certificate not in place", error=error)
+            log.warning("cannot set up the webhook certificate", error=error)
             await asyncio.sleep(_RETRY_SECONDS)
             continue
-        # An applied manifest takes the caBundle away again: look now and then.
+        # Applying the manifest again removes the caBundle, so check periodically.
         await asyncio.sleep(_RETRY_SECONDS * 6)

@@ -1,9 +1,4 @@
-"""The HTTPS side of an admission webhook: server, certificates, and the caBundle of the webhook configuration.
-
-Certificates come from files (`tls.crt`, `tls.key`; read again when they change), or are made here: one self-signed
-certificate, kept in a Secret so that all replicas serve the same one, and put into the configuration's caBundle. No
-cert-manager is needed. HTTPS :8443 path `/validating`.
-"""
+"""Serves admission reviews over HTTPS at `/validating`, and injects the caBundle into the webhook configuration."""
 
 from __future__ import annotations
 
@@ -37,12 +32,12 @@ CONFIGURATION: Final = Resource(
     False,
 )
 LARGEST_REVIEW: Final = 8 << 20
-"""A review holds two versions of an object of at most 1.5 MiB each, as JSON."""
+"""The size limit of a review, which holds two JSON versions of an object of at most 1.5 MiB each."""
 _RELOAD_SECONDS: Final = 30.0
 
 
 async def inject(connection: Connection, configuration: str, authority: bytes) -> bool:
-    """Put the caBundle into every webhook of the configuration. Returns whether the configuration exists."""
+    """Set the caBundle of every webhook in the configuration. Return whether the configuration exists."""
     bundle = base64.b64encode(authority).decode()
     try:
         found = await connection.get(CONFIGURATION, "", configuration)
@@ -64,7 +59,7 @@ async def inject(connection: Connection, configuration: str, authority: bytes) -
 
 
 class AdmissionServer:
-    """Serves `answer(body) -> body` on POST `/validating`. `answer` raises `malformed` for what is not a review."""
+    """Serves `answer(body) -> body` on POST `/validating`. `answer` raises `malformed` for an invalid review."""
 
     def __init__(
         self,
@@ -84,7 +79,7 @@ class AdmissionServer:
         self.port = 0
 
     def use(self, pair: KeyPair) -> None:
-        """Serve this certificate to connections from now on. Raises CertificateError."""
+        """Use this certificate for new connections. Raises CertificateError."""
         with tempfile.TemporaryDirectory(prefix="ovnbridge-webhook-") as directory:
             certificate, key = Path(directory, "tls.crt"), Path(directory, "tls.key")
             certificate.write_bytes(pair.certificate)
@@ -96,7 +91,7 @@ class AdmissionServer:
                 raise CertificateError(f"certificate and key cannot be used: {error}") from None
 
     async def follow(self, directory: Path) -> None:
-        """Serve the certificate in these files, and their successors, until cancelled."""
+        """Load the certificate from a directory, and reload it when it changes, until cancelled."""
         known: KeyPair | None = None
         while True:
             try:
@@ -106,12 +101,12 @@ class AdmissionServer:
                     known = found
                     log.info("certificate loaded", directory=directory)
             except CertificateError as error:
-                # Half of a pair may have been exchanged; what is served stays.
+                # Only one of the two files may have been replaced yet. Keep the current certificate.
                 log.warning("certificate not loaded", directory=directory, error=error)
             await asyncio.sleep(_RELOAD_SECONDS)
 
     async def listen(self, host: str, port: int) -> None:
-        """Start serving. Raises OSError when the address cannot be bound."""
+        """Start serving. Raises OSError if the address cannot be bound."""
         app = web.Application(client_max_size=LARGEST_REVIEW)
         app.router.add_post("/validating", self._review)
         self._runner = web.AppRunner(app, access_log=None)
@@ -130,7 +125,7 @@ class AdmissionServer:
         body = await request.read()
         unready = self._unready()
         if unready is not None:
-            # Without the whole picture nothing can be judged: the configuration's failurePolicy decides.
+            # Validation needs a synced cache. Until then, the configuration's failurePolicy applies.
             return web.Response(status=503, text=f"{unready}\n")
         began = asyncio.get_running_loop().time()
         try:

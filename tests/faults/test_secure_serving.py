@@ -93,7 +93,7 @@ async def test_metrics_are_for_whom_kubernetes_lets_read_them() -> None:
     ("flags", "message"),
     [
         (["--tls-min-version=TLS13"], "need --secure-serving"),
-        (["--secure-serving", "--tls-max-version=TLS11"], "TLS12 and TLS13 are"),
+        (["--secure-serving", "--tls-max-version=TLS11"], "use TLS12 or TLS13"),
         (["--secure-serving", "--tls-min-version=VersionTLS12"], ""),
     ],
 )

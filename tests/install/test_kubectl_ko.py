@@ -137,7 +137,7 @@ async def test_what_is_taken_home(cluster: Lab, tmp_path: Path) -> None:
 
 
 async def test_what_joined_clusters_share(cluster: Lab, tmp_path: Path) -> None:
-    assert "this cluster is joined with no other" in await ko(cluster, "icnbctl", "show", status=1)
+    assert "interconnection is not configured" in await ko(cluster, "icnbctl", "show", status=1)
     on_node = await cluster.remote.in_machine("node1")
     for kind, port in (("nb", 6645), ("sb", 6646)):
         file, control = tmp_path / f"{kind}.db", f"--unixctl={tmp_path}/{kind}.ctl"

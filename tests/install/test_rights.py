@@ -196,8 +196,8 @@ async def test_a_node_gets_a_certificate_for_its_own_chassis(
             spec = {name: wanted["spec"][name] for name in ("signerName", "request", "usages")}
             await requests.create(REQUEST, "", {"metadata": {"name": "by-hand"}, "spec": spec})
             for name, reason in (
-                (wanted["metadata"]["name"], "chassis chassis-2 is that of node n2, not of n1"),
-                ("by-hand", "kubernetes-admin is not the account of nodes' daemons"),
+                (wanted["metadata"]["name"], "chassis chassis-2 belongs to node n2, not to n1"),
+                ("by-hand", "kubernetes-admin is not the service account of the node daemons"),
             ):
                 while not (said := (await requests.get(REQUEST, "", name))["status"].get("conditions")):
                     await asyncio.sleep(0.1)

@@ -131,7 +131,7 @@ def test_the_port_of_a_virtual_machine_has_the_machines_name(ko: Plugin, short: 
 
 
 def test_databases_that_joined_clusters_share(ko: Plugin, short: Path) -> None:
-    assert "this cluster is joined with no other" in ko("icnbctl", "show", status=1)
+    assert "interconnection is not configured" in ko("icnbctl", "show", status=1)
     ko.pod("ic", "ovn-ic-controller", short)
     servers, data = [], {"ic-db-host": "127.0.0.1, ::1"}
     try:

@@ -64,7 +64,7 @@ async def test_a_failure_that_goes_on_is_told_again(
     nb: Server, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("ovnbridge.ovsdb.client._LAST_DELAY", 0.01)
-    monkeypatch.setattr("ovnbridge.ovsdb.client._SAY_AGAIN", 0.1)
+    monkeypatch.setattr("ovnbridge.ovsdb.client._WARN_AGAIN", 0.1)
     nb.stop()
     async with running(database(nb.remote).run()):
         await eventually(lambda: len(told(caplog, logging.WARNING)) >= 3)

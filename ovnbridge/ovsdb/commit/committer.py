@@ -1,14 +1,16 @@
-"""The only place that writes: makes the database equal to what is desired, a batch of natural keys at a time.
+"""Reconciles the database with the desired rows, one batch of natural keys at a time.
 
-Fed with natural keys that may differ (`touch`), it *pulls*: only when a key's turn comes is the diff asked what must
-change, so whatever happened meanwhile is taken into account, and a repeated touch costs nothing. Promises:
-- every key touched is diffed after the touch; a key in flight is diffed again only when its transaction has ended;
-- a transaction whose outcome is unknown is not repeated: the diff decides after the next synchronisation;
-- a refused transaction is divided until the bad key stands alone; the rest lands, the bad one is reported and retried;
-- so is one that ends the connection whenever it is sent (`losses.py`);
-- what refers to a row that does not exist yet waits for it and is written as soon as it appears;
-- rows that are touched together are written in one transaction, whatever their number, before what is touched later;
-- a leader that has been replaced (`fence.py`) does not write: `run()` raises Deposed.
+`touch` only marks keys as possibly outdated. A key is diffed when its turn comes, so the write is always current and
+repeated touches cost nothing. The committer guarantees:
+
+- Every touched key is diffed after the touch. A key in flight is diffed again only after its transaction ends.
+- A transaction with an unknown outcome is not resent. Its keys are diffed again after the next sync.
+- A rejected transaction is bisected until the bad key is isolated. The others are committed, and the bad key is
+  reported and retried.
+- A transaction that repeatedly breaks the connection is bisected too (`losses.py`).
+- A row that refers to a missing row is written as soon as that row appears.
+- Rows that are touched `together` are written in one transaction of any size, before rows that are touched later.
+- A replaced leader does not write (`fence.py`): `run` raises Deposed.
 """
 
 from __future__ import annotations
@@ -38,14 +40,14 @@ Companions: TypeAlias = Callable[[str, Key, int], Iterable[RowKey]]
 TransactionListener: TypeAlias = Callable[[int, float, float], None]
 
 _SLICE = 0.01
-_SERVER_TROUBLE = frozenset({"I/O error", "resources exhausted", "not allowed", "unknown database", "canceled"})
-"""Errors that say nothing about a row."""
+_SERVER_ERRORS = frozenset({"I/O error", "resources exhausted", "not allowed", "unknown database", "canceled"})
+"""The errors that are caused by the server, not by a row."""
 
 log = logger(__name__)
 
 
 class Stats(msgspec.Struct):
-    """Counters since the start."""
+    """The committer's counters, for metrics."""
 
     transactions: int = 0
     operations: int = 0
@@ -75,9 +77,10 @@ class Committer:
         since: Callable[[], float] = time.monotonic,
         companions: Companions = lambda table, key, most: (),
     ) -> None:
-        """`since` says from when on rows that are touched now may differ, for the time until they are committed.
+        """Configure the committer.
 
-        `companions` names at most so many rows that are written more cheaply in one transaction with a row.
+        `since` returns the time of the change behind the current touch, for the commit lag. `companions` returns up to
+        a given number of rows that are cheaper to write in the same transaction as a row.
         """
         self.stats = Stats()
         self._database = database
@@ -92,16 +95,16 @@ class Committer:
         self._on_commit = on_commit
         self._since = since
         self._companions = companions
-        self._touched: dict[RowKey, float] = {}  # keys to be compared → since when they may differ
+        self._touched: dict[RowKey, float] = {}  # pending key → time since which it may be outdated
         self._transaction_listeners: list[TransactionListener] = []
         self._dirty = DirtyKeys(facts)
-        self._groups: deque[list[RowKey]] = deque()  # parts of refused transactions, to be tried by themselves
-        self._together: dict[RowKey, None] = {}  # to be written in one transaction, as soon as none is in flight
+        self._groups: deque[list[RowKey]] = deque()  # parts of bisected transactions, each sent separately
+        self._together: dict[RowKey, None] = {}  # written in one transaction once none of them is in flight
         self._taken: dict[RowKey, None] = {}  # keys in flight or in a group
         self._again: dict[RowKey, bool] = {}  # taken keys that were touched meanwhile → urgent
         self._deferred = Deferred(lambda key: self.touch([key]))
         self._losses = Losses()
-        self._still_there: set[str] = set()  # rows that survived the removal of the reference we knew
+        self._still_there: set[str] = set()  # rows that survived the removal of their known reference
         self._in_flight: dict[asyncio.Task[None], Transaction] = {}
         self._encoders: Encoders | None = None
         self._failure: BaseException | None = None
@@ -111,12 +114,12 @@ class Committer:
         self._quiet = asyncio.Event()
         replica.subscribe(self._replica_changed)
 
-    # -- what the outside may ask
+    # -- public interface
 
     def touch(self, keys: Iterable[RowKey], *, urgent: bool = False, together: bool = False) -> None:
-        """These natural keys may differ from what is desired.
+        """Mark natural keys as possibly outdated.
 
-        `together`: what differs must be in force at one moment. Until then nothing of it is written by itself.
+        With `together`, their changes take effect atomically, and none of them is written separately before that.
         """
         since = self._since()
         if together:
@@ -138,14 +141,14 @@ class Committer:
         self._wake.set()
 
     def on_transaction(self, listener: TransactionListener) -> None:
-        """Call `listener(rows, seconds, lag)` after each transaction that was committed.
+        """Call `listener(rows, seconds, lag)` after each committed transaction.
 
-        `lag` is for how many seconds one of its rows may have differed.
+        `lag` is the longest time in seconds for which one of its rows may have been outdated.
         """
         self._transaction_listeners.append(listener)
 
     def idle(self) -> bool:
-        """Nothing left to do now. Bad keys and keys that wait for a missing row do not count."""
+        """Return whether nothing is pending. Rejected keys and keys that wait for a missing row do not count."""
         return not (self._dirty or self._taken or self._together)
 
     async def settled(self) -> None:
@@ -155,23 +158,23 @@ class Committer:
             await self._quiet.wait()
 
     def busy(self, table: str, key: Key) -> bool:
-        """Whether the key's desired state may not be in the database: dirty, in flight, bad or waiting."""
+        """Return whether a key may be uncommitted: queued, in flight, rejected or waiting."""
         row_key = (table, key)
         queued = row_key in self._taken or row_key in self._dirty or row_key in self._together
         return queued or row_key in self._deferred
 
     @property
     def queued(self) -> int:
-        """Keys that are dirty."""
+        """The number of keys that wait to be diffed."""
         return len(self._dirty) + sum(map(len, self._groups)) + len(self._again) + len(self._together)
 
     @property
     def deferred(self) -> Deferred:
-        """Keys that cannot be committed at present, and why."""
+        """The keys that cannot be committed now, with the reasons."""
         return self._deferred
 
     async def run(self) -> None:
-        """Commit for ever. Cancel to stop; raises Deposed when another leader has taken over."""
+        """Commit until cancelled. Raises Deposed when another leader takes over."""
         try:
             while True:
                 await self._database.synced.wait()
@@ -214,11 +217,11 @@ class Committer:
         )
 
     def _may_join(self) -> bool:
-        """Whether the rows that are to be written together can be."""
+        """Return whether the `together` keys can be sent, which requires that none of them is in flight."""
         return bool(self._together) and self._taken.keys().isdisjoint(self._together)
 
     def _launch(self) -> None:
-        """Diff the next keys and send what must change."""
+        """Diff the next keys and send their changes."""
         schema = self._database.schema
         assert schema is not None
         if self._encoders is None or self._encoders.schema is not schema:
@@ -242,7 +245,7 @@ class Committer:
             task.add_done_callback(self._ended)
 
     def _fill(self, transaction: Transaction) -> list[RowKey]:
-        """Take keys until the transaction is full or the slice is over; returns those that it does not hold."""
+        """Add keys until the transaction is full or the time slice ends. Return the keys that add no changes."""
         loop = asyncio.get_running_loop()
         ends = loop.time() + _SLICE
         clean: list[RowKey] = []
@@ -264,7 +267,7 @@ class Committer:
         return clean
 
     def _next(self, transaction: Transaction) -> Iterator[RowKey]:
-        """Take keys out of the queue in their order, each that the transaction has changes for with its companions."""
+        """Yield the queued keys in order. A key that adds changes is followed by its companions."""
         for key in self._dirty.drain():
             before = len(transaction)
             yield key
@@ -272,7 +275,7 @@ class Committer:
                 yield from filter(self._dirty.discard, self._companions(*key, len(self._dirty)))
 
     def _alone(self, key: RowKey) -> bool:
-        """Whether a key is to be tried by itself, which it is next."""
+        """If a key must be sent alone, schedule its own transaction and return True."""
         if not (self._losses and self._losses.alone(key)):
             return False
         self._taken[key] = None
@@ -280,7 +283,7 @@ class Committer:
         return True
 
     def _take(self, transaction: Transaction, key: RowKey, clean: list[RowKey]) -> None:
-        """Add what must change in a row to a transaction, or the key to `clean`."""
+        """Add a key's changes to the transaction, or add the key to `clean` if there are none to send."""
         self._taken[key] = None
         if self._again:
             self._again.pop(key, None)
@@ -295,7 +298,7 @@ class Committer:
             clean.append(key)
 
     def _release(self, keys: Iterable[RowKey], *, dirty: bool = False) -> None:
-        """The keys are not taken any more; those touched meanwhile (or all, if `dirty`) are queued again."""
+        """Release taken keys. Requeue those that were touched meanwhile, or all of them if `dirty`."""
         done: list[RowKey] = []
         taken, again, deferred = self._taken, self._again, self._deferred
         losses = self._losses if self._losses and not dirty else None
@@ -317,7 +320,7 @@ class Committer:
             self._touched.pop(key, None)
         for emptied in (taken, self._touched):
             if not emptied:
-                emptied.clear()  # emptied one by one, it would keep the memory of a load
+                emptied.clear()  # frees the dict's table, which popping does not
         self._wake.set()
         if done and self._on_commit is not None:
             self._on_commit(done)
@@ -334,7 +337,7 @@ class Committer:
             results = await self._database.transact(transaction.operations, timeout=self._deadline)
         except TransactionError as error:
             self._forget(transaction, since)
-            self._refused(transaction, error)
+            self._rejected(transaction, error)
         except NotConnected as error:
             log.info("transaction not committed", keys=len(transaction.keys), reason=str(error))
             self._forget(transaction, since)
@@ -363,7 +366,7 @@ class Committer:
         for key, uuid in transaction.deleted:
             if uuid not in rows[key[0]]:
                 self._still_there.discard(uuid)
-            elif uuid not in self._still_there:  # something else than its known parent refers to it
+            elif uuid not in self._still_there:  # a row other than its known parent refers to it
                 self._still_there.add(uuid)
                 self._again.setdefault(key, False)
             else:
@@ -371,48 +374,48 @@ class Committer:
         self._release(transaction.keys)
 
     def _forget(self, transaction: Transaction, since: float | None = None) -> None:
-        """The transaction's inserts are not on their way any more; with `since`, its rows still differ."""
+        """Drop the transaction's pending inserts. With `since`, its rows are marked as still outdated."""
         if since is not None:
             self._touched.update(dict.fromkeys(transaction.keys, since))
         for target, uuid in transaction.inserted.items():
             if self._replica.pending.get(target) == uuid:
                 del self._replica.pending[target]
 
-    def _refused(self, transaction: Transaction, error: TransactionError) -> None:
+    def _rejected(self, transaction: Transaction, error: TransactionError) -> None:
         index = error.index
         if index is not None and index < transaction.waits:
             assert self._fence is not None
             self._fence.check(self._fence_rows)
-            self._postpone(transaction)  # not deposed: the row changed under the claim
-        elif error.error in _SERVER_TROUBLE:
+            self._postpone(transaction)  # not deposed: the global row changed during the claim
+        elif error.error in _SERVER_ERRORS:
             log.warning("transaction failed", keys=len(transaction.keys), reason=str(error))
             self._postpone(transaction)
         elif len(transaction.keys) == 1:
             (key,) = transaction.keys
             unsure = {uuid for _, uuid in transaction.deleted} - self._still_there
-            if unsure:  # what stands in the way may be the old row, held by something else than its known parent
+            if unsure:  # the old row may survive through an unknown reference
                 self._still_there |= unsure
                 self._again.setdefault(key, False)
             else:
                 self._hold(key, str(error))
             self._release([key])
         else:
-            self._divide(transaction, index)
+            self._bisect(transaction, index)
 
     def _lost(self, transaction: Transaction, reason: str) -> None:
-        """The connection ended before the reply came: by chance, or since the server cannot bear what it was sent."""
+        """Handle a disconnect before the reply, which is either unrelated or caused by one of the rows."""
         if not self._losses.count(transaction.keys):
             self._postpone(transaction)
         elif len(transaction.keys) > 1:
-            self._divide(transaction, None)
+            self._bisect(transaction, None)
         else:
             (key,) = transaction.keys
             self._losses.isolate(key)
             self._hold(key, f"the connection ends whenever this row is sent: {reason}")
             self._release([key])
 
-    def _divide(self, transaction: Transaction, index: int | None) -> None:
-        """Try the keys in two transactions: the suspects of the failing operation and the rest, or two halves."""
+    def _bisect(self, transaction: Transaction, index: int | None) -> None:
+        """Bisect a transaction: the keys of the failing operation and the rest, or else two halves."""
         self.stats.bisects += 1
         keys = transaction.keys
         suspects = set(transaction.owners[index]) if index is not None else set()
@@ -426,12 +429,12 @@ class Committer:
         self.stats.bad_rows += 1
         delay = self._deferred.hold(key, reason)
         fields = {"table": key[0], "key": key[1], "reason": reason, "retry_seconds": delay}
-        log.warning("database refused a row", **fields)
+        log.warning("database rejected a row", **fields)
         if self._on_error is not None:
             self._on_error(*key, reason)
 
     def _postpone(self, transaction: Transaction) -> None:
-        """Queue everything again, after a pause that grows as long as nothing succeeds."""
+        """Requeue all keys after a pause that grows until a transaction succeeds."""
         self.stats.retries += 1
         if transaction.together:
             self.touch(transaction.keys, together=True)

@@ -1,7 +1,7 @@
-"""Keys that cannot be committed at present: refused by the database, or waiting for a row that does not exist.
+"""Tracks the keys that cannot be committed now: rejected by the database, or waiting for a missing row.
 
-Kept for `committer.py`. A refused key is retried after 1 s, 2 s, … 60 s; a waiting one when what it waits for appears.
-Either is retried at once when it is touched.
+A rejected key is retried after 1 s, 2 s, … 60 s, and a waiting key when the missing row appears. A touch retries either
+at once.
 """
 
 from __future__ import annotations
@@ -15,27 +15,27 @@ _FIRST_DELAY, _LAST_DELAY = 1.0, 60.0
 
 
 class Deferred:
-    """Refused and waiting keys; `retry(key)` is called by the committer whenever it diffs a key."""
+    """The rejected and the waiting keys. The committer calls `retry(key)` whenever it diffs a key."""
 
     def __init__(self, touch: Callable[[RowKey], None]) -> None:
         self.refused: dict[RowKey, str] = {}
-        """Key → the database's reason."""
+        """The database's error for each rejected key."""
         self.waiting: dict[RowKey, tuple[RowKey, ...]] = {}
-        """Key → rows that it refers to and which do not exist."""
+        """The missing rows that each waiting key refers to."""
         self._touch = touch
         self._failures: dict[RowKey, int] = {}
         self._timers: dict[RowKey, asyncio.TimerHandle] = {}
         self._waiters: dict[RowKey, dict[RowKey, None]] = {}
 
     def __bool__(self) -> bool:
-        """Whether there is anything to remember of any key."""
+        """Return whether any key is tracked."""
         return bool(self.refused or self.waiting or self._failures)
 
     def __contains__(self, key: RowKey) -> bool:
         return key in self.refused or key in self.waiting
 
     def hold(self, key: RowKey, reason: str) -> float:
-        """The database refuses the key; returns the seconds until it is retried."""
+        """Record that the database rejected a key. Return the seconds until its retry."""
         self._failures[key] = self._failures.get(key, 0) + 1
         self.refused[key] = reason
         delay = self.delay(key)
@@ -45,24 +45,24 @@ class Deferred:
         return delay
 
     def delay(self, key: RowKey) -> float:
-        """Seconds between the last refusal of a key and the next try."""
+        """Return the seconds between a key's last rejection and its retry."""
         return min(_FIRST_DELAY * (1 << min(self._failures[key] - 1, 10)), _LAST_DELAY)
 
     def wait(self, key: RowKey, missing: Iterable[RowKey]) -> None:
-        """The key needs rows that do not exist."""
+        """Record that a key refers to rows that do not exist."""
         self.waiting[key] = tuple(missing)
         for target in self.waiting[key]:
             self._waiters.setdefault(target, {})[key] = None
 
     def appeared(self, touched: set[RowKey]) -> None:
-        """These rows have changed: whoever waits for one of them is touched."""
+        """Touch the keys that wait for any of these changed rows."""
         if self._waiters:
             for target in self._waiters.keys() & touched:
                 for key in self._waiters[target]:
                     self._touch(key)
 
     def retry(self, key: RowKey) -> None:
-        """The key is tried now; how often it failed is remembered until `clear`."""
+        """Stop deferring a key for a new attempt. Its failure count is kept until `clear`."""
         if self.refused.pop(key, None) is not None:
             self._timers.pop(key).cancel()
         for target in self.waiting.pop(key, ()):
@@ -72,7 +72,7 @@ class Deferred:
                 self._waiters.pop(target, None)
 
     def clear(self, key: RowKey) -> None:
-        """The key is committed."""
+        """Reset the failure count of a committed key."""
         self._failures.pop(key, None)
 
     def stop(self) -> None:

@@ -1,7 +1,7 @@
-"""The committer's queue: natural keys that may differ from what is desired.
+"""The committer's queue of natural keys that may be outdated.
 
-Two lanes, the urgent one first; within a lane by table rank (referenced rows before those that refer to them), then in
-the order in which they came. A key is in the queue at most once.
+Urgent keys come first. Within each lane, keys are ordered by table rank (referenced rows first) and then by arrival. A
+key is queued at most once.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class DirtyKeys:
         self._count += 1
 
     def discard(self, key: RowKey) -> bool:
-        """Take a key out; returns whether it was there."""
+        """Remove a key, and return whether it was queued."""
         position = self._position[key[0]]
         if self._urgent[position].pop(key, self) is None or self._normal[position].pop(key, self) is None:
             self._count -= 1
@@ -54,14 +54,14 @@ class DirtyKeys:
         return False
 
     def pop(self) -> RowKey | None:
-        """The next key."""
+        """Remove and return the next key, or None."""
         return next(self.drain(), None)
 
     def drain(self) -> Iterator[RowKey]:
-        """Take keys out in their order, as long as the caller wants more. Nothing may be added meanwhile."""
+        """Remove and yield keys in order. Do not add keys while iterating."""
         for lane in (self._urgent, self._normal):
             for keys in lane:
                 while keys:
                     self._count -= 1
                     yield keys.popitem(last=False)[0]
-                keys.clear()  # emptied one by one, it would keep the memory of a load
+                keys.clear()  # frees the dict's table, which popping does not

@@ -1,8 +1,8 @@
-"""The fence: a write of a leader that has been replaced is refused by the database itself.
+"""Fencing: makes the database itself reject the writes of a replaced leader.
 
-Used by `committer.py`: `NB_Global.external_ids["ovnbridge-epoch"]` (`SB_Global` in SB) names the leader that writes,
-and every transaction begins with a `wait` for it. The epoch is claimed lazily, by the first transaction that has
-something to write, so a leader that finds everything in order writes nothing.
+`NB_Global.external_ids["ovnbridge-epoch"]` (`SB_Global` in SB) names the current leader's term, and every transaction
+starts with a `wait` on it. The first transaction that has changes claims the epoch, so a leader that finds everything
+up to date writes nothing.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ _UNREAD: Final = "(not read)"
 
 
 class Fence:
-    """One leader's term in one database. `epoch` must be new in every term; `table` has the database's global row."""
+    """The fence of one term in one database. `epoch` must be unique to the term, and `table` holds the global row."""
 
     def __init__(self, epoch: str, table: str = NORTHBOUND_TABLE) -> None:
         self.epoch = epoch
         self.table = table
         self.claimed = False
-        """Whether a transaction of ours has set the epoch."""
+        """Whether this term's epoch is in the database."""
         self._previous: str | None = _UNREAD
 
     @property
@@ -34,34 +34,34 @@ class Fence:
         return self._previous != _UNREAD
 
     def begin(self, rows: Mapping[str, Mapping[str, Any]]) -> None:
-        """The term begins: whose epoch there is now, we may replace; anyone else's that comes later deposes us."""
+        """Record the epoch found at the start of the term. Only that one may be replaced."""
         if not self.begun:
             self._previous = _epoch(rows)
 
     def check(self, rows: Mapping[str, Mapping[str, Any]]) -> None:
-        """Compare with what the database says; raises Deposed."""
+        """Compare the epoch with the database's. Raises Deposed if another leader has claimed it."""
         current = _epoch(rows)
         if current == self.epoch:
             self.claimed = True
-        elif current is None:  # never set, or the database was emptied: to be claimed (again)
+        elif current is None:  # never set, or the database was reset: claim it again
             self.claimed, self._previous = False, None
         elif self.claimed or current != self._previous:
-            raise Deposed(f"the epoch in {self.table} is {current!r}, ours is {self.epoch!r}")
+            raise Deposed(f"the epoch in {self.table} is {current!r}, not this leader's {self.epoch!r}")
 
     def waits(self, rows: Mapping[str, Mapping[str, Any]]) -> list[dict[str, Any]]:
-        """The operations that a transaction must begin with."""
+        """Return the `wait` operations that must start each transaction."""
         if not rows:
             return [self._wait([], [], "==")]
         ((uuid, row),) = rows.items()
         if not self.claimed and self._previous is None:
-            # OVSDB has no condition "the map lacks this key": nothing else may have changed either.
+            # OVSDB cannot test for a missing map key, so require the whole map to be unchanged.
             unchanged = {COLUMN: ["map", list(row[COLUMN].items())]}
             return [self._wait([["_uuid", "==", ["uuid", uuid]]], [unchanged], "==", COLUMN)]
         epoch = self.epoch if self.claimed else self._previous
         return [self._wait([[COLUMN, "includes", ["map", [[KEY, epoch]]]]], [], "!=")]
 
     def claims(self, uuid: str) -> list[dict[str, Any]]:
-        """The operations that set our epoch on the row, none if it is set."""
+        """Return the operations that write this term's epoch, or none if it is already set."""
         if self.claimed:
             return []
         mutations = [[COLUMN, "delete", ["set", [KEY]]], [COLUMN, "insert", ["map", [[KEY, self.epoch]]]]]

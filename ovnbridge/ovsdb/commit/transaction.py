@@ -1,9 +1,8 @@
 """Turns the changes of many natural keys into the operations of one OVSDB transaction.
 
-Fed by `committer.py`, drained by `client.Database.transact`. Order: the fence's waits; inserts by table rank; updates;
-one merged mutate per row; deletes in reverse rank. Reference sets are only ever mutated. A row of a table without
-`isRoot` is deleted by taking away the references to it. What cannot be done yet since a referenced row is missing is
-left out and noted in `missing`.
+The order is: the fence's waits, inserts by table rank, updates, one merged mutate for each row, and deletes in reverse
+rank. Reference sets are only mutated, never overwritten. A row of a non-root table is deleted by removing the
+references to it. Changes that need a missing row are omitted and recorded in `missing`.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ Operation = dict[str, Any]
 
 
 class Encoders:
-    """One encoder per column, for the lifetime of a schema."""
+    """The column encoders of one schema."""
 
     def __init__(self, schema: DatabaseSchema) -> None:
         self.schema = schema
@@ -35,14 +34,14 @@ class Encoders:
             table.name: tuple(c.name for c in table.columns.values() if c.kind is Kind.SCALAR and c.key == "uuid")
             for table in schema.tables.values()
         }
-        """Columns that must refer to a row."""
+        """The columns of each table that must refer to a row."""
 
     def table(self, table: str) -> Mapping[str, Encoder | None]:
         return self._tables[table]
 
 
 class _RowMutations:
-    """Everything that is added to and taken from one row's sets and maps."""
+    """The additions to and removals from the sets and maps of one row."""
 
     __slots__ = ("add", "entries", "owners", "remove")
 
@@ -54,26 +53,26 @@ class _RowMutations:
 
 
 class Transaction:
-    """One transaction under construction, then in flight."""
+    """A transaction that is being built or is in flight."""
 
     def __init__(
         self, replica: Replica, facts: Mapping[str, TableFacts], encoders: Encoders, lost: Iterable[str] = ()
     ) -> None:
         self.keys: list[RowKey] = []
-        """Keys with changes in this transaction."""
+        """The keys with operations in this transaction."""
         self.operations: list[Operation] = []
         self.owners: list[tuple[RowKey, ...]] = []
-        """Per operation, the keys that asked for it."""
+        """For each operation, the keys that caused it."""
         self.inserted: dict[RowKey, str] = {}
         self.deleted: list[tuple[RowKey, str]] = []
-        """Rows that must be gone afterwards."""
+        """The rows that must be gone after the commit."""
         self.references: list[tuple[RowKey, str, str]] = []
-        """(key, table, uuid) of every row that a key was made to refer to."""
+        """(key, table, UUID) for each reference that the transaction writes."""
         self.missing: dict[RowKey, list[Ref]] = {}
-        """Keys that wait, entirely or in part, for rows that do not exist."""
+        """The keys that wait, entirely or partly, for rows that do not exist."""
         self.waits = 0
         self.together = False
-        """Whether it has rows that must not be written one by one."""
+        """Whether the transaction contains rows that must be written atomically."""
         self._replica = replica
         self._facts = facts
         self._encoders = encoders
@@ -82,18 +81,18 @@ class Transaction:
         self._changes: dict[RowKey, list[Change]] = {}
         self._mutations: dict[tuple[str, str], _RowMutations] = {}
         self._key: RowKey = ("", "")
-        self._parents: dict[RowKey, str] = {}  # of rows to be inserted
+        self._parents: dict[RowKey, str] = {}  # the parent UUID of each row to insert
 
     def __len__(self) -> int:
         return len(self._changes)
 
     @property
     def changed(self) -> Iterable[RowKey]:
-        """All keys that were added, whether or not something can be done about them yet."""
+        """All added keys, including those whose changes cannot be sent yet."""
         return self._added
 
     def add(self, key: RowKey, changes: list[Change]) -> None:
-        """Take the changes of one natural key."""
+        """Add the changes of one natural key."""
         self._changes[key] = changes
         self._added.append(key)
         if len(changes) == 1:
@@ -105,12 +104,12 @@ class Transaction:
         for change in changes:
             if isinstance(change, Insert):
                 uuid = change.uuid
-                if uuid in going:  # it takes the place of a row that goes in the same transaction
+                if uuid in going:  # it replaces a row that this transaction deletes
                     uuid = self._replica.derived(change.table, change.key, salt=uuid)
                 self.inserted[key] = uuid
 
     def build(self, fence: Fence | None, fence_rows: Mapping[str, Mapping[str, Any]]) -> None:
-        """Make the operations."""
+        """Build `operations` from the added changes."""
         self._drop_orphans()
         inserts: dict[int, list[tuple[RowKey, Insert]]] = {}
         updates: list[tuple[RowKey, Update]] = []
@@ -141,7 +140,7 @@ class Transaction:
         self._append_mutations()
         for key, deletion in final:
             self._append(deletion, key)
-        if not any(self.owners):  # nothing can be done yet
+        if not any(self.owners):  # nothing can be sent yet
             self.operations, self.owners = [], []
         elif fence is not None:
             self._claim(fence, fence_rows)
@@ -150,10 +149,10 @@ class Transaction:
         self.keys = list(self._changes) if whole else [key for key in self._changes if key in owning]
 
     def stale(self, results: list[Any], rows: Rows) -> set[RowKey]:
-        """Keys to be looked at again after success: they met no row, or refer to one that is not there.
+        """Return the keys to diff again after a commit: they matched no row, or refer to a missing one.
 
-        OVSDB drops without a word weak references to rows that do not exist (the transaction that was to insert the row
-        failed) and new rows whose parent goes in the same transaction.
+        OVSDB silently drops weak references to missing rows, such as those of a failed insert. It also drops new rows
+        whose parent is deleted in the same transaction.
         """
         keys = {key for key, table, uuid in self.references if uuid not in rows[table]}
         for result, owners in zip(results, self.owners, strict=False):
@@ -172,9 +171,10 @@ class Transaction:
         return uuid
 
     def _drop_orphans(self) -> None:
-        """Leave out rows whose parent, or a mandatory reference of which, is missing; then those that need them.
+        """Omit inserts whose parent or mandatory reference is missing, and then the inserts that need those.
 
-        What such a row was to replace goes nevertheless: the outcome must not depend on what was there before.
+        A row that such an insert would replace is still deleted, so that the result does not depend on the earlier
+        state.
         """
         while True:
             orphans = [key for key in self.inserted if not self._can_insert(key)]
@@ -228,7 +228,7 @@ class Transaction:
         try:
             row = self._row(key, change.columns)
         except MissingReference:
-            return  # noted in `missing`
+            return  # recorded in `missing`
         if row:
             where = [["_uuid", "==", ["uuid", change.uuid]]]
             self._append({"op": "update", "table": change.table, "where": where, "row": row}, key)
@@ -267,7 +267,7 @@ class Transaction:
         self.deleted.append((key, change.uuid))
         schema = self._encoders.schema
         if schema.tables[change.table].root:
-            # A strong reference forbids it, even that of a row that goes in the same transaction.
+            # Any strong reference blocks the delete, even one from a row that this transaction also deletes.
             for table, uuid in self._replica.parents_of(change.uuid):
                 for column in (c for parent, c in self._facts[change.table].parents if parent == table):
                     self._of_row(table, uuid, key).remove.setdefault(column, {})[change.uuid] = None
@@ -285,7 +285,7 @@ class Transaction:
         return None
 
     def _delete_anywhere(self, key: RowKey, change: Delete) -> None:
-        """Take the row out of whatever row refers to it: dear, for rows whose parent is not known."""
+        """Remove the references to a row from any parent. This scans tables, so it is only for unknown parents."""
         reference = ["set", [["uuid", change.uuid]]]
         for table, column in self._facts[change.table].parents:
             operation = {
