@@ -1,6 +1,6 @@
 """Diff of one natural key: what must be written so that the database holds what is desired.
 
-Fed by the committer (`ovsdb/committer.py`) with desired state and the replica, both behind small protocols; returns
+Fed by the committer (`ovsdb/commit/`) with desired state and the replica, both behind small protocols; returns
 `Change`s, which are values: they can be printed (`plan`), tested, applied to an in-memory database or turned into OVSDB
 operations. One call never looks at more than one row, so the cost of a change does not depend on the database's size.
 """

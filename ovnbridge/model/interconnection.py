@@ -1,6 +1,6 @@
 """The annotation of the default Vpc through which the ic-controller instructs the controller.
 
-Written by `roles/ic_controller`, read by `compile/vpcs/interconnection`.
+Written by `interconnect/`, read by `compile/vpcs/interconnection`.
 """
 
 from __future__ import annotations
