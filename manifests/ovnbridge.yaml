@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (9958fcaf74c61d5b) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (700e42019755d862) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -48,7 +48,7 @@ spec:
     - name: v1
       schema:
         openAPIV3Schema:
-          description: A BGP set-up for egress gateways.
+          description: A BGP configuration for egress gateways.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -59,10 +59,10 @@ spec:
             metadata:
               type: object
             spec:
-              description: One BGP set-up.
+              description: The settings of the BGP sessions.
               properties:
                 connectTime:
-                  description: Wait between connection attempts, a duration such as 10s.
+                  description: Interval between connection attempts, a duration such as 10s.
                   type: string
                 ebgpMultiHop:
                   description: Whether neighbours may be more than one hop away.
@@ -71,7 +71,7 @@ spec:
                   description: Whether neighbours keep the routes while a gateway restarts.
                   type: boolean
                 holdTime:
-                  description: Silence after which a neighbour counts as down, a duration such as 90s.
+                  description: BGP hold time, as a duration such as 90s.
                   type: string
                 keepaliveTime:
                   description: Interval between keepalives, a duration such as 30s.
@@ -121,7 +121,7 @@ spec:
     - name: v1
       schema:
         openAPIV3Schema:
-          description: A DNS name that policies refer to, and the addresses that it has now.
+          description: A DNS name that policies refer to, and its current addresses.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -132,10 +132,10 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which name to resolve.
+              description: The name to resolve.
               properties:
                 name:
-                  description: DNS name with its final dot; a leading *. means every name below.
+                  description: DNS name with its final dot; a leading *. matches subdomains.
                   maxLength: 254
                   pattern: ^(\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.){2,}$
                   type: string
@@ -146,14 +146,14 @@ spec:
                 - name
               type: object
             status:
-              description: Names and addresses found; filled by the CoreDNS plug-in.
+              description: The resolved names and addresses, written by the CoreDNS plugin.
               properties:
                 resolvedNames:
                   description: Names that were resolved.
                   items:
                     properties:
                       conditions:
-                        description: State of the resolution, one entry for each aspect.
+                        description: Conditions of the lookup.
                         items:
                           properties:
                             lastTransitionTime:
@@ -161,7 +161,7 @@ spec:
                               format: date-time
                               type: string
                             message:
-                              description: Why, as a sentence for people.
+                              description: Human-readable details.
                               maxLength: 32768
                               type: string
                             observedGeneration:
@@ -170,20 +170,20 @@ spec:
                               minimum: 0
                               type: integer
                             reason:
-                              description: Why, as one CamelCase word for programs.
+                              description: Machine-readable reason, in CamelCase.
                               maxLength: 1024
                               minLength: 1
                               pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                               type: string
                             status:
-                              description: Whether the aspect holds.
+                              description: Status of the condition.
                               enum:
                                 - 'True'
                                 - 'False'
                                 - Unknown
                               type: string
                             type:
-                              description: Aspect described, CamelCase or domain/CamelCase.
+                              description: Condition type, in CamelCase or domain/CamelCase.
                               maxLength: 316
                               pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
                               type: string
@@ -204,7 +204,7 @@ spec:
                         pattern: ^(\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.){2,}$
                         type: string
                       resolutionFailures:
-                        description: Failed look-ups in a row.
+                        description: Number of consecutive failed lookups.
                         format: int32
                         type: integer
                       resolvedAddresses:
@@ -266,7 +266,7 @@ spec:
     - name: v1
       schema:
         openAPIV3Schema:
-          description: An EVPN set-up for egress gateways.
+          description: An EVPN configuration for egress gateways.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -277,7 +277,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: One EVPN set-up.
+              description: The EVPN settings.
               properties:
                 routeTargets:
                   description: Route targets that are imported and exported.
@@ -347,11 +347,11 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which addresses of a subnet form the pool, and for whom.
+              description: The addresses of the pool and the namespaces that use it.
               properties:
                 enableAddressSet:
                   default: false
-                  description: Keep an OVN address set with the pool's addresses, for use in ACLs.
+                  description: Maintain an OVN address set with the pool's addresses, for use in ACLs.
                   type: boolean
                 ips:
                   description: 'Addresses of the pool: single ones, ranges (first..last) and CIDRs, all within the subnet.'
@@ -377,10 +377,10 @@ spec:
                 - subnet
               type: object
             status:
-              description: Use of the pool.
+              description: The usage of the pool.
               properties:
                 conditions:
-                  description: State of the pool, one entry for each aspect.
+                  description: Conditions of the pool.
                   items:
                     properties:
                       lastTransitionTime:
@@ -392,28 +392,28 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
                 v4AvailableIPRange:
-                  description: IPv4 addresses and ranges (first-last) that can be given out.
+                  description: Available IPv4 addresses and ranges (first-last).
                   type: string
                 v4AvailableIPs:
-                  description: Number of IPv4 addresses that can still be given out.
+                  description: Number of available IPv4 addresses.
                   type: number
                 v4UsingIPRange:
                   description: IPv4 addresses and ranges (first-last) in use.
@@ -422,10 +422,10 @@ spec:
                   description: Number of IPv4 addresses in use.
                   type: number
                 v6AvailableIPRange:
-                  description: IPv6 addresses and ranges (first-last) that can be given out.
+                  description: Available IPv6 addresses and ranges (first-last).
                   type: string
                 v6AvailableIPs:
-                  description: Number of IPv6 addresses that can still be given out.
+                  description: Number of available IPv6 addresses.
                   type: number
                 v6UsingIPRange:
                   description: IPv6 addresses and ranges (first-last) in use.
@@ -476,7 +476,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: One entry of the address ledger.
+          description: The record of one address allocation.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -487,25 +487,25 @@ spec:
             metadata:
               type: object
             spec:
-              description: 'A lease: who holds which addresses of which subnet.'
+              description: The allocated addresses, their subnet and their holder.
               properties:
                 attachIps:
-                  description: Further addresses. Not used any more.
+                  description: 'Deprecated and unused: additional addresses.'
                   items:
                     type: string
                   type: array
                 attachMacs:
-                  description: MAC addresses of further interfaces. Not used any more.
+                  description: 'Deprecated and unused: additional MAC addresses.'
                   items:
                     type: string
                   type: array
                 attachSubnets:
-                  description: Subnets of further addresses. Not used any more.
+                  description: 'Deprecated and unused: subnets of additional addresses.'
                   items:
                     type: string
                   type: array
                 containerID:
-                  description: Container of the interface. Not used any more.
+                  description: 'Deprecated and unused: container of the interface.'
                   type: string
                 ipAddress:
                   description: All addresses, IPv4 first, separated by a comma. Read v4IpAddress and v6IpAddress instead.
@@ -523,7 +523,7 @@ spec:
                   description: Pod (or virtual machine) that holds the addresses.
                   type: string
                 podType:
-                  description: 'Kind of owner that keeps the addresses over restarts: StatefulSet, VirtualMachine, or empty.'
+                  description: 'Kind of owner that keeps the addresses across restarts: StatefulSet, VirtualMachine, or empty.'
                   enum:
                     - ''
                     - StatefulSet
@@ -658,20 +658,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -802,20 +802,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -916,20 +916,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -1033,20 +1033,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -1190,20 +1190,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -1338,20 +1338,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -1488,20 +1488,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -1620,20 +1620,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -1700,7 +1700,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which nodes reach the physical network, through which interface.
+              description: The nodes that connect to the physical network, and their interfaces.
               properties:
                 autoCreateVlanSubinterfaces:
                   description: Create VLAN sub-interfaces (interface.tag) that are named above but do not exist.
@@ -1730,7 +1730,7 @@ spec:
                   description: Give the OVS bridge the interface's name and rename the interface.
                   type: boolean
                 excludeNodes:
-                  description: Nodes that are not part of the network; without meaning beside nodeSelector.
+                  description: Nodes that are not part of the network; ignored if nodeSelector is set.
                   items:
                     type: string
                   type: array
@@ -1742,7 +1742,7 @@ spec:
                       items:
                         properties:
                           key:
-                            description: Label that the expression is about.
+                            description: Label that the expression applies to.
                             type: string
                           operator:
                             description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -1781,7 +1781,7 @@ spec:
               description: State of the network on the nodes.
               properties:
                 conditions:
-                  description: State of the network, one entry for each node and aspect.
+                  description: Conditions of the network, per node.
                   items:
                     properties:
                       lastTransitionTime:
@@ -1793,23 +1793,23 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       node:
-                        description: Node that the condition is about.
+                        description: Node that the condition applies to.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -1876,7 +1876,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which limits, and what they can be bound to.
+              description: The bandwidth limits, and the kind of object that they can be bound to.
               properties:
                 bandwidthLimitRules:
                   description: Bandwidth limits; must not change in a shared policy.
@@ -1898,7 +1898,7 @@ spec:
                         pattern: ^[A-Za-z0-9_-]{0,15}$
                         type: string
                       matchType:
-                        description: 'What traffic is selected by: ip, or empty for all traffic.'
+                        description: 'Match type: ip, or empty for all traffic.'
                         enum:
                           - ''
                           - ip
@@ -1911,7 +1911,7 @@ spec:
                         description: Name of the rule, unique within the policy.
                         type: string
                       priority:
-                        description: Rank among the rules, unique within the policy; the lowest is asked first.
+                        description: Priority, unique within the policy. The lowest is evaluated first.
                         type: integer
                       rateMax:
                         description: Highest rate in Mbit/s, a decimal number.
@@ -1922,13 +1922,13 @@ spec:
                     type: object
                     x-kubernetes-validations:
                       - fieldPath: .matchValue
-                        message: 'matchType ip needs matchValue: src or dst, a blank, and a CIDR'
+                        message: 'matchType ip needs matchValue: src or dst, a space, and a CIDR'
                         rule: '!(has(self.matchType) && self.matchType == ''ip'') || (has(self.matchValue) && self.matchValue.matches(''^(src|dst)
                           '') && isCIDR(self.matchValue.substring(4)))'
                   maxItems: 16384
                   type: array
                 bindingType:
-                  description: 'What uses the policy: EIP or NATGW; must not change.'
+                  description: 'Kind of object that uses the policy: EIP or NATGW; must not change.'
                   enum:
                     - ''
                     - EIP
@@ -1954,10 +1954,10 @@ spec:
                   rule: '!(has(self.shared) && self.shared) || (has(self.bandwidthLimitRules) ? self.bandwidthLimitRules :
                     []) == (has(oldSelf.bandwidthLimitRules) ? oldSelf.bandwidthLimitRules : [])'
             status:
-              description: The policy in force.
+              description: The observed state of the policy.
               properties:
                 bandwidthLimitRules:
-                  description: Bandwidth limits in force.
+                  description: Bandwidth limits in effect.
                   items:
                     properties:
                       burstMax:
@@ -1970,7 +1970,7 @@ spec:
                         description: Interface of the gateway pod that is limited; when empty net1 for egress, eth0 for ingress.
                         type: string
                       matchType:
-                        description: 'What traffic is selected by: ip, or empty for all traffic.'
+                        description: 'Match type: ip, or empty for all traffic.'
                         type: string
                       matchValue:
                         description: 'Traffic selected by matchType ip: src <cidr> or dst <cidr>.'
@@ -1979,7 +1979,7 @@ spec:
                         description: Name of the rule, unique within the policy.
                         type: string
                       priority:
-                        description: Rank among the rules, unique within the policy; the lowest is asked first.
+                        description: Priority, unique within the policy. The lowest is evaluated first.
                         type: integer
                       rateMax:
                         description: Highest rate in Mbit/s, a decimal number.
@@ -1989,10 +1989,10 @@ spec:
                     type: object
                   type: array
                 bindingType:
-                  description: 'What uses the policy: EIP or NATGW.'
+                  description: 'Kind of object that uses the policy: EIP or NATGW.'
                   type: string
                 conditions:
-                  description: State of the policy, one entry for each aspect.
+                  description: Conditions of the policy.
                   items:
                     properties:
                       lastTransitionTime:
@@ -2004,20 +2004,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -2089,7 +2089,7 @@ spec:
                   description: Namespace of the endpoints and of the generated Service.
                   type: string
                 ovnEip:
-                  description: OvnEip whose address is the load balancer's.
+                  description: OvnEip that provides the load balancer's address.
                   type: string
                 ports:
                   description: Ports of the load balancer.
@@ -2127,7 +2127,7 @@ spec:
               description: State of the load balancer.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -2139,25 +2139,25 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
                 ports:
-                  description: Ports in force, as kubectl shows those of a Service.
+                  description: Ports in effect, as PORT/PROTOCOL.
                   type: string
                 service:
                   description: Generated Service, as namespace/name.
@@ -2200,7 +2200,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which traffic the members of the group may have.
+              description: The traffic that the group's members may send and receive.
               properties:
                 allowSameGroupTraffic:
                   description: Allow traffic between the members.
@@ -2210,18 +2210,18 @@ spec:
                   items:
                     properties:
                       ipVersion:
-                        description: 'Address family that the rule is about: ipv4 or ipv6.'
+                        description: 'Address family that the rule applies to: ipv4 or ipv6.'
                         enum:
                           - ipv4
                           - ipv6
                         type: string
                       localAddress:
-                        description: Address or CIDR of the pod's own end; any when empty.
+                        description: Address or CIDR of the member pod; any when empty.
                         maxLength: 49
                         type: string
                       policy:
-                        description: 'What is done with matching traffic: allow, drop (or deny, or empty), or pass (decide
-                          in the next tier).'
+                        description: 'Action for matching traffic: allow, drop (or deny, or empty), or pass (continue in the
+                          next tier).'
                         enum:
                           - ''
                           - allow
@@ -2240,12 +2240,12 @@ spec:
                         minimum: 0
                         type: integer
                       priority:
-                        description: Rank among the rules, 1 to 16384; the lowest matching one applies.
+                        description: Priority from 1 to 16384. The matching rule with the lowest value applies.
                         maximum: 16384
                         minimum: 1
                         type: integer
                       protocol:
-                        description: 'Protocol that the rule is about: all (when empty), icmp, tcp or udp.'
+                        description: 'Protocol that the rule applies to: all (when empty), icmp, tcp or udp.'
                         enum:
                           - ''
                           - all
@@ -2254,14 +2254,14 @@ spec:
                           - udp
                         type: string
                       remoteAddress:
-                        description: Address or CIDR of the other end, for remoteType address.
+                        description: Address or CIDR of the peer, for remoteType address.
                         maxLength: 49
                         type: string
                       remoteSecurityGroup:
-                        description: SecurityGroup of the other end, for remoteType securityGroup.
+                        description: SecurityGroup of the peer, for remoteType securityGroup.
                         type: string
                       remoteType:
-                        description: 'What the other end is given as: address or securityGroup.'
+                        description: 'Type of the peer: address or securityGroup.'
                         enum:
                           - address
                           - securityGroup
@@ -2291,8 +2291,7 @@ spec:
                         rule: '!(has(self.remoteType) && self.remoteType == ''securityGroup'') || (has(self.remoteSecurityGroup)
                           && self.remoteSecurityGroup != '''')'
                       - fieldPath: .portRangeMin
-                        message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, the first not above
-                          the last'
+                        message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max'
                         rule: '!(has(self.protocol) && self.protocol in [''tcp'', ''udp'']) || (has(self.portRangeMin) &&
                           has(self.portRangeMax) && 1 <= self.portRangeMin && self.portRangeMin <= self.portRangeMax)'
                       - fieldPath: .localAddress
@@ -2300,7 +2299,7 @@ spec:
                         rule: '!(has(self.localAddress) && self.localAddress != '''') || (isIP(self.localAddress) || isCIDR(self.localAddress))'
                       - fieldPath: .sourcePortRangeMin
                         message: 'localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1
-                          to 65535, the first not above the last'
+                          to 65535, with min <= max'
                         rule: '!(has(self.localAddress) && self.localAddress != '''') || !(has(self.protocol) && self.protocol
                           in [''tcp'', ''udp'']) || (has(self.sourcePortRangeMin) && has(self.sourcePortRangeMax) && 1 <=
                           self.sourcePortRangeMin && self.sourcePortRangeMin <= self.sourcePortRangeMax)'
@@ -2311,18 +2310,18 @@ spec:
                   items:
                     properties:
                       ipVersion:
-                        description: 'Address family that the rule is about: ipv4 or ipv6.'
+                        description: 'Address family that the rule applies to: ipv4 or ipv6.'
                         enum:
                           - ipv4
                           - ipv6
                         type: string
                       localAddress:
-                        description: Address or CIDR of the pod's own end; any when empty.
+                        description: Address or CIDR of the member pod; any when empty.
                         maxLength: 49
                         type: string
                       policy:
-                        description: 'What is done with matching traffic: allow, drop (or deny, or empty), or pass (decide
-                          in the next tier).'
+                        description: 'Action for matching traffic: allow, drop (or deny, or empty), or pass (continue in the
+                          next tier).'
                         enum:
                           - ''
                           - allow
@@ -2341,12 +2340,12 @@ spec:
                         minimum: 0
                         type: integer
                       priority:
-                        description: Rank among the rules, 1 to 16384; the lowest matching one applies.
+                        description: Priority from 1 to 16384. The matching rule with the lowest value applies.
                         maximum: 16384
                         minimum: 1
                         type: integer
                       protocol:
-                        description: 'Protocol that the rule is about: all (when empty), icmp, tcp or udp.'
+                        description: 'Protocol that the rule applies to: all (when empty), icmp, tcp or udp.'
                         enum:
                           - ''
                           - all
@@ -2355,14 +2354,14 @@ spec:
                           - udp
                         type: string
                       remoteAddress:
-                        description: Address or CIDR of the other end, for remoteType address.
+                        description: Address or CIDR of the peer, for remoteType address.
                         maxLength: 49
                         type: string
                       remoteSecurityGroup:
-                        description: SecurityGroup of the other end, for remoteType securityGroup.
+                        description: SecurityGroup of the peer, for remoteType securityGroup.
                         type: string
                       remoteType:
-                        description: 'What the other end is given as: address or securityGroup.'
+                        description: 'Type of the peer: address or securityGroup.'
                         enum:
                           - address
                           - securityGroup
@@ -2392,8 +2391,7 @@ spec:
                         rule: '!(has(self.remoteType) && self.remoteType == ''securityGroup'') || (has(self.remoteSecurityGroup)
                           && self.remoteSecurityGroup != '''')'
                       - fieldPath: .portRangeMin
-                        message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, the first not above
-                          the last'
+                        message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max'
                         rule: '!(has(self.protocol) && self.protocol in [''tcp'', ''udp'']) || (has(self.portRangeMin) &&
                           has(self.portRangeMax) && 1 <= self.portRangeMin && self.portRangeMin <= self.portRangeMax)'
                       - fieldPath: .localAddress
@@ -2401,7 +2399,7 @@ spec:
                         rule: '!(has(self.localAddress) && self.localAddress != '''') || (isIP(self.localAddress) || isCIDR(self.localAddress))'
                       - fieldPath: .sourcePortRangeMin
                         message: 'localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1
-                          to 65535, the first not above the last'
+                          to 65535, with min <= max'
                         rule: '!(has(self.localAddress) && self.localAddress != '''') || !(has(self.protocol) && self.protocol
                           in [''tcp'', ''udp'']) || (has(self.sourcePortRangeMin) && has(self.sourcePortRangeMax) && 1 <=
                           self.sourcePortRangeMin && self.sourcePortRangeMin <= self.sourcePortRangeMax)'
@@ -2415,30 +2413,30 @@ spec:
               type: object
               x-kubernetes-validations:
                 - fieldPath: .ingressRules
-                  message: policy pass is not possible in tier 1, after which nothing decides
+                  message: policy pass is not possible in tier 1, which is the last tier
                   rule: '!(has(self.tier) && self.tier == 1) || !has(self.ingressRules) || !self.ingressRules.exists(r, has(r.policy)
                     && r.policy == ''pass'')'
                 - fieldPath: .egressRules
-                  message: policy pass is not possible in tier 1, after which nothing decides
+                  message: policy pass is not possible in tier 1, which is the last tier
                   rule: '!(has(self.tier) && self.tier == 1) || !has(self.egressRules) || !self.egressRules.exists(r, has(r.policy)
                     && r.policy == ''pass'')'
             status:
-              description: The group as it is in OVN.
+              description: The observed state of the group.
               properties:
                 allowSameGroupTraffic:
                   description: Whether traffic between the members is allowed.
                   type: boolean
                 egressLastSyncSuccess:
-                  description: Whether the current egress rules are in force.
+                  description: Whether the current egress rules are in effect.
                   type: boolean
                 egressMd5:
-                  description: Fingerprint of the egress rules in force.
+                  description: MD5 hash of the egress rules in effect.
                   type: string
                 ingressLastSyncSuccess:
-                  description: Whether the current ingress rules are in force.
+                  description: Whether the current ingress rules are in effect.
                   type: boolean
                 ingressMd5:
-                  description: Fingerprint of the ingress rules in force.
+                  description: MD5 hash of the ingress rules in effect.
                   type: string
                 portGroup:
                   description: Name of the OVN port group.
@@ -2527,15 +2525,15 @@ spec:
             metadata:
               type: object
             spec:
-              description: What a subnet should be.
+              description: The desired state of a subnet.
               properties:
                 acls:
-                  description: ACLs on the logical switch, in tier 2, besides those of private.
+                  description: ACLs on the logical switch, in tier 2, in addition to those of private.
                   items:
                     properties:
                       action:
-                        description: 'What is done with the traffic: allow, allow-related (also the replies), allow-stateless,
-                          drop, reject (drop, and say so to the sender) or pass (decide in the next tier).'
+                        description: 'Action for matching traffic: allow, allow-related (also the replies), allow-stateless,
+                          drop, reject (drop and notify the sender) or pass (continue in the next tier).'
                         enum:
                           - allow
                           - allow-related
@@ -2556,7 +2554,7 @@ spec:
                         minLength: 1
                         type: string
                       priority:
-                        description: Rank among the ACLs, 0 to 32767; the highest matching one applies.
+                        description: Priority from 0 to 32767. The matching ACL with the highest value applies.
                         maximum: 32767
                         minimum: 0
                         type: integer
@@ -2583,8 +2581,8 @@ spec:
                   maxItems: 16384
                   type: array
                 cidrBlock:
-                  description: Prefix of the subnet, or an IPv4 and an IPv6 one separated by a comma; host bits are cut off.
-                    Only a subnet with vlan may have none, and manages no addresses then.
+                  description: CIDR of the subnet, or an IPv4 and an IPv6 CIDR separated by a comma. Host bits are cleared.
+                    A subnet with vlan may omit it, and then manages no addresses.
                   maxLength: 99
                   type: string
                   x-kubernetes-validations:
@@ -2603,8 +2601,8 @@ spec:
                         cidr(s).containsCIDR(c) || cidr(c).containsCIDR(s)))'
                 default:
                   default: false
-                  description: Whether pods for which nothing else is said get their address here; at most one subnet of a
-                    VPC, and in the default VPC the controller's default subnet.
+                  description: Whether this is the subnet for pods that select no other. A VPC has at most one. In the default
+                    VPC, it is the subnet of --default-ls.
                   type: boolean
                 dhcpV4Options:
                   description: DHCPv4 options as name=value pairs separated by commas, with ; between addresses of dns_server;
@@ -2633,15 +2631,13 @@ spec:
                   description: Send IPv6 router advertisements from the router's port.
                   type: boolean
                 enableLb:
-                  description: Whether the VPC's load balancers, so Services, are on the switch; the controller's --enable-lb
-                    when absent.
+                  description: Whether the switch has the VPC's load balancers, which implement Services. Defaults to --enable-lb.
                   type: boolean
                 enableMulticastSnoop:
                   description: Send multicast only to ports that joined the group.
                   type: boolean
                 excludeIps:
-                  description: Addresses and ranges (first..last) that a pod gets only if it asks for them; the gateway is
-                    added.
+                  description: Addresses and ranges (first..last) excluded from dynamic allocation. The gateway is added.
                   items:
                     maxLength: 99
                     type: string
@@ -2673,8 +2669,8 @@ spec:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
                 gatewayNode:
-                  description: Nodes that a centralized subnet's traffic leaves through, separated by commas, the first ready
-                    one unless enableEcmp is on; node:address also says the source address there.
+                  description: Egress nodes of a centralized subnet, separated by commas. One ready node is active at a time,
+                    unless enableEcmp is set. node:address also sets the SNAT address on that node.
                   type: string
                 gatewayNodeSelectors:
                   description: Gateway nodes by label, instead of gatewayNode or after its nodes.
@@ -2685,7 +2681,7 @@ spec:
                         items:
                           properties:
                             key:
-                              description: Label that the expression is about.
+                              description: Label that the expression applies to.
                               type: string
                             operator:
                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -2711,8 +2707,7 @@ spec:
                     x-kubernetes-map-type: atomic
                   type: array
                 gatewayType:
-                  description: 'Where traffic leaves the cluster: distributed (each pod''s own node, when empty) or centralized
-                    (gatewayNode).'
+                  description: 'Egress mode: distributed (through each pod''s own node, the default) or centralized (gatewayNode).'
                   enum:
                     - ''
                     - distributed
@@ -2726,13 +2721,13 @@ spec:
                   description: Let the logical router, not the physical network, be the gateway of an underlay subnet.
                   type: boolean
                 mtu:
-                  description: MTU of pod interfaces in bytes, at least 1280 for IPv6; that of the node's interface, less
-                    the tunnel's headers (geneve 100, vxlan 50, stt 72) for overlay, when 0.
+                  description: MTU of pod interfaces, at least 1280 for IPv6. If 0, it is the MTU of the node's interface,
+                    minus the tunnel overhead for an overlay (geneve 100, vxlan 50, stt 72).
                   format: int32
                   minimum: 0
                   type: integer
                 namespaceSelectors:
-                  description: Namespaces, by label, whose pods get their address here.
+                  description: Namespaces, by label, whose pods use this subnet.
                   items:
                     properties:
                       matchExpressions:
@@ -2740,7 +2735,7 @@ spec:
                         items:
                           properties:
                             key:
-                              description: Label that the expression is about.
+                              description: Label that the expression applies to.
                               type: string
                             operator:
                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -2766,27 +2761,27 @@ spec:
                     x-kubernetes-map-type: atomic
                   type: array
                 namespaces:
-                  description: Namespaces whose pods get their address here; those of a custom VPC must be among its namespaces.
+                  description: Namespaces whose pods use this subnet. In a custom VPC, the Vpc must also list them.
                   items:
                     type: string
                   type: array
                 natOutgoing:
                   default: false
-                  description: Translate the source of traffic that leaves the cluster to the node's address.
+                  description: Apply SNAT to the node's address for traffic that leaves the cluster.
                   type: boolean
                 natOutgoingPolicyRules:
-                  description: Exceptions to natOutgoing, first match first.
+                  description: Exceptions to natOutgoing. The first match applies.
                   items:
                     properties:
                       action:
-                        description: nat translates the source to the node's address, forward leaves it.
+                        description: nat applies SNAT to the node's address; forward keeps the source.
                         enum:
                           - ''
                           - nat
                           - forward
                         type: string
                       match:
-                        description: Traffic that the rule is about.
+                        description: Traffic that the rule applies to.
                         properties:
                           dstIPs:
                             description: Destination addresses and CIDRs of the same family, separated by commas.
@@ -2806,13 +2801,13 @@ spec:
                   minimum: 0
                   type: integer
                 policyRoutingTableID:
-                  description: Route table on the nodes for externalEgressGateway; no other subnet with one may have it.
+                  description: Route table on the nodes for externalEgressGateway. It must be unique among subnets.
                   format: int32
                   minimum: 0
                   type: integer
                 private:
                   default: false
-                  description: Refuse traffic from other subnets, except allowSubnets and nodes.
+                  description: Drop traffic from other subnets, except allowSubnets and nodes.
                   type: boolean
                 protocol:
                   description: 'Address families: IPv4, IPv6, Dual, or Mac (no addresses); derived from cidrBlock.'
@@ -2824,8 +2819,8 @@ spec:
                     - Mac
                   type: string
                 provider:
-                  description: 'Network that the subnet serves: ovn (when empty), <attachment>.<namespace>.ovn for a further
-                    OVN interface, or <attachment>.<namespace> for address management of another plug-in.'
+                  description: 'Network that the subnet serves: ovn (when empty), <attachment>.<namespace>.ovn for a secondary
+                    OVN interface, or <attachment>.<namespace> for IPAM of another CNI plugin.'
                   type: string
                 routeTable:
                   description: Route table of the router that the subnet uses; the main table when empty.
@@ -2839,7 +2834,7 @@ spec:
                       type: boolean
                   type: object
                 u2oInterconnection:
-                  description: Connect an underlay subnet to the VPC's router; without meaning when there is no vlan.
+                  description: Connect an underlay subnet to the VPC's router; ignored without vlan.
                   type: boolean
                 u2oInterconnectionIP:
                   description: Address of the router in the underlay subnet, one per family separated by a comma; allocated
@@ -2912,13 +2907,13 @@ spec:
                   rule: '!(has(self.mtu) && self.mtu > 0 && self.mtu < 1280 && (has(self.cidrBlock) && self.cidrBlock != '''')
                     && self.cidrBlock.contains('':''))'
             status:
-              description: What a subnet is.
+              description: The observed state of a subnet.
               properties:
                 activateGateway:
-                  description: Node that a centralized subnet's traffic leaves through now; not kept with enableEcmp.
+                  description: Active egress node of a centralized subnet. Empty with enableEcmp.
                   type: string
                 conditions:
-                  description: State of the subnet, one entry for each aspect.
+                  description: Conditions of the subnet.
                   items:
                     properties:
                       lastTransitionTime:
@@ -2930,20 +2925,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -2960,14 +2955,14 @@ spec:
                   description: Source MAC address of the multicast querier.
                   type: string
                 natOutgoingPolicyRules:
-                  description: NAT rules in force, in order.
+                  description: NAT rules in effect, in order.
                   items:
                     properties:
                       action:
-                        description: nat translates the source to the node's address, forward leaves it.
+                        description: nat applies SNAT to the node's address; forward keeps the source.
                         type: string
                       match:
-                        description: Traffic that the rule is about.
+                        description: Traffic that the rule applies to.
                         properties:
                           dstIPs:
                             description: Destination addresses and CIDRs of the same family, separated by commas.
@@ -2991,10 +2986,10 @@ spec:
                   description: Vpc that the underlay subnet is connected to.
                   type: string
                 v4availableIPrange:
-                  description: IPv4 addresses and ranges (first-last) that can be given out.
+                  description: Available IPv4 addresses and ranges (first-last).
                   type: string
                 v4availableIPs:
-                  description: Number of IPv4 addresses that can still be given out.
+                  description: Number of available IPv4 addresses.
                   type: number
                 v4usingIPrange:
                   description: IPv4 addresses and ranges (first-last) in use.
@@ -3003,10 +2998,10 @@ spec:
                   description: Number of IPv4 addresses in use.
                   type: number
                 v6availableIPrange:
-                  description: IPv6 addresses and ranges (first-last) that can be given out.
+                  description: Available IPv6 addresses and ranges (first-last).
                   type: string
                 v6availableIPs:
-                  description: Number of IPv6 addresses that can still be given out.
+                  description: Number of available IPv6 addresses.
                   type: number
                 v6usingIPrange:
                   description: IPv6 addresses and ranges (first-last) in use.
@@ -3117,7 +3112,7 @@ spec:
               description: State of the load balancer.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -3129,25 +3124,25 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
                 ports:
-                  description: Ports in force, as kubectl shows those of a Service.
+                  description: Ports in effect, as PORT/PROTOCOL.
                   type: string
                 service:
                   description: Generated Service, as namespace/name.
@@ -3209,10 +3204,10 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which address to reserve.
+              description: The address to reserve.
               properties:
                 attachSubnets:
-                  description: Further subnets. Not used any more.
+                  description: 'Deprecated and unused: additional subnets.'
                   items:
                     type: string
                   type: array
@@ -3220,7 +3215,7 @@ spec:
                   description: MAC address; allocated when empty.
                   type: string
                 namespace:
-                  description: Namespace of the pods that may use the address; without one an address of no type has no port.
+                  description: Namespace of the pods that may use the address. If this and type are empty, it has no port.
                   type: string
                 selector:
                   description: Labels (key:value) of the pods that may use the address.
@@ -3261,7 +3256,7 @@ spec:
               description: The reserved address.
               properties:
                 conditions:
-                  description: State of the address, one entry for each aspect.
+                  description: Conditions of the address.
                   items:
                     properties:
                       lastTransitionTime:
@@ -3273,20 +3268,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -3354,7 +3349,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which VLAN of which physical network.
+              description: The VLAN ID and its physical network.
               properties:
                 id:
                   description: VLAN tag; 0 means untagged.
@@ -3365,10 +3360,10 @@ spec:
                   description: ProviderNetwork that carries the VLAN; the controller's default one when empty.
                   type: string
                 providerInterfaceName:
-                  description: Old name of provider.
+                  description: 'Deprecated: use provider.'
                   type: string
                 vlanId:
-                  description: Old name of id.
+                  description: 'Deprecated: use id.'
                   maximum: 4095
                   minimum: 0
                   type: integer
@@ -3376,10 +3371,10 @@ spec:
                 - provider
               type: object
             status:
-              description: Use of the VLAN.
+              description: The observed state of the VLAN.
               properties:
                 conditions:
-                  description: State of the VLAN, one entry for each aspect.
+                  description: Conditions of the VLAN.
                   items:
                     properties:
                       lastTransitionTime:
@@ -3391,20 +3386,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -3467,7 +3462,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Where a DNS server runs, and how it is configured.
+              description: The placement and configuration of the DNS server.
               properties:
                 corefile:
                   default: vpc-dns-corefile
@@ -3483,7 +3478,7 @@ spec:
                   description: Subnet of the VPC that the server pods are attached to.
                   type: string
                 vpc:
-                  description: Vpc that is served; it has one active server.
+                  description: Vpc to serve. Only one VpcDns per Vpc is active.
                   type: string
               type: object
             status:
@@ -3493,7 +3488,7 @@ spec:
                   description: Whether this object's server serves the VPC.
                   type: boolean
                 conditions:
-                  description: State of the server, one entry for each aspect.
+                  description: Conditions of the server.
                   items:
                     properties:
                       lastTransitionTime:
@@ -3505,20 +3500,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -3688,7 +3683,7 @@ spec:
                         items:
                           properties:
                             key:
-                              description: Node label or field that the expression is about.
+                              description: Node label or field that the expression applies to.
                               type: string
                             operator:
                               description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -3710,7 +3705,7 @@ spec:
                         items:
                           properties:
                             key:
-                              description: Node label or field that the expression is about.
+                              description: Node label or field that the expression applies to.
                               type: string
                             operator:
                               description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -4151,7 +4146,7 @@ spec:
                               - type: string
                             pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                             x-kubernetes-int-or-string: true
-                          description: Most that the container may use, by resource name.
+                          description: Maximum that the container may use, by resource name.
                           type: object
                         requests:
                           additionalProperties:
@@ -4160,7 +4155,7 @@ spec:
                               - type: string
                             pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                             x-kubernetes-int-or-string: true
-                          description: Least that is reserved for the container, by resource name; the limits when absent.
+                          description: Minimum that is reserved for the container, by resource name; the limits when absent.
                           type: object
                       type: object
                     serviceMonitor:
@@ -4251,7 +4246,7 @@ spec:
                           - type: string
                         pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                         x-kubernetes-int-or-string: true
-                      description: Most that the container may use, by resource name.
+                      description: Maximum that the container may use, by resource name.
                       type: object
                     requests:
                       additionalProperties:
@@ -4260,7 +4255,7 @@ spec:
                           - type: string
                         pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                         x-kubernetes-int-or-string: true
-                      description: Least that is reserved for the container, by resource name; the limits when absent.
+                      description: Minimum that is reserved for the container, by resource name; the limits when absent.
                       type: object
                   type: object
                 selectors:
@@ -4275,7 +4270,7 @@ spec:
                             items:
                               properties:
                                 key:
-                                  description: Label that the expression is about.
+                                  description: Label that the expression applies to.
                                   type: string
                                 operator:
                                   description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -4310,7 +4305,7 @@ spec:
                             items:
                               properties:
                                 key:
-                                  description: Label that the expression is about.
+                                  description: Label that the expression applies to.
                                   type: string
                                 operator:
                                   description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -4354,7 +4349,7 @@ spec:
                           Lt and Gt.'
                         type: string
                       tolerationSeconds:
-                        description: Seconds that a NoExecute taint is tolerated; for ever when absent.
+                        description: Seconds that a NoExecute taint is tolerated; forever when absent.
                         format: int64
                         type: integer
                       value:
@@ -4410,20 +4405,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -4566,7 +4561,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -4589,7 +4584,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -4631,7 +4626,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -4654,7 +4649,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -4689,17 +4684,17 @@ spec:
                           items:
                             properties:
                               podAffinityTerm:
-                                description: Pods and topology meant.
+                                description: Pods and topology of the preference.
                                 properties:
                                   labelSelector:
-                                    description: Pods that the term is about; none when absent.
+                                    description: Pods that the term applies to; none when absent.
                                     properties:
                                       matchExpressions:
                                         description: Expressions that an object's labels must satisfy.
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -4743,7 +4738,7 @@ spec:
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -4775,7 +4770,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: atomic
                                   topologyKey:
-                                    description: Node label whose equal values make two nodes the same place.
+                                    description: Node label that defines the topology domain.
                                     type: string
                                 required:
                                   - topologyKey
@@ -4795,14 +4790,14 @@ spec:
                           items:
                             properties:
                               labelSelector:
-                                description: Pods that the term is about; none when absent.
+                                description: Pods that the term applies to; none when absent.
                                 properties:
                                   matchExpressions:
                                     description: Expressions that an object's labels must satisfy.
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -4846,7 +4841,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -4877,7 +4872,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: atomic
                               topologyKey:
-                                description: Node label whose equal values make two nodes the same place.
+                                description: Node label that defines the topology domain.
                                 type: string
                             required:
                               - topologyKey
@@ -4893,17 +4888,17 @@ spec:
                           items:
                             properties:
                               podAffinityTerm:
-                                description: Pods and topology meant.
+                                description: Pods and topology of the preference.
                                 properties:
                                   labelSelector:
-                                    description: Pods that the term is about; none when absent.
+                                    description: Pods that the term applies to; none when absent.
                                     properties:
                                       matchExpressions:
                                         description: Expressions that an object's labels must satisfy.
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -4947,7 +4942,7 @@ spec:
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -4979,7 +4974,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: atomic
                                   topologyKey:
-                                    description: Node label whose equal values make two nodes the same place.
+                                    description: Node label that defines the topology domain.
                                     type: string
                                 required:
                                   - topologyKey
@@ -4999,14 +4994,14 @@ spec:
                           items:
                             properties:
                               labelSelector:
-                                description: Pods that the term is about; none when absent.
+                                description: Pods that the term applies to; none when absent.
                                 properties:
                                   matchExpressions:
                                     description: Expressions that an object's labels must satisfy.
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5050,7 +5045,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5081,7 +5076,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: atomic
                               topologyKey:
-                                description: Node label whose equal values make two nodes the same place.
+                                description: Node label that defines the topology domain.
                                 type: string
                             required:
                               - topologyKey
@@ -5229,7 +5224,7 @@ spec:
                           Lt and Gt.'
                         type: string
                       tolerationSeconds:
-                        description: Seconds that a NoExecute taint is tolerated; for ever when absent.
+                        description: Seconds that a NoExecute taint is tolerated; forever when absent.
                         format: int64
                         type: integer
                       value:
@@ -5262,7 +5257,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -5285,7 +5280,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -5327,7 +5322,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -5350,7 +5345,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -5385,17 +5380,17 @@ spec:
                           items:
                             properties:
                               podAffinityTerm:
-                                description: Pods and topology meant.
+                                description: Pods and topology of the preference.
                                 properties:
                                   labelSelector:
-                                    description: Pods that the term is about; none when absent.
+                                    description: Pods that the term applies to; none when absent.
                                     properties:
                                       matchExpressions:
                                         description: Expressions that an object's labels must satisfy.
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5439,7 +5434,7 @@ spec:
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5471,7 +5466,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: atomic
                                   topologyKey:
-                                    description: Node label whose equal values make two nodes the same place.
+                                    description: Node label that defines the topology domain.
                                     type: string
                                 required:
                                   - topologyKey
@@ -5491,14 +5486,14 @@ spec:
                           items:
                             properties:
                               labelSelector:
-                                description: Pods that the term is about; none when absent.
+                                description: Pods that the term applies to; none when absent.
                                 properties:
                                   matchExpressions:
                                     description: Expressions that an object's labels must satisfy.
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5542,7 +5537,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5573,7 +5568,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: atomic
                               topologyKey:
-                                description: Node label whose equal values make two nodes the same place.
+                                description: Node label that defines the topology domain.
                                 type: string
                             required:
                               - topologyKey
@@ -5589,17 +5584,17 @@ spec:
                           items:
                             properties:
                               podAffinityTerm:
-                                description: Pods and topology meant.
+                                description: Pods and topology of the preference.
                                 properties:
                                   labelSelector:
-                                    description: Pods that the term is about; none when absent.
+                                    description: Pods that the term applies to; none when absent.
                                     properties:
                                       matchExpressions:
                                         description: Expressions that an object's labels must satisfy.
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5643,7 +5638,7 @@ spec:
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5675,7 +5670,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: atomic
                                   topologyKey:
-                                    description: Node label whose equal values make two nodes the same place.
+                                    description: Node label that defines the topology domain.
                                     type: string
                                 required:
                                   - topologyKey
@@ -5695,14 +5690,14 @@ spec:
                           items:
                             properties:
                               labelSelector:
-                                description: Pods that the term is about; none when absent.
+                                description: Pods that the term applies to; none when absent.
                                 properties:
                                   matchExpressions:
                                     description: Expressions that an object's labels must satisfy.
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5746,7 +5741,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -5777,7 +5772,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: atomic
                               topologyKey:
-                                description: Node label whose equal values make two nodes the same place.
+                                description: Node label that defines the topology domain.
                                 type: string
                             required:
                               - topologyKey
@@ -5834,7 +5829,7 @@ spec:
                           Lt and Gt.'
                         type: string
                       tolerationSeconds:
-                        description: Seconds that a NoExecute taint is tolerated; for ever when absent.
+                        description: Seconds that a NoExecute taint is tolerated; forever when absent.
                         format: int64
                         type: integer
                       value:
@@ -5944,7 +5939,7 @@ spec:
                           items:
                             properties:
                               key:
-                                description: Label that the expression is about.
+                                description: Label that the expression applies to.
                                 type: string
                               operator:
                                 description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -6123,20 +6118,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array

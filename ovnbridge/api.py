@@ -1,6 +1,6 @@
-"""What another package imports to add a feature, a role or a command. `docs/extending.md` has an example of each.
+"""The public API for packages that add a feature, a role or a command. `docs/extending.md` has an example of each.
 
-These names keep their meaning when the modules behind them move.
+These names remain stable when the modules that define them move.
 """
 
 from __future__ import annotations

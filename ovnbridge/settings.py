@@ -1,8 +1,8 @@
-"""Flags in the style of Kube-OVN's Go programs, so that its manifests' arguments carry over unchanged.
+"""Parses flags in the style of Kube-OVN's Go programs, so that the arguments in its manifests work unchanged.
 
-A role declares its flags as data (`Flag`), `parse` reads them: `--name=value`, `--name value`, booleans as
-`--name`/`--name=false`, durations as `30s`/`1h2m`. klog's flags are accepted; those that mean nothing here are ignored.
-Environment variables that replace a flag's default are declared on the flag.
+A role declares its flags as `Flag` values. `parse` accepts `--name=value`, `--name value`, booleans as `--name` or
+`--name=false`, and durations such as `30s` or `1h2m`. klog's flags are accepted, and most are ignored. A flag can name
+an environment variable that replaces its default.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ _FALSE: Final = frozenset({"0", "f", "F", "false", "FALSE", "False"})
 
 
 class Unusable(Exception):
-    """What a process was told cannot be used; the text says what to change. Ends it with one line, and no traceback."""
+    """A configuration error. The process exits with the message, which states the fix, and without a traceback."""
 
     exit_status = 1
 
 
 def boolean(text: str) -> bool:
-    """Go's strconv.ParseBool. Raises ValueError for anything else."""
+    """Parse a boolean as Go's strconv.ParseBool does. Raise ValueError for any other text."""
     if text in _TRUE:
         return True
     if text in _FALSE:
@@ -40,7 +40,7 @@ def boolean(text: str) -> bool:
 
 
 def duration(text: str) -> float:
-    """A Go duration (`1m30s`) or plain seconds, in seconds. Raises ValueError."""
+    """Parse a Go duration (`1m30s`) or a plain number into seconds. Raise ValueError if it is malformed."""
     parts = _DURATION.findall(text)
     if parts and "".join(number + unit for number, unit in parts) == text:
         return sum(float(number) * _UNIT[unit] for number, unit in parts)
@@ -48,18 +48,19 @@ def duration(text: str) -> float:
 
 
 def comma_list(text: str) -> tuple[str, ...]:
-    """A comma separated list without empty entries."""
+    """Split a comma-separated list, dropping empty entries."""
     return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
 FLAGS_VARIABLE: Final = "OVNBRIDGE_FLAGS"
-"""Environment variable with the flags of the controller that runs here, for `plan`, `explain` and `doctor`."""
+"""Environment variable that passes the local controller's flags to `plan`, `explain` and `doctor`."""
 
 
 class Flag(msgspec.Struct, frozen=True):
-    """One command-line flag; `env` names the variable whose value replaces the default.
+    """One command-line flag. `env` names an environment variable whose value replaces the default.
 
-    `inert`: why it has no effect here, "" when it has one. Such flags are accepted, so that Kube-OVN's manifests fit.
+    `inert` is the reason why the flag has no effect, or "". Such flags are accepted for compatibility with Kube-OVN's
+    manifests.
     """
 
     name: str
@@ -94,23 +95,23 @@ def values_for(struct: type[msgspec.Struct], settings: argparse.Namespace) -> di
 
 
 NOT_BUILT: Final = "not built yet"
-_STDERR: Final = "logs go to standard error, where the container runtime takes them"
+_STDERR: Final = "logs always go to standard error"
 
 KLOG_FLAGS: Final = (
-    Flag("v", 0, "log verbosity: 0 info, 3 and more debug", int),
+    Flag("v", 0, "log verbosity: 0 for info, 3 or more for debug", int),
     Flag("log-format", "text", "text or json", choices=("text", "json")),
     Flag("logtostderr", True, "log to standard error", boolean, inert=_STDERR),
     Flag("alsologtostderr", False, "log to standard error as well", boolean, inert=_STDERR),
     Flag("log_file", "", "log to this file", inert=_STDERR),
-    Flag("log_file_max_size", 0, "largest log file in MB", int, inert=_STDERR),
-    Flag("stderrthreshold", "", "least level for standard error", inert=_STDERR),
+    Flag("log_file_max_size", 0, "maximum log file size in MB", int, inert=_STDERR),
+    Flag("stderrthreshold", "", "minimum level for standard error", inert=_STDERR),
     Flag("vmodule", "", "log verbosity by source file", inert="--v sets the verbosity of all modules"),
     Flag("log-perm", "640", "mode of the log file", inert=_STDERR),
 )
 
 
 _GIVEN: Final = "_given_flags"
-"""Attribute of parsed settings: the attribute names of the flags on the command line."""
+"""The attribute of parsed settings that lists the flags given on the command line."""
 
 
 def with_unsupported(role: str, flags: Iterable[Flag]) -> tuple[Flag, ...]:
@@ -149,15 +150,15 @@ def without_effect(roles: Iterable[tuple[str, Iterable[Flag], argparse.Namespace
 
 
 def parse(flags: Iterable[Flag], argv: Sequence[str], *, prog: str) -> tuple[argparse.Namespace, list[str]]:
-    """Read `argv`; returns the values (dashes become underscores) and the arguments that no flag took.
+    """Parse `argv`. Return the values, with underscores for dashes in their names, and the unrecognised arguments.
 
-    Ends the process with a usage message on a bad value, as argparse does.
+    A bad value exits the process with a usage message, as in argparse.
     """
     parser = argparse.ArgumentParser(
         prog=prog, allow_abbrev=False, argument_default=argparse.SUPPRESS, usage=f"{prog} [--FLAG=VALUE …]"
     )
     active = parser.add_argument_group("flags")
-    inert = parser.add_argument_group("flags without effect", "Accepted, so that Kube-OVN's manifests fit.")
+    inert = parser.add_argument_group("flags without effect", "Accepted for compatibility with Kube-OVN's manifests.")
     defaults: dict[str, Any] = {}
     for flag in flags:
         value: Any = os.environ.get(flag.env) if flag.env else None
@@ -190,18 +191,18 @@ _PLACEHOLDERS: Final[Mapping[Callable[[str], Any], str]] = {
 
 
 def _help(flag: Flag) -> str:
-    """What a flag does, or why it does nothing; its default and the variable that replaces it."""
+    """Return a flag's help text, with its default and environment variable, or with the reason why it is inert."""
     value = flag.default
     if isinstance(value, bool):
         value = str(value).lower()
     elif isinstance(value, tuple):
         value = ",".join(value)
-    said = [f"default {value}" if value != "" else "", f"or ${flag.env}" if flag.env else ""]
-    notes = " ".join(filter(None, said)).removeprefix("or ")
-    text = f"{flag.help}: {flag.inert}" if flag.inert else flag.help + (f" ({notes})" if notes else "")
+    details = [f"default {value}" if value != "" else "", f"or ${flag.env}" if flag.env else ""]
+    suffix = " ".join(filter(None, details)).removeprefix("or ")
+    text = f"{flag.help}: {flag.inert}" if flag.inert else flag.help + (f" ({suffix})" if suffix else "")
     return text.replace("%", "%%")
 
 
 def environment(names: Mapping[str, str]) -> dict[str, str]:
-    """Environment variables by our attribute name, empty when unset."""
+    """Return the values of environment variables by attribute name, with "" for an unset one."""
     return {attribute: os.environ.get(variable, "") for attribute, variable in names.items()}

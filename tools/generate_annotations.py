@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Write docs/annotations.md from the table in ovnbridge/model/inputs.py; `--check` only says whether it is current."""
+"""Generate docs/annotations.md from the table in ovnbridge/model/inputs.py, or verify it with `--check`."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def table(*rows: Iterable[str]) -> Iterator[str]:
 
 
 def cells(entry: Entry, what: str) -> list[str]:
-    """Return the cells that all tables of kinds have."""
+    """Return the cells that the tables of all kinds share."""
     return [", ".join(f"`{name}`" for name in entry.name.split()), what, entry.use.name.lower(), entry.meaning]
 
 
@@ -64,7 +64,7 @@ def lines() -> Iterator[str]:
 
 
 def main() -> int:
-    """Exit status 1 when `--check` finds a difference."""
+    """Write the page, or with `--check`, return 1 if it is out of date."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="write nothing; fail when the page is stale")
     text = "\n".join(lines())

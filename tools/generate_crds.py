@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Write manifests/crds/*.yaml from the types in ovnbridge/model/crd; `--check` only says whether they are current."""
+"""Generate manifests/crds/*.yaml from the types in ovnbridge/model/crd, or verify them with `--check`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ovnbridge.model.crd.schema import differences, manifests  # noqa: E402
 
 
 def main() -> int:
-    """Exit status 1 when `--check` finds a difference."""
+    """Write the manifests, or with `--check`, return 1 if any is out of date."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="write nothing; fail when a file is stale")
     parser.add_argument("--directory", type=Path, default=ROOT / "manifests" / "crds", help="where the manifests are")

@@ -1,8 +1,7 @@
-"""Writes what controller, node agent and webhook may do, for the chart: `charts/ovnbridge/files/*-rules.yaml`.
+"""Generates the chart's RBAC and webhook rules, `charts/ovnbridge/files/*-rules.yaml`, from the features.
 
-What they may read are the kinds that the features read, so that a new feature needs no word here. What they may write
-is their own kinds, and on others `Feature.writes`. Run by `make manifests`; a test compares.
-The kinds that the API server sends to the webhook come from the features too.
+Each role may read the kinds that its features declare. The controller may write the `kubeovn.io` kinds and those in
+`Feature.writes`. `make manifests` runs this script, and a test checks the result.
 """
 
 from __future__ import annotations
@@ -41,22 +40,22 @@ SIGNING: Final = f"""\
   resourceNames: [{SIGNER}, {TUNNELS_SIGNER}]
   verbs: [approve, sign]
 """
-"""Certificates of nodes (`pki/signer.py`)."""
+"""Permissions to approve and sign the nodes' certificates."""
 OWN: Final = "kubeovn.io"
 EMPTY: Final = '""'
 CONNECTS_PODS: Final = (Kind(POD, Pod), Kind(NODE, Node), Kind(SUBNET, Subnet))
-"""What the agent follows besides its features (`roles/cni.py`)."""
+"""The kinds that the agent watches in addition to those of its features (`roles/cni.py`)."""
 REVIEWS: Final[list[tuple[list[str], list[str], tuple[str, ...]]]] = [
     (["authentication.k8s.io"], ["tokenreviews"], ("create",)),
     (["authorization.k8s.io"], ["subjectaccessreviews"], ("create",)),
 ]
-"""Who may read /metrics (`--secure-serving`)."""
+"""Permissions to authenticate and authorize clients of /metrics (`--secure-serving`)."""
 MORE: Final = [([""], ["events"], ("create", "patch", "list")), *REVIEWS]
-"""Events are written and never followed; `ovnbridge status`, which runs beside the controller, lists the last ones."""
+"""The controller writes events and does not watch them. `ovnbridge status` lists them with its service account."""
 
 
 def controller() -> str:
-    """Rules of the service account `ovn`."""
+    """Return the rules of the service account `ovn`."""
     verbs: dict[tuple[str, str], tuple[str, ...]] = {}
     for kind in (kind.resource for kind in FEATURES.kinds):
         if kind.group == OWN:
@@ -73,7 +72,7 @@ def controller() -> str:
 
 
 def agent() -> str:
-    """Rules of the service account `kube-ovn-cni`: its features' kinds, and what `node/reporter.py` writes."""
+    """Return the rules of the service account `kube-ovn-cni`: its features' kinds, and the writes of its reporter."""
     kinds = (kind.resource for kind in (*NODE_FEATURES.kinds, *CONNECTS_PODS))
     verbs: dict[tuple[str, str], tuple[str, ...]] = {(kind.group, kind.plural): READ for kind in kinds}
     verbs["", "nodes"] = (*READ, "patch")
@@ -84,7 +83,7 @@ def agent() -> str:
 
 
 def webhook() -> str:
-    """Rules of the service account `kube-ovn-webhook`: it reads the same, and its own configuration."""
+    """Return the rules of the service account `kube-ovn-webhook`: the controller's reads, and its own configuration."""
     kinds: list[Resource] = [kind.resource for kind in FEATURES.kinds]
     own = "- apiGroups: [admissionregistration.k8s.io]\n  resources: [validatingwebhookconfigurations]\n"
     return rules({(kind.group, kind.plural): READ for kind in kinds}, REVIEWS) + (
@@ -95,7 +94,7 @@ def webhook() -> str:
 def rules(
     verbs: dict[tuple[str, str], tuple[str, ...]], more: list[tuple[list[str], list[str], tuple[str, ...]]]
 ) -> str:
-    """One rule for each group and set of verbs."""
+    """Format one RBAC rule per API group and set of verbs."""
     alike: defaultdict[tuple[str, tuple[str, ...]], list[str]] = defaultdict(list)
     for (group, plural), allowed in verbs.items():
         alike[group, allowed].append(plural)
@@ -109,18 +108,18 @@ def rules(
 
 
 def speaker() -> str:
-    """Rules of the service account `kube-ovn-speaker`."""
+    """Return the rules of the service account `kube-ovn-speaker`."""
     return rules({(kind.resource.group, kind.resource.plural): READ for kind in ANNOUNCED.kinds}, REVIEWS)
 
 
 def guarded() -> set[Resource]:
-    """Our kinds whose changes and deletion the webhook has rules for. IPs are left out: each pod has one."""
+    """Return the `kubeovn.io` kinds that have admission checks. IP is excluded, because every pod creates one."""
     checked = {check.kind for check in FEATURES.checks} - {IP.kind}
     return {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN and kind.resource.kind in checked}
 
 
 def compiled() -> set[Resource]:
-    """The other custom resources that a unit compiles. Built-in kinds (Nodes, Services) are never held up."""
+    """Return the other custom resources that a unit compiles. Built-in kinds are excluded."""
     tables = {unit.table for unit in FEATURES.units if unit not in unsupported.FEATURE.units} | {
         check.kind for check in FEATURES.checks
     }
@@ -129,7 +128,7 @@ def compiled() -> set[Resource]:
 
 
 def admission(resources: set[Resource], operations: str) -> str:
-    """Rules of a ValidatingWebhookConfiguration, one for each group and version."""
+    """Format the rules of a ValidatingWebhookConfiguration, one per API group and version."""
     alike: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for resource in resources:
         alike[resource.group, resource.version].append(resource.plural)
@@ -155,7 +154,7 @@ WANTED: Final[dict[str, Callable[[], str]]] = {
 
 
 def main() -> int:
-    """Write the files, or with --check say whether they are up to date."""
+    """Write the files, or with `--check`, return 1 if any is out of date."""
     stale = (
         [name for name, make in WANTED.items() if (FILES / name).read_text() != make()] if "--check" in sys.argv else []
     )

@@ -15,7 +15,7 @@ spec:
     - name: v1
       schema:
         openAPIV3Schema:
-          description: A BGP set-up for egress gateways.
+          description: A BGP configuration for egress gateways.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -26,10 +26,10 @@ spec:
             metadata:
               type: object
             spec:
-              description: One BGP set-up.
+              description: The settings of the BGP sessions.
               properties:
                 connectTime:
-                  description: Wait between connection attempts, a duration such as 10s.
+                  description: Interval between connection attempts, a duration such as 10s.
                   type: string
                 ebgpMultiHop:
                   description: Whether neighbours may be more than one hop away.
@@ -38,7 +38,7 @@ spec:
                   description: Whether neighbours keep the routes while a gateway restarts.
                   type: boolean
                 holdTime:
-                  description: Silence after which a neighbour counts as down, a duration such as 90s.
+                  description: BGP hold time, as a duration such as 90s.
                   type: string
                 keepaliveTime:
                   description: Interval between keepalives, a duration such as 30s.

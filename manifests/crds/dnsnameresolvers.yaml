@@ -17,7 +17,7 @@ spec:
     - name: v1
       schema:
         openAPIV3Schema:
-          description: A DNS name that policies refer to, and the addresses that it has now.
+          description: A DNS name that policies refer to, and its current addresses.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -28,10 +28,10 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which name to resolve.
+              description: The name to resolve.
               properties:
                 name:
-                  description: DNS name with its final dot; a leading *. means every name below.
+                  description: DNS name with its final dot; a leading *. matches subdomains.
                   maxLength: 254
                   pattern: ^(\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.){2,}$
                   type: string
@@ -42,14 +42,14 @@ spec:
                 - name
               type: object
             status:
-              description: Names and addresses found; filled by the CoreDNS plug-in.
+              description: The resolved names and addresses, written by the CoreDNS plugin.
               properties:
                 resolvedNames:
                   description: Names that were resolved.
                   items:
                     properties:
                       conditions:
-                        description: State of the resolution, one entry for each aspect.
+                        description: Conditions of the lookup.
                         items:
                           properties:
                             lastTransitionTime:
@@ -57,7 +57,7 @@ spec:
                               format: date-time
                               type: string
                             message:
-                              description: Why, as a sentence for people.
+                              description: Human-readable details.
                               maxLength: 32768
                               type: string
                             observedGeneration:
@@ -66,20 +66,20 @@ spec:
                               minimum: 0
                               type: integer
                             reason:
-                              description: Why, as one CamelCase word for programs.
+                              description: Machine-readable reason, in CamelCase.
                               maxLength: 1024
                               minLength: 1
                               pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                               type: string
                             status:
-                              description: Whether the aspect holds.
+                              description: Status of the condition.
                               enum:
                                 - 'True'
                                 - 'False'
                                 - Unknown
                               type: string
                             type:
-                              description: Aspect described, CamelCase or domain/CamelCase.
+                              description: Condition type, in CamelCase or domain/CamelCase.
                               maxLength: 316
                               pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
                               type: string
@@ -100,7 +100,7 @@ spec:
                         pattern: ^(\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.){2,}$
                         type: string
                       resolutionFailures:
-                        description: Failed look-ups in a row.
+                        description: Number of consecutive failed lookups.
                         format: int32
                         type: integer
                       resolvedAddresses:

@@ -15,7 +15,7 @@ spec:
     - name: v1
       schema:
         openAPIV3Schema:
-          description: An EVPN set-up for egress gateways.
+          description: An EVPN configuration for egress gateways.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -26,7 +26,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: One EVPN set-up.
+              description: The EVPN settings.
               properties:
                 routeTargets:
                   description: Route targets that are imported and exported.

@@ -50,11 +50,11 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which addresses of a subnet form the pool, and for whom.
+              description: The addresses of the pool and the namespaces that use it.
               properties:
                 enableAddressSet:
                   default: false
-                  description: Keep an OVN address set with the pool's addresses, for use in ACLs.
+                  description: Maintain an OVN address set with the pool's addresses, for use in ACLs.
                   type: boolean
                 ips:
                   description: 'Addresses of the pool: single ones, ranges (first..last) and CIDRs, all within the subnet.'
@@ -80,10 +80,10 @@ spec:
                 - subnet
               type: object
             status:
-              description: Use of the pool.
+              description: The usage of the pool.
               properties:
                 conditions:
-                  description: State of the pool, one entry for each aspect.
+                  description: Conditions of the pool.
                   items:
                     properties:
                       lastTransitionTime:
@@ -95,28 +95,28 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
                 v4AvailableIPRange:
-                  description: IPv4 addresses and ranges (first-last) that can be given out.
+                  description: Available IPv4 addresses and ranges (first-last).
                   type: string
                 v4AvailableIPs:
-                  description: Number of IPv4 addresses that can still be given out.
+                  description: Number of available IPv4 addresses.
                   type: number
                 v4UsingIPRange:
                   description: IPv4 addresses and ranges (first-last) in use.
@@ -125,10 +125,10 @@ spec:
                   description: Number of IPv4 addresses in use.
                   type: number
                 v6AvailableIPRange:
-                  description: IPv6 addresses and ranges (first-last) that can be given out.
+                  description: Available IPv6 addresses and ranges (first-last).
                   type: string
                 v6AvailableIPs:
-                  description: Number of IPv6 addresses that can still be given out.
+                  description: Number of available IPv6 addresses.
                   type: number
                 v6UsingIPRange:
                   description: IPv6 addresses and ranges (first-last) in use.

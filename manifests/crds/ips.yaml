@@ -33,7 +33,7 @@ spec:
       name: v1
       schema:
         openAPIV3Schema:
-          description: One entry of the address ledger.
+          description: The record of one address allocation.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.
@@ -44,25 +44,25 @@ spec:
             metadata:
               type: object
             spec:
-              description: 'A lease: who holds which addresses of which subnet.'
+              description: The allocated addresses, their subnet and their holder.
               properties:
                 attachIps:
-                  description: Further addresses. Not used any more.
+                  description: 'Deprecated and unused: additional addresses.'
                   items:
                     type: string
                   type: array
                 attachMacs:
-                  description: MAC addresses of further interfaces. Not used any more.
+                  description: 'Deprecated and unused: additional MAC addresses.'
                   items:
                     type: string
                   type: array
                 attachSubnets:
-                  description: Subnets of further addresses. Not used any more.
+                  description: 'Deprecated and unused: subnets of additional addresses.'
                   items:
                     type: string
                   type: array
                 containerID:
-                  description: Container of the interface. Not used any more.
+                  description: 'Deprecated and unused: container of the interface.'
                   type: string
                 ipAddress:
                   description: All addresses, IPv4 first, separated by a comma. Read v4IpAddress and v6IpAddress instead.
@@ -80,7 +80,7 @@ spec:
                   description: Pod (or virtual machine) that holds the addresses.
                   type: string
                 podType:
-                  description: 'Kind of owner that keeps the addresses over restarts: StatefulSet, VirtualMachine, or empty.'
+                  description: 'Kind of owner that keeps the addresses across restarts: StatefulSet, VirtualMachine, or empty.'
                   enum:
                     - ''
                     - StatefulSet

@@ -72,20 +72,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array

@@ -35,7 +35,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which nodes reach the physical network, through which interface.
+              description: The nodes that connect to the physical network, and their interfaces.
               properties:
                 autoCreateVlanSubinterfaces:
                   description: Create VLAN sub-interfaces (interface.tag) that are named above but do not exist.
@@ -65,7 +65,7 @@ spec:
                   description: Give the OVS bridge the interface's name and rename the interface.
                   type: boolean
                 excludeNodes:
-                  description: Nodes that are not part of the network; without meaning beside nodeSelector.
+                  description: Nodes that are not part of the network; ignored if nodeSelector is set.
                   items:
                     type: string
                   type: array
@@ -77,7 +77,7 @@ spec:
                       items:
                         properties:
                           key:
-                            description: Label that the expression is about.
+                            description: Label that the expression applies to.
                             type: string
                           operator:
                             description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -116,7 +116,7 @@ spec:
               description: State of the network on the nodes.
               properties:
                 conditions:
-                  description: State of the network, one entry for each node and aspect.
+                  description: Conditions of the network, per node.
                   items:
                     properties:
                       lastTransitionTime:
@@ -128,23 +128,23 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       node:
-                        description: Node that the condition is about.
+                        description: Node that the condition applies to.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array

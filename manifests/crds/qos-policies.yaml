@@ -35,7 +35,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which limits, and what they can be bound to.
+              description: The bandwidth limits, and the kind of object that they can be bound to.
               properties:
                 bandwidthLimitRules:
                   description: Bandwidth limits; must not change in a shared policy.
@@ -57,7 +57,7 @@ spec:
                         pattern: ^[A-Za-z0-9_-]{0,15}$
                         type: string
                       matchType:
-                        description: 'What traffic is selected by: ip, or empty for all traffic.'
+                        description: 'Match type: ip, or empty for all traffic.'
                         enum:
                           - ''
                           - ip
@@ -70,7 +70,7 @@ spec:
                         description: Name of the rule, unique within the policy.
                         type: string
                       priority:
-                        description: Rank among the rules, unique within the policy; the lowest is asked first.
+                        description: Priority, unique within the policy. The lowest is evaluated first.
                         type: integer
                       rateMax:
                         description: Highest rate in Mbit/s, a decimal number.
@@ -81,13 +81,13 @@ spec:
                     type: object
                     x-kubernetes-validations:
                       - fieldPath: .matchValue
-                        message: 'matchType ip needs matchValue: src or dst, a blank, and a CIDR'
+                        message: 'matchType ip needs matchValue: src or dst, a space, and a CIDR'
                         rule: '!(has(self.matchType) && self.matchType == ''ip'') || (has(self.matchValue) && self.matchValue.matches(''^(src|dst)
                           '') && isCIDR(self.matchValue.substring(4)))'
                   maxItems: 16384
                   type: array
                 bindingType:
-                  description: 'What uses the policy: EIP or NATGW; must not change.'
+                  description: 'Kind of object that uses the policy: EIP or NATGW; must not change.'
                   enum:
                     - ''
                     - EIP
@@ -113,10 +113,10 @@ spec:
                   rule: '!(has(self.shared) && self.shared) || (has(self.bandwidthLimitRules) ? self.bandwidthLimitRules :
                     []) == (has(oldSelf.bandwidthLimitRules) ? oldSelf.bandwidthLimitRules : [])'
             status:
-              description: The policy in force.
+              description: The observed state of the policy.
               properties:
                 bandwidthLimitRules:
-                  description: Bandwidth limits in force.
+                  description: Bandwidth limits in effect.
                   items:
                     properties:
                       burstMax:
@@ -129,7 +129,7 @@ spec:
                         description: Interface of the gateway pod that is limited; when empty net1 for egress, eth0 for ingress.
                         type: string
                       matchType:
-                        description: 'What traffic is selected by: ip, or empty for all traffic.'
+                        description: 'Match type: ip, or empty for all traffic.'
                         type: string
                       matchValue:
                         description: 'Traffic selected by matchType ip: src <cidr> or dst <cidr>.'
@@ -138,7 +138,7 @@ spec:
                         description: Name of the rule, unique within the policy.
                         type: string
                       priority:
-                        description: Rank among the rules, unique within the policy; the lowest is asked first.
+                        description: Priority, unique within the policy. The lowest is evaluated first.
                         type: integer
                       rateMax:
                         description: Highest rate in Mbit/s, a decimal number.
@@ -148,10 +148,10 @@ spec:
                     type: object
                   type: array
                 bindingType:
-                  description: 'What uses the policy: EIP or NATGW.'
+                  description: 'Kind of object that uses the policy: EIP or NATGW.'
                   type: string
                 conditions:
-                  description: State of the policy, one entry for each aspect.
+                  description: Conditions of the policy.
                   items:
                     properties:
                       lastTransitionTime:
@@ -163,20 +163,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array

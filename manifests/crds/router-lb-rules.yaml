@@ -55,7 +55,7 @@ spec:
                   description: Namespace of the endpoints and of the generated Service.
                   type: string
                 ovnEip:
-                  description: OvnEip whose address is the load balancer's.
+                  description: OvnEip that provides the load balancer's address.
                   type: string
                 ports:
                   description: Ports of the load balancer.
@@ -93,7 +93,7 @@ spec:
               description: State of the load balancer.
               properties:
                 conditions:
-                  description: State of the rule, one entry for each aspect.
+                  description: Conditions of the rule.
                   items:
                     properties:
                       lastTransitionTime:
@@ -105,25 +105,25 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
                 ports:
-                  description: Ports in force, as kubectl shows those of a Service.
+                  description: Ports in effect, as PORT/PROTOCOL.
                   type: string
                 service:
                   description: Generated Service, as namespace/name.

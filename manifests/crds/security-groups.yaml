@@ -28,7 +28,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which traffic the members of the group may have.
+              description: The traffic that the group's members may send and receive.
               properties:
                 allowSameGroupTraffic:
                   description: Allow traffic between the members.
@@ -38,18 +38,18 @@ spec:
                   items:
                     properties:
                       ipVersion:
-                        description: 'Address family that the rule is about: ipv4 or ipv6.'
+                        description: 'Address family that the rule applies to: ipv4 or ipv6.'
                         enum:
                           - ipv4
                           - ipv6
                         type: string
                       localAddress:
-                        description: Address or CIDR of the pod's own end; any when empty.
+                        description: Address or CIDR of the member pod; any when empty.
                         maxLength: 49
                         type: string
                       policy:
-                        description: 'What is done with matching traffic: allow, drop (or deny, or empty), or pass (decide
-                          in the next tier).'
+                        description: 'Action for matching traffic: allow, drop (or deny, or empty), or pass (continue in the
+                          next tier).'
                         enum:
                           - ''
                           - allow
@@ -68,12 +68,12 @@ spec:
                         minimum: 0
                         type: integer
                       priority:
-                        description: Rank among the rules, 1 to 16384; the lowest matching one applies.
+                        description: Priority from 1 to 16384. The matching rule with the lowest value applies.
                         maximum: 16384
                         minimum: 1
                         type: integer
                       protocol:
-                        description: 'Protocol that the rule is about: all (when empty), icmp, tcp or udp.'
+                        description: 'Protocol that the rule applies to: all (when empty), icmp, tcp or udp.'
                         enum:
                           - ''
                           - all
@@ -82,14 +82,14 @@ spec:
                           - udp
                         type: string
                       remoteAddress:
-                        description: Address or CIDR of the other end, for remoteType address.
+                        description: Address or CIDR of the peer, for remoteType address.
                         maxLength: 49
                         type: string
                       remoteSecurityGroup:
-                        description: SecurityGroup of the other end, for remoteType securityGroup.
+                        description: SecurityGroup of the peer, for remoteType securityGroup.
                         type: string
                       remoteType:
-                        description: 'What the other end is given as: address or securityGroup.'
+                        description: 'Type of the peer: address or securityGroup.'
                         enum:
                           - address
                           - securityGroup
@@ -119,8 +119,7 @@ spec:
                         rule: '!(has(self.remoteType) && self.remoteType == ''securityGroup'') || (has(self.remoteSecurityGroup)
                           && self.remoteSecurityGroup != '''')'
                       - fieldPath: .portRangeMin
-                        message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, the first not above
-                          the last'
+                        message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max'
                         rule: '!(has(self.protocol) && self.protocol in [''tcp'', ''udp'']) || (has(self.portRangeMin) &&
                           has(self.portRangeMax) && 1 <= self.portRangeMin && self.portRangeMin <= self.portRangeMax)'
                       - fieldPath: .localAddress
@@ -128,7 +127,7 @@ spec:
                         rule: '!(has(self.localAddress) && self.localAddress != '''') || (isIP(self.localAddress) || isCIDR(self.localAddress))'
                       - fieldPath: .sourcePortRangeMin
                         message: 'localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1
-                          to 65535, the first not above the last'
+                          to 65535, with min <= max'
                         rule: '!(has(self.localAddress) && self.localAddress != '''') || !(has(self.protocol) && self.protocol
                           in [''tcp'', ''udp'']) || (has(self.sourcePortRangeMin) && has(self.sourcePortRangeMax) && 1 <=
                           self.sourcePortRangeMin && self.sourcePortRangeMin <= self.sourcePortRangeMax)'
@@ -139,18 +138,18 @@ spec:
                   items:
                     properties:
                       ipVersion:
-                        description: 'Address family that the rule is about: ipv4 or ipv6.'
+                        description: 'Address family that the rule applies to: ipv4 or ipv6.'
                         enum:
                           - ipv4
                           - ipv6
                         type: string
                       localAddress:
-                        description: Address or CIDR of the pod's own end; any when empty.
+                        description: Address or CIDR of the member pod; any when empty.
                         maxLength: 49
                         type: string
                       policy:
-                        description: 'What is done with matching traffic: allow, drop (or deny, or empty), or pass (decide
-                          in the next tier).'
+                        description: 'Action for matching traffic: allow, drop (or deny, or empty), or pass (continue in the
+                          next tier).'
                         enum:
                           - ''
                           - allow
@@ -169,12 +168,12 @@ spec:
                         minimum: 0
                         type: integer
                       priority:
-                        description: Rank among the rules, 1 to 16384; the lowest matching one applies.
+                        description: Priority from 1 to 16384. The matching rule with the lowest value applies.
                         maximum: 16384
                         minimum: 1
                         type: integer
                       protocol:
-                        description: 'Protocol that the rule is about: all (when empty), icmp, tcp or udp.'
+                        description: 'Protocol that the rule applies to: all (when empty), icmp, tcp or udp.'
                         enum:
                           - ''
                           - all
@@ -183,14 +182,14 @@ spec:
                           - udp
                         type: string
                       remoteAddress:
-                        description: Address or CIDR of the other end, for remoteType address.
+                        description: Address or CIDR of the peer, for remoteType address.
                         maxLength: 49
                         type: string
                       remoteSecurityGroup:
-                        description: SecurityGroup of the other end, for remoteType securityGroup.
+                        description: SecurityGroup of the peer, for remoteType securityGroup.
                         type: string
                       remoteType:
-                        description: 'What the other end is given as: address or securityGroup.'
+                        description: 'Type of the peer: address or securityGroup.'
                         enum:
                           - address
                           - securityGroup
@@ -220,8 +219,7 @@ spec:
                         rule: '!(has(self.remoteType) && self.remoteType == ''securityGroup'') || (has(self.remoteSecurityGroup)
                           && self.remoteSecurityGroup != '''')'
                       - fieldPath: .portRangeMin
-                        message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, the first not above
-                          the last'
+                        message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max'
                         rule: '!(has(self.protocol) && self.protocol in [''tcp'', ''udp'']) || (has(self.portRangeMin) &&
                           has(self.portRangeMax) && 1 <= self.portRangeMin && self.portRangeMin <= self.portRangeMax)'
                       - fieldPath: .localAddress
@@ -229,7 +227,7 @@ spec:
                         rule: '!(has(self.localAddress) && self.localAddress != '''') || (isIP(self.localAddress) || isCIDR(self.localAddress))'
                       - fieldPath: .sourcePortRangeMin
                         message: 'localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1
-                          to 65535, the first not above the last'
+                          to 65535, with min <= max'
                         rule: '!(has(self.localAddress) && self.localAddress != '''') || !(has(self.protocol) && self.protocol
                           in [''tcp'', ''udp'']) || (has(self.sourcePortRangeMin) && has(self.sourcePortRangeMax) && 1 <=
                           self.sourcePortRangeMin && self.sourcePortRangeMin <= self.sourcePortRangeMax)'
@@ -243,30 +241,30 @@ spec:
               type: object
               x-kubernetes-validations:
                 - fieldPath: .ingressRules
-                  message: policy pass is not possible in tier 1, after which nothing decides
+                  message: policy pass is not possible in tier 1, which is the last tier
                   rule: '!(has(self.tier) && self.tier == 1) || !has(self.ingressRules) || !self.ingressRules.exists(r, has(r.policy)
                     && r.policy == ''pass'')'
                 - fieldPath: .egressRules
-                  message: policy pass is not possible in tier 1, after which nothing decides
+                  message: policy pass is not possible in tier 1, which is the last tier
                   rule: '!(has(self.tier) && self.tier == 1) || !has(self.egressRules) || !self.egressRules.exists(r, has(r.policy)
                     && r.policy == ''pass'')'
             status:
-              description: The group as it is in OVN.
+              description: The observed state of the group.
               properties:
                 allowSameGroupTraffic:
                   description: Whether traffic between the members is allowed.
                   type: boolean
                 egressLastSyncSuccess:
-                  description: Whether the current egress rules are in force.
+                  description: Whether the current egress rules are in effect.
                   type: boolean
                 egressMd5:
-                  description: Fingerprint of the egress rules in force.
+                  description: MD5 hash of the egress rules in effect.
                   type: string
                 ingressLastSyncSuccess:
-                  description: Whether the current ingress rules are in force.
+                  description: Whether the current ingress rules are in effect.
                   type: boolean
                 ingressMd5:
-                  description: Fingerprint of the ingress rules in force.
+                  description: MD5 hash of the ingress rules in effect.
                   type: string
                 portGroup:
                   description: Name of the OVN port group.

@@ -74,15 +74,15 @@ spec:
             metadata:
               type: object
             spec:
-              description: What a subnet should be.
+              description: The desired state of a subnet.
               properties:
                 acls:
-                  description: ACLs on the logical switch, in tier 2, besides those of private.
+                  description: ACLs on the logical switch, in tier 2, in addition to those of private.
                   items:
                     properties:
                       action:
-                        description: 'What is done with the traffic: allow, allow-related (also the replies), allow-stateless,
-                          drop, reject (drop, and say so to the sender) or pass (decide in the next tier).'
+                        description: 'Action for matching traffic: allow, allow-related (also the replies), allow-stateless,
+                          drop, reject (drop and notify the sender) or pass (continue in the next tier).'
                         enum:
                           - allow
                           - allow-related
@@ -103,7 +103,7 @@ spec:
                         minLength: 1
                         type: string
                       priority:
-                        description: Rank among the ACLs, 0 to 32767; the highest matching one applies.
+                        description: Priority from 0 to 32767. The matching ACL with the highest value applies.
                         maximum: 32767
                         minimum: 0
                         type: integer
@@ -130,8 +130,8 @@ spec:
                   maxItems: 16384
                   type: array
                 cidrBlock:
-                  description: Prefix of the subnet, or an IPv4 and an IPv6 one separated by a comma; host bits are cut off.
-                    Only a subnet with vlan may have none, and manages no addresses then.
+                  description: CIDR of the subnet, or an IPv4 and an IPv6 CIDR separated by a comma. Host bits are cleared.
+                    A subnet with vlan may omit it, and then manages no addresses.
                   maxLength: 99
                   type: string
                   x-kubernetes-validations:
@@ -150,8 +150,8 @@ spec:
                         cidr(s).containsCIDR(c) || cidr(c).containsCIDR(s)))'
                 default:
                   default: false
-                  description: Whether pods for which nothing else is said get their address here; at most one subnet of a
-                    VPC, and in the default VPC the controller's default subnet.
+                  description: Whether this is the subnet for pods that select no other. A VPC has at most one. In the default
+                    VPC, it is the subnet of --default-ls.
                   type: boolean
                 dhcpV4Options:
                   description: DHCPv4 options as name=value pairs separated by commas, with ; between addresses of dns_server;
@@ -180,15 +180,13 @@ spec:
                   description: Send IPv6 router advertisements from the router's port.
                   type: boolean
                 enableLb:
-                  description: Whether the VPC's load balancers, so Services, are on the switch; the controller's --enable-lb
-                    when absent.
+                  description: Whether the switch has the VPC's load balancers, which implement Services. Defaults to --enable-lb.
                   type: boolean
                 enableMulticastSnoop:
                   description: Send multicast only to ports that joined the group.
                   type: boolean
                 excludeIps:
-                  description: Addresses and ranges (first..last) that a pod gets only if it asks for them; the gateway is
-                    added.
+                  description: Addresses and ranges (first..last) excluded from dynamic allocation. The gateway is added.
                   items:
                     maxLength: 99
                     type: string
@@ -220,8 +218,8 @@ spec:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
                 gatewayNode:
-                  description: Nodes that a centralized subnet's traffic leaves through, separated by commas, the first ready
-                    one unless enableEcmp is on; node:address also says the source address there.
+                  description: Egress nodes of a centralized subnet, separated by commas. One ready node is active at a time,
+                    unless enableEcmp is set. node:address also sets the SNAT address on that node.
                   type: string
                 gatewayNodeSelectors:
                   description: Gateway nodes by label, instead of gatewayNode or after its nodes.
@@ -232,7 +230,7 @@ spec:
                         items:
                           properties:
                             key:
-                              description: Label that the expression is about.
+                              description: Label that the expression applies to.
                               type: string
                             operator:
                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -258,8 +256,7 @@ spec:
                     x-kubernetes-map-type: atomic
                   type: array
                 gatewayType:
-                  description: 'Where traffic leaves the cluster: distributed (each pod''s own node, when empty) or centralized
-                    (gatewayNode).'
+                  description: 'Egress mode: distributed (through each pod''s own node, the default) or centralized (gatewayNode).'
                   enum:
                     - ''
                     - distributed
@@ -273,13 +270,13 @@ spec:
                   description: Let the logical router, not the physical network, be the gateway of an underlay subnet.
                   type: boolean
                 mtu:
-                  description: MTU of pod interfaces in bytes, at least 1280 for IPv6; that of the node's interface, less
-                    the tunnel's headers (geneve 100, vxlan 50, stt 72) for overlay, when 0.
+                  description: MTU of pod interfaces, at least 1280 for IPv6. If 0, it is the MTU of the node's interface,
+                    minus the tunnel overhead for an overlay (geneve 100, vxlan 50, stt 72).
                   format: int32
                   minimum: 0
                   type: integer
                 namespaceSelectors:
-                  description: Namespaces, by label, whose pods get their address here.
+                  description: Namespaces, by label, whose pods use this subnet.
                   items:
                     properties:
                       matchExpressions:
@@ -287,7 +284,7 @@ spec:
                         items:
                           properties:
                             key:
-                              description: Label that the expression is about.
+                              description: Label that the expression applies to.
                               type: string
                             operator:
                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -313,27 +310,27 @@ spec:
                     x-kubernetes-map-type: atomic
                   type: array
                 namespaces:
-                  description: Namespaces whose pods get their address here; those of a custom VPC must be among its namespaces.
+                  description: Namespaces whose pods use this subnet. In a custom VPC, the Vpc must also list them.
                   items:
                     type: string
                   type: array
                 natOutgoing:
                   default: false
-                  description: Translate the source of traffic that leaves the cluster to the node's address.
+                  description: Apply SNAT to the node's address for traffic that leaves the cluster.
                   type: boolean
                 natOutgoingPolicyRules:
-                  description: Exceptions to natOutgoing, first match first.
+                  description: Exceptions to natOutgoing. The first match applies.
                   items:
                     properties:
                       action:
-                        description: nat translates the source to the node's address, forward leaves it.
+                        description: nat applies SNAT to the node's address; forward keeps the source.
                         enum:
                           - ''
                           - nat
                           - forward
                         type: string
                       match:
-                        description: Traffic that the rule is about.
+                        description: Traffic that the rule applies to.
                         properties:
                           dstIPs:
                             description: Destination addresses and CIDRs of the same family, separated by commas.
@@ -353,13 +350,13 @@ spec:
                   minimum: 0
                   type: integer
                 policyRoutingTableID:
-                  description: Route table on the nodes for externalEgressGateway; no other subnet with one may have it.
+                  description: Route table on the nodes for externalEgressGateway. It must be unique among subnets.
                   format: int32
                   minimum: 0
                   type: integer
                 private:
                   default: false
-                  description: Refuse traffic from other subnets, except allowSubnets and nodes.
+                  description: Drop traffic from other subnets, except allowSubnets and nodes.
                   type: boolean
                 protocol:
                   description: 'Address families: IPv4, IPv6, Dual, or Mac (no addresses); derived from cidrBlock.'
@@ -371,8 +368,8 @@ spec:
                     - Mac
                   type: string
                 provider:
-                  description: 'Network that the subnet serves: ovn (when empty), <attachment>.<namespace>.ovn for a further
-                    OVN interface, or <attachment>.<namespace> for address management of another plug-in.'
+                  description: 'Network that the subnet serves: ovn (when empty), <attachment>.<namespace>.ovn for a secondary
+                    OVN interface, or <attachment>.<namespace> for IPAM of another CNI plugin.'
                   type: string
                 routeTable:
                   description: Route table of the router that the subnet uses; the main table when empty.
@@ -386,7 +383,7 @@ spec:
                       type: boolean
                   type: object
                 u2oInterconnection:
-                  description: Connect an underlay subnet to the VPC's router; without meaning when there is no vlan.
+                  description: Connect an underlay subnet to the VPC's router; ignored without vlan.
                   type: boolean
                 u2oInterconnectionIP:
                   description: Address of the router in the underlay subnet, one per family separated by a comma; allocated
@@ -459,13 +456,13 @@ spec:
                   rule: '!(has(self.mtu) && self.mtu > 0 && self.mtu < 1280 && (has(self.cidrBlock) && self.cidrBlock != '''')
                     && self.cidrBlock.contains('':''))'
             status:
-              description: What a subnet is.
+              description: The observed state of a subnet.
               properties:
                 activateGateway:
-                  description: Node that a centralized subnet's traffic leaves through now; not kept with enableEcmp.
+                  description: Active egress node of a centralized subnet. Empty with enableEcmp.
                   type: string
                 conditions:
-                  description: State of the subnet, one entry for each aspect.
+                  description: Conditions of the subnet.
                   items:
                     properties:
                       lastTransitionTime:
@@ -477,20 +474,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array
@@ -507,14 +504,14 @@ spec:
                   description: Source MAC address of the multicast querier.
                   type: string
                 natOutgoingPolicyRules:
-                  description: NAT rules in force, in order.
+                  description: NAT rules in effect, in order.
                   items:
                     properties:
                       action:
-                        description: nat translates the source to the node's address, forward leaves it.
+                        description: nat applies SNAT to the node's address; forward keeps the source.
                         type: string
                       match:
-                        description: Traffic that the rule is about.
+                        description: Traffic that the rule applies to.
                         properties:
                           dstIPs:
                             description: Destination addresses and CIDRs of the same family, separated by commas.
@@ -538,10 +535,10 @@ spec:
                   description: Vpc that the underlay subnet is connected to.
                   type: string
                 v4availableIPrange:
-                  description: IPv4 addresses and ranges (first-last) that can be given out.
+                  description: Available IPv4 addresses and ranges (first-last).
                   type: string
                 v4availableIPs:
-                  description: Number of IPv4 addresses that can still be given out.
+                  description: Number of available IPv4 addresses.
                   type: number
                 v4usingIPrange:
                   description: IPv4 addresses and ranges (first-last) in use.
@@ -550,10 +547,10 @@ spec:
                   description: Number of IPv4 addresses in use.
                   type: number
                 v6availableIPrange:
-                  description: IPv6 addresses and ranges (first-last) that can be given out.
+                  description: Available IPv6 addresses and ranges (first-last).
                   type: string
                 v6availableIPs:
-                  description: Number of IPv6 addresses that can still be given out.
+                  description: Number of available IPv6 addresses.
                   type: number
                 v6usingIPrange:
                   description: IPv6 addresses and ranges (first-last) in use.

@@ -47,10 +47,10 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which address to reserve.
+              description: The address to reserve.
               properties:
                 attachSubnets:
-                  description: Further subnets. Not used any more.
+                  description: 'Deprecated and unused: additional subnets.'
                   items:
                     type: string
                   type: array
@@ -58,7 +58,7 @@ spec:
                   description: MAC address; allocated when empty.
                   type: string
                 namespace:
-                  description: Namespace of the pods that may use the address; without one an address of no type has no port.
+                  description: Namespace of the pods that may use the address. If this and type are empty, it has no port.
                   type: string
                 selector:
                   description: Labels (key:value) of the pods that may use the address.
@@ -99,7 +99,7 @@ spec:
               description: The reserved address.
               properties:
                 conditions:
-                  description: State of the address, one entry for each aspect.
+                  description: Conditions of the address.
                   items:
                     properties:
                       lastTransitionTime:
@@ -111,20 +111,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array

@@ -38,7 +38,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Which VLAN of which physical network.
+              description: The VLAN ID and its physical network.
               properties:
                 id:
                   description: VLAN tag; 0 means untagged.
@@ -49,10 +49,10 @@ spec:
                   description: ProviderNetwork that carries the VLAN; the controller's default one when empty.
                   type: string
                 providerInterfaceName:
-                  description: Old name of provider.
+                  description: 'Deprecated: use provider.'
                   type: string
                 vlanId:
-                  description: Old name of id.
+                  description: 'Deprecated: use id.'
                   maximum: 4095
                   minimum: 0
                   type: integer
@@ -60,10 +60,10 @@ spec:
                 - provider
               type: object
             status:
-              description: Use of the VLAN.
+              description: The observed state of the VLAN.
               properties:
                 conditions:
-                  description: State of the VLAN, one entry for each aspect.
+                  description: Conditions of the VLAN.
                   items:
                     properties:
                       lastTransitionTime:
@@ -75,20 +75,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array

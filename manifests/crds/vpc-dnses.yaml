@@ -41,7 +41,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: Where a DNS server runs, and how it is configured.
+              description: The placement and configuration of the DNS server.
               properties:
                 corefile:
                   default: vpc-dns-corefile
@@ -57,7 +57,7 @@ spec:
                   description: Subnet of the VPC that the server pods are attached to.
                   type: string
                 vpc:
-                  description: Vpc that is served; it has one active server.
+                  description: Vpc to serve. Only one VpcDns per Vpc is active.
                   type: string
               type: object
             status:
@@ -67,7 +67,7 @@ spec:
                   description: Whether this object's server serves the VPC.
                   type: boolean
                 conditions:
-                  description: State of the server, one entry for each aspect.
+                  description: Conditions of the server.
                   items:
                     properties:
                       lastTransitionTime:
@@ -79,20 +79,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array

@@ -156,7 +156,7 @@ spec:
                         items:
                           properties:
                             key:
-                              description: Node label or field that the expression is about.
+                              description: Node label or field that the expression applies to.
                               type: string
                             operator:
                               description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -178,7 +178,7 @@ spec:
                         items:
                           properties:
                             key:
-                              description: Node label or field that the expression is about.
+                              description: Node label or field that the expression applies to.
                               type: string
                             operator:
                               description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -619,7 +619,7 @@ spec:
                               - type: string
                             pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                             x-kubernetes-int-or-string: true
-                          description: Most that the container may use, by resource name.
+                          description: Maximum that the container may use, by resource name.
                           type: object
                         requests:
                           additionalProperties:
@@ -628,7 +628,7 @@ spec:
                               - type: string
                             pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                             x-kubernetes-int-or-string: true
-                          description: Least that is reserved for the container, by resource name; the limits when absent.
+                          description: Minimum that is reserved for the container, by resource name; the limits when absent.
                           type: object
                       type: object
                     serviceMonitor:
@@ -719,7 +719,7 @@ spec:
                           - type: string
                         pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                         x-kubernetes-int-or-string: true
-                      description: Most that the container may use, by resource name.
+                      description: Maximum that the container may use, by resource name.
                       type: object
                     requests:
                       additionalProperties:
@@ -728,7 +728,7 @@ spec:
                           - type: string
                         pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                         x-kubernetes-int-or-string: true
-                      description: Least that is reserved for the container, by resource name; the limits when absent.
+                      description: Minimum that is reserved for the container, by resource name; the limits when absent.
                       type: object
                   type: object
                 selectors:
@@ -743,7 +743,7 @@ spec:
                             items:
                               properties:
                                 key:
-                                  description: Label that the expression is about.
+                                  description: Label that the expression applies to.
                                   type: string
                                 operator:
                                   description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -778,7 +778,7 @@ spec:
                             items:
                               properties:
                                 key:
-                                  description: Label that the expression is about.
+                                  description: Label that the expression applies to.
                                   type: string
                                 operator:
                                   description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -822,7 +822,7 @@ spec:
                           Lt and Gt.'
                         type: string
                       tolerationSeconds:
-                        description: Seconds that a NoExecute taint is tolerated; for ever when absent.
+                        description: Seconds that a NoExecute taint is tolerated; forever when absent.
                         format: int64
                         type: integer
                       value:
@@ -878,20 +878,20 @@ spec:
                         format: date-time
                         type: string
                       message:
-                        description: Why, as a sentence for people.
+                        description: Human-readable details.
                         type: string
                       observedGeneration:
                         description: metadata.generation of the spec that this condition was derived from.
                         format: int64
                         type: integer
                       reason:
-                        description: Why, as one CamelCase word for programs.
+                        description: Machine-readable reason, in CamelCase.
                         type: string
                       status:
-                        description: 'Whether the aspect holds: True, False or Unknown.'
+                        description: 'Status of the condition: True, False or Unknown.'
                         type: string
                       type:
-                        description: 'Aspect described: Ready, Validated, Init, Error, or one specific to the kind.'
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
                         type: string
                     type: object
                   type: array

@@ -73,7 +73,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -96,7 +96,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -138,7 +138,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -161,7 +161,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -196,17 +196,17 @@ spec:
                           items:
                             properties:
                               podAffinityTerm:
-                                description: Pods and topology meant.
+                                description: Pods and topology of the preference.
                                 properties:
                                   labelSelector:
-                                    description: Pods that the term is about; none when absent.
+                                    description: Pods that the term applies to; none when absent.
                                     properties:
                                       matchExpressions:
                                         description: Expressions that an object's labels must satisfy.
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -250,7 +250,7 @@ spec:
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -282,7 +282,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: atomic
                                   topologyKey:
-                                    description: Node label whose equal values make two nodes the same place.
+                                    description: Node label that defines the topology domain.
                                     type: string
                                 required:
                                   - topologyKey
@@ -302,14 +302,14 @@ spec:
                           items:
                             properties:
                               labelSelector:
-                                description: Pods that the term is about; none when absent.
+                                description: Pods that the term applies to; none when absent.
                                 properties:
                                   matchExpressions:
                                     description: Expressions that an object's labels must satisfy.
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -353,7 +353,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -384,7 +384,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: atomic
                               topologyKey:
-                                description: Node label whose equal values make two nodes the same place.
+                                description: Node label that defines the topology domain.
                                 type: string
                             required:
                               - topologyKey
@@ -400,17 +400,17 @@ spec:
                           items:
                             properties:
                               podAffinityTerm:
-                                description: Pods and topology meant.
+                                description: Pods and topology of the preference.
                                 properties:
                                   labelSelector:
-                                    description: Pods that the term is about; none when absent.
+                                    description: Pods that the term applies to; none when absent.
                                     properties:
                                       matchExpressions:
                                         description: Expressions that an object's labels must satisfy.
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -454,7 +454,7 @@ spec:
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -486,7 +486,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: atomic
                                   topologyKey:
-                                    description: Node label whose equal values make two nodes the same place.
+                                    description: Node label that defines the topology domain.
                                     type: string
                                 required:
                                   - topologyKey
@@ -506,14 +506,14 @@ spec:
                           items:
                             properties:
                               labelSelector:
-                                description: Pods that the term is about; none when absent.
+                                description: Pods that the term applies to; none when absent.
                                 properties:
                                   matchExpressions:
                                     description: Expressions that an object's labels must satisfy.
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -557,7 +557,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -588,7 +588,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: atomic
                               topologyKey:
-                                description: Node label whose equal values make two nodes the same place.
+                                description: Node label that defines the topology domain.
                                 type: string
                             required:
                               - topologyKey
@@ -736,7 +736,7 @@ spec:
                           Lt and Gt.'
                         type: string
                       tolerationSeconds:
-                        description: Seconds that a NoExecute taint is tolerated; for ever when absent.
+                        description: Seconds that a NoExecute taint is tolerated; forever when absent.
                         format: int64
                         type: integer
                       value:
@@ -769,7 +769,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -792,7 +792,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -834,7 +834,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -857,7 +857,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Node label or field that the expression is about.
+                                          description: Node label or field that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.'
@@ -892,17 +892,17 @@ spec:
                           items:
                             properties:
                               podAffinityTerm:
-                                description: Pods and topology meant.
+                                description: Pods and topology of the preference.
                                 properties:
                                   labelSelector:
-                                    description: Pods that the term is about; none when absent.
+                                    description: Pods that the term applies to; none when absent.
                                     properties:
                                       matchExpressions:
                                         description: Expressions that an object's labels must satisfy.
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -946,7 +946,7 @@ spec:
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -978,7 +978,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: atomic
                                   topologyKey:
-                                    description: Node label whose equal values make two nodes the same place.
+                                    description: Node label that defines the topology domain.
                                     type: string
                                 required:
                                   - topologyKey
@@ -998,14 +998,14 @@ spec:
                           items:
                             properties:
                               labelSelector:
-                                description: Pods that the term is about; none when absent.
+                                description: Pods that the term applies to; none when absent.
                                 properties:
                                   matchExpressions:
                                     description: Expressions that an object's labels must satisfy.
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -1049,7 +1049,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -1080,7 +1080,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: atomic
                               topologyKey:
-                                description: Node label whose equal values make two nodes the same place.
+                                description: Node label that defines the topology domain.
                                 type: string
                             required:
                               - topologyKey
@@ -1096,17 +1096,17 @@ spec:
                           items:
                             properties:
                               podAffinityTerm:
-                                description: Pods and topology meant.
+                                description: Pods and topology of the preference.
                                 properties:
                                   labelSelector:
-                                    description: Pods that the term is about; none when absent.
+                                    description: Pods that the term applies to; none when absent.
                                     properties:
                                       matchExpressions:
                                         description: Expressions that an object's labels must satisfy.
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -1150,7 +1150,7 @@ spec:
                                         items:
                                           properties:
                                             key:
-                                              description: Label that the expression is about.
+                                              description: Label that the expression applies to.
                                               type: string
                                             operator:
                                               description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -1182,7 +1182,7 @@ spec:
                                     type: array
                                     x-kubernetes-list-type: atomic
                                   topologyKey:
-                                    description: Node label whose equal values make two nodes the same place.
+                                    description: Node label that defines the topology domain.
                                     type: string
                                 required:
                                   - topologyKey
@@ -1202,14 +1202,14 @@ spec:
                           items:
                             properties:
                               labelSelector:
-                                description: Pods that the term is about; none when absent.
+                                description: Pods that the term applies to; none when absent.
                                 properties:
                                   matchExpressions:
                                     description: Expressions that an object's labels must satisfy.
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -1253,7 +1253,7 @@ spec:
                                     items:
                                       properties:
                                         key:
-                                          description: Label that the expression is about.
+                                          description: Label that the expression applies to.
                                           type: string
                                         operator:
                                           description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
@@ -1284,7 +1284,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: atomic
                               topologyKey:
-                                description: Node label whose equal values make two nodes the same place.
+                                description: Node label that defines the topology domain.
                                 type: string
                             required:
                               - topologyKey
@@ -1341,7 +1341,7 @@ spec:
                           Lt and Gt.'
                         type: string
                       tolerationSeconds:
-                        description: Seconds that a NoExecute taint is tolerated; for ever when absent.
+                        description: Seconds that a NoExecute taint is tolerated; forever when absent.
                         format: int64
                         type: integer
                       value:

@@ -1,5 +1,7 @@
-"""The incremental compiler: World in, desired items, diff and plan out. Pure: no asyncio, no I/O, no clock.
+"""The incremental compiler from the World to desired items and row changes. It is pure: no asyncio, I/O or clock.
 
-`world` holds the tables that edges fill; `engine` runs the units of `compile/` through a recording `Reader` and keeps
-their items in the `DesiredStore`; `diff` compares desired rows with an `Actual` database; `check` doubts it all.
+- `world` holds the input tables.
+- `engine` runs the units of `compile/` through a recording `Reader` and stores their items in a `DesiredStore`.
+- `diff` compares the desired rows with an `Actual` database.
+- `check` verifies the cached results against a recomputation.
 """

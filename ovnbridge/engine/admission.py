@@ -1,4 +1,4 @@
-"""A write that the webhook reviews, and a feature's check of it."""
+"""The types of an admission request and of a feature's check of it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ANNOTATIONS: Final = "metadata.annotations"
 
 
 class Denial(msgspec.Struct, frozen=True):
-    """One refusal: path of the field, a sentence that names the other object if there is one, and an HTTP status."""
+    """A reason to reject a write: the field's path, a message for the user, and an HTTP status code."""
 
     field: str
     message: str
@@ -33,11 +33,11 @@ class Denial(msgspec.Struct, frozen=True):
 
 
 class Caution(Denial, frozen=True):
-    """A warning for the client. The write is admitted unless there is also a refusal."""
+    """A warning for the client. The write is admitted unless there is also a plain `Denial`."""
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """One write that is under review. `value` and `old` are decoded objects; `key` is the World key."""
+    """A write under review. `value` and `old` are decoded objects, and `key` is the World key."""
 
     kind: str
     operation: str
@@ -45,26 +45,26 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     value: Any | None = None
     old: Any | None = None
     annotations: str = ANNOTATIONS
-    """Path of the annotations in what the user wrote."""
+    """The path of the annotations in the submitted object, for error messages."""
 
     @property
     def template(self) -> bool:
-        """Whether this is a pod that a workload would make."""
+        """Whether the object is a pod built from a workload's template."""
         return self.annotations != ANNOTATIONS
 
     @property
     def changes_spec(self) -> bool:
-        """Whether an update changes what the network is to be. What is being deleted is not judged any more."""
+        """Whether the write changes the spec. It is False for an object that is being deleted."""
         if self.value is None or self.value.metadata.deleting:
             return False
         return self.old is None or bool(self.value.spec != self.old.spec)
 
 
 class Check(NamedTuple):
-    """What the webhook refuses for a kind and no unit can see: a deletion, a change, an address that is taken.
+    """An admission check for what units cannot see: a deletion, an update, or an address conflict.
 
-    The webhook refuses the faults that units find without any check. Only the webhook keeps `indexes`, so they cost the
-    controller no memory.
+    The webhook rejects the validation errors of units without any `Check`. Only the webhook maintains `indexes`, so
+    they use no memory in the controller.
     """
 
     kind: str

@@ -1,8 +1,8 @@
 """The self-check: recomputes each query and unit from the World, and compares the result with the cached one.
 
-Driven in slices by `reactor/check.py`, which settles the engine before every one of them. Nothing that the engine has
-remembered is believed: neither answers, nor items, nor the merged view of them. What differs is put right at once, from
-nothing: answers, items and dependencies, since a dependency that is missing is what most likely made it wrong.
+`reactor/check.py` runs it in slices and settles the engine before each. It verifies query results, unit items and the
+merged view. A wrong entry is rebuilt together with its dependencies, because a missing dependency is the most likely
+cause.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from ovnbridge.engine.items import Item
 
 
 class Difference(msgspec.Struct, frozen=True):
-    """Something that was not as the World wants it. `kind` is "Query" or the kind of the desired item."""
+    """A cached value that differed from its recomputation. `kind` is "Query" or the type of the item."""
 
     kind: str
     owner: str
-    """The unit and its key, or the question."""
+    """The unit and its key, or the query."""
     kept: Any
     right: Any
 
 
 class Check:
-    """One pass over an engine."""
+    """One self-check pass over an engine."""
 
     def __init__(self, engine: Engine) -> None:
         self.world = engine.world
@@ -38,7 +38,7 @@ class Check:
         self._version = self.world.version
 
     def ask(self, query: Query) -> Any:
-        """The answer as of now, remembered while the World stays as it is."""
+        """Return a query's recomputed result. Results are cached until the World changes."""
         if self._version != self.world.version:
             self._answers.clear()
             self._version = self.world.version
@@ -47,7 +47,7 @@ class Check:
         return self._answers[query]
 
     def steps(self) -> Iterator[list[Difference]]:
-        """The pass: each step looks at one thing, with the engine settled, and returns what it has put right."""
+        """Check one entry per step, and yield the differences that it repaired. Settle the engine between steps."""
         yield from self._queries()
         for unit in self._engine.unit_keys():
             yield self._unit(unit)
@@ -66,7 +66,7 @@ class Check:
                 name = getattr(query.function, "__qualname__", str(query.function))
                 wrong[query] = Difference("Query", f"{name}{query.arguments}", kept, right)
             yield []
-        # The World may have changed since: those that are not wrong any more are as good as those that are.
+        # The World may have changed since the comparison, so store freshly computed results.
         self._engine.mend_queries({query: self.ask(query) for query in wrong if self._engine.answer(query)[0]})
         yield list(wrong.values())
 
@@ -88,7 +88,7 @@ class Check:
 
 
 def strays(store: DesiredStore) -> Iterator[tuple[UnitKey, Item | None]]:
-    """What the merged view holds in the name of a unit that does not want it; None for steps that find nothing."""
+    """Yield each entry of the merged view with its unit: the item if the unit no longer yields it, otherwise None."""
     last, wanted = UnitKey("", ""), tuple[Item, ...]()
     known = dict[Any, Item]()
     for unit, item in store.merged_items():

@@ -1,8 +1,8 @@
-"""Finds the rows and objects that two units want differently. Pure.
+"""Finds the rows and objects for which two units desire different values.
 
-For a row or a map entry the smallest unit key takes effect, so the other unit's object does not work as written. For an
-object the writer can undo its own writes. The cause is two objects that ask for the same thing, or a bug in `compile/`.
-The search runs on request and costs the desired store nothing in between.
+For a row or map entry, the smallest unit key wins, so the other unit's object does not work as specified. For a
+Kubernetes object, the writer can end up reverting its own writes. The cause is two objects that request the same
+resource, or a bug in `compile/`. The search runs on demand and keeps no state.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from ovnbridge.model.ovn import Key
 
 
 class Conflict(NamedTuple):
-    """`where` is a table of OVN or a kind of Kubernetes. `part` is what the units want differently."""
+    """One conflict. `where` is an OVN table or a Kubernetes kind, and `part` is what the units disagree on."""
 
     where: str
     key: Key
@@ -50,7 +50,7 @@ def conflicts(desired: DesiredStore) -> list[Conflict]:
 
 
 def _is_map(entries: MemberOwners) -> bool:
-    """Units cannot disagree about a value of a set column."""
+    """Return whether a member column is a map. Units cannot disagree about a value of a set column."""
     return entries.first(next(iter(entries))) not in (None, STANDS)
 
 
@@ -61,7 +61,7 @@ def _conflict(where: str, key: Key, part: str, values: Mapping[UnitKey, Any]) ->
 
 
 def _parts(item: ObjectItem) -> Iterator[tuple[str, Any]]:
-    """Yield each part of an object that an item decides, with its value."""
+    """Yield each part of an object that an item sets, with its value."""
     match item:
         case Annotations(values=values) | Labels(values=values):
             word = "annotation" if isinstance(item, Annotations) else "label"

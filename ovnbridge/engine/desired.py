@@ -1,9 +1,10 @@
-"""The desired store: every unit's items, and the merged view that the outside is compared with.
+"""Stores the items of every unit, and the merged view that is compared with OVN and Kubernetes.
 
-Fed by `Engine` (one `set` per evaluated unit), read by `engine/diff.py`, `kube/` and the claim allocator; drained by
-`take_touched`. Knows for each item the unit that yielded it (`explain`). Units may share a row by wanting the same; if
-they want different ones, that is a bug in `compile/` or a clash of user objects: the smaller unit key wins, and
-`engine/conflicts.py` reports it.
+`Engine` calls `set` for each unit that it evaluates. The differ, the object writer and the allocator read the merged
+view, and `take_touched` reports what changed. Each item keeps its unit, for `explain`.
+
+Several units may yield the same row. If their versions differ, the smallest unit key wins, and `engine/conflicts.py`
+reports the conflict.
 """
 
 from __future__ import annotations
@@ -22,22 +23,21 @@ ObjectKey: TypeAlias = tuple[str, str]
 
 
 class UnitKey(NamedTuple):
-    """A unit and the key it was run for."""
+    """Identifies one evaluation: a unit's name and the World key that it runs for."""
 
     unit: str
     key: str
 
 
 MemberOwners: TypeAlias = Owners[Atom, UnitKey, str | None]
-"""Values of one column, each with the units that want it and their map entries (None in sets)."""
+"""The values of one column, each with the units that yield it and their map entries (None for a set)."""
 _NO_MEMBERS: Mapping[str, MemberOwners] = {}
 
 
 class Touched(msgspec.Struct):
-    """What changed in the desired state since the last look.
+    """The keys whose desired state changed since the last `take_touched`.
 
-    `rows` maps a row to None (the row itself or everything may differ) or to the set of (column, value) members that
-    came or went.
+    `rows` maps a row to the (column, value) members that were added or removed, or to None if anything may differ.
     """
 
     rows: dict[RowKey, set[tuple[str, Atom]] | None] = {}
@@ -45,19 +45,19 @@ class Touched(msgspec.Struct):
     claims: dict[str, None] = {}
     pools: dict[str, None] = {}
     released: set[str] = set()
-    """Scopes that are held no longer: rows that nobody desires may be deleted now."""
+    """Scopes that are no longer held. Their undesired rows can now be deleted."""
 
     def __bool__(self) -> bool:
         return bool(self.rows or self.objects or self.claims or self.pools or self.released)
 
 
 class DesiredStore:
-    """Items by unit, and merged by what they are about."""
+    """The desired items, by unit and merged by target."""
 
     def __init__(self) -> None:
         self._items: dict[UnitKey, tuple[Item, ...]] = {}
         self._rows_of: dict[UnitKey, Set[RowKey]] = {}
-        """Of the few units with many rows."""
+        """Cache of `rows_of` for the few units with many rows."""
         self._rows: Owners[RowKey, UnitKey, Row] = Owners()
         self._members: dict[RowKey, dict[str, MemberOwners]] = {}
         self._objects: Owners[ObjectKey, UnitKey, tuple[ObjectItem, ...]] = Owners()
@@ -66,7 +66,7 @@ class DesiredStore:
         self._holds: Owners[str | Ref, UnitKey, None] = Owners()
         self._touched = Touched(rows={}, objects={}, claims={}, pools={}, released=set())
         self._early: dict[RowKey, None] = {}
-        """Ports that were wanted in a group which nobody had compiled yet."""
+        """Ports that were added to a port group that is not compiled yet."""
 
     # -- writing -------------------------------------------------------------------------------------------------
 
@@ -89,7 +89,7 @@ class DesiredStore:
             for about, item in after.items():
                 if before.get(about) != item:
                     self._add(unit, item, objects)
-            objects = {key: [] for key in objects}  # all items about them, also those that are as before
+            objects = {key: [] for key in objects}  # Collect all items of these objects, including unchanged ones.
             for item in items if objects else ():
                 if isinstance(item, OBJECT_ITEMS) and (mine := objects.get(_about(item))) is not None:
                     mine.append(item)
@@ -138,7 +138,7 @@ class DesiredStore:
 
     def _remove(self, unit: UnitKey, item: Item, objects: dict[ObjectKey, list[ObjectItem]], *, replaced: bool) -> None:
         if isinstance(item, Row):
-            if not replaced:  # otherwise its successor sees what has changed
+            if not replaced:  # Otherwise `_add` detects the change.
                 key = (item.table, item.key)
                 wanted = self._rows.first(key)
                 self._rows.discard(key, unit)
@@ -176,67 +176,67 @@ class DesiredStore:
             partial.add((item.column, item.value))
 
     def drop(self, unit: UnitKey, item: Item) -> None:
-        """Take an item out of the merged view that the unit does not want (the self-check's repair)."""
+        """Remove a stray item from the merged view. The self-check uses this for repairs."""
         objects: dict[ObjectKey, list[ObjectItem]] = {}
         self._remove(unit, item, objects, replaced=False)
         for key in objects:
             self._put_objects(key, unit, tuple(i for i in self._objects.all(key)[unit] if i != item))
 
     def rules_touched(self) -> bool:
-        """Whether rows that decide about traffic came, went or changed, beyond their members."""
+        """Return whether an ACL, port group or address set changed in more than its members."""
         return any(members is None and key[0] in TRAFFIC_RULES for key, members in self._touched.rows.items())
 
     def early(self, table: str, key: Key) -> bool:
-        """Whether a port must not be made yet: its policies are still to be compiled for the place where it is."""
+        """Return whether a port's insertion must wait, because its policies are not compiled for its VPC yet."""
         return (table, key) in self._early
 
     def take_early(self) -> Iterable[RowKey]:
-        """All those ports, when everything is compiled; they may be made now."""
+        """Return and clear the ports that wait for their policies. Call this once everything is compiled."""
         early, self._early = self._early, {}
         return early
 
     def take_touched(self) -> Touched:
-        """What changed since the last call."""
+        """Return and clear the keys that changed since the last call."""
         touched, self._touched = self._touched, Touched(rows={}, objects={}, claims={}, pools={}, released=set())
         return touched
 
     # -- reading -------------------------------------------------------------------------------------------------
 
     def row(self, table: str, key: Key) -> Row | None:
-        """The desired row; with several units the smallest unit's."""
+        """Return the desired row, or None. If several units yield it, the smallest unit key wins."""
         return self._rows.first((table, key))
 
     def members(self, table: str, key: Key) -> Mapping[str, MemberOwners]:
-        """A row's member columns."""
+        """Return a row's desired members, by column."""
         return self._members.get((table, key), _NO_MEMBERS)
 
     def items(self, kind: str, key: str) -> Sequence[ObjectItem]:
-        """All items about one Kubernetes object, by unit."""
+        """Return all items for one Kubernetes object, ordered by unit."""
         wanted = self._objects.all((kind, key))
         return [item for unit in sorted(wanted) for item in wanted[unit]]
 
     def claim(self, owner: str) -> Claim | None:
-        """The claim with this owner, or None."""
+        """Return the claim of an owner, or None."""
         return self._claims.first(owner)
 
     def claims(self) -> Iterator[str]:
-        """Owners of all claims."""
+        """Iterate over the owners of all claims."""
         return iter(self._claims)
 
     def row_keys(self) -> Iterator[RowKey]:
-        """Keys of all desired rows."""
+        """Iterate over the keys of all desired rows."""
         return iter(self._rows)
 
     def member_keys(self) -> Iterator[RowKey]:
-        """Keys of all rows that members are wanted for."""
+        """Iterate over the keys of all rows that have desired members."""
         return iter(self._members)
 
     def object_keys(self) -> Iterator[ObjectKey]:
-        """Keys of all objects that items are about."""
+        """Iterate over the keys of all objects that have items."""
         return iter(self._objects)
 
     def units_of_row(self, table: str, key: Key) -> list[UnitKey]:
-        """Units that want a row or a member of it (for `explain` and error reports)."""
+        """Return the units that yield a row or one of its members."""
         units = set(self._rows.all((table, key)))
         for values in self.members(table, key).values():
             for value in values:
@@ -244,11 +244,11 @@ class DesiredStore:
         return sorted(units)
 
     def row_owner(self, table: str, key: Key) -> UnitKey | None:
-        """The unit whose row this is, or None."""
+        """Return the unit whose version of a row wins, or None."""
         return self._rows.owner((table, key))
 
     def rows_of(self, unit: UnitKey) -> Set[RowKey]:
-        """Rows that one unit yields or adds members to, in their order."""
+        """Return the keys of the rows that a unit yields or adds members to, in order."""
         found = self._rows_of.get(unit)
         if found is None:
             items = self._items.get(unit, ())
@@ -258,27 +258,27 @@ class DesiredStore:
         return found
 
     def units_of_object(self, kind: str, key: str) -> list[UnitKey]:
-        """Units that have items about an object."""
+        """Return the units that have items for an object."""
         return sorted(self._objects.all((kind, key)))
 
     def pool(self, name: str) -> Pool | None:
-        """A subnet's address range, or None."""
+        """Return the address range of a subnet or IPPool, or None."""
         return self._pools.get(name)
 
     def held(self, scope: str | Ref) -> bool:
-        """Whether undesired rows of a scope must stay (`Hold`)."""
+        """Return whether a `Hold` protects the undesired rows of a scope."""
         return scope in self._holds
 
     def shared_rows(self) -> Iterator[tuple[RowKey, Mapping[UnitKey, Row]]]:
-        """Rows that several units want, with each one's version; the store may change meanwhile."""
+        """Iterate over the rows that several units yield, with each version. The store may change meanwhile."""
         return ((key, self._rows.all(key)) for key in self._rows.shared())
 
     def shared_objects(self) -> Iterator[tuple[ObjectKey, Mapping[UnitKey, tuple[ObjectItem, ...]]]]:
-        """Objects that several units have items about, with these items; the store may change meanwhile."""
+        """Iterate over the objects that several units have items for. The store may change meanwhile."""
         return ((key, self._objects.all(key)) for key in self._objects.shared())
 
     def clashes(self) -> list[tuple[RowKey, list[UnitKey]]]:
-        """Rows that units want differently."""
+        """Return the rows for which units yield different versions, with those units."""
         return [
             (key, sorted(owners))
             for key in self._rows
@@ -286,7 +286,7 @@ class DesiredStore:
         ]
 
     def merged(self, unit: UnitKey, item: Item) -> bool:
-        """Whether the merged view holds an item of a unit."""
+        """Return whether the merged view contains a unit's item."""
         if isinstance(item, Row):
             return self._rows.all((item.table, item.key)).get(unit) == item
         if isinstance(item, Member):
@@ -302,7 +302,7 @@ class DesiredStore:
         return item in self._objects.all(_about(item)).get(unit, ())
 
     def merged_items(self) -> Iterator[tuple[UnitKey, Item]]:
-        """Everything in the merged view but pools, with whose it is; the store may change meanwhile."""
+        """Yield every item of the merged view, except pools, with its unit. The store may change meanwhile."""
         for row_key in list(self._rows):
             yield from list(self._rows.all(row_key).items())
         for table, key in list(self._members):
@@ -319,20 +319,20 @@ class DesiredStore:
                 yield from [(unit, item) for item in items]
 
     def units(self) -> Iterator[UnitKey]:
-        """Units that yield anything."""
+        """Iterate over the units that have items."""
         return iter(self._items)
 
     def snapshot_of(self, unit: UnitKey) -> tuple[Item, ...]:
-        """Items of one unit."""
+        """Return the items of one unit."""
         return self._items.get(unit, ())
 
     def snapshot(self) -> dict[UnitKey, tuple[Item, ...]]:
-        """All items by unit (shared tuples), for comparison with another store."""
+        """Return all items by unit, for comparison with another store."""
         return dict(self._items)
 
 
 def identity(item: Item) -> tuple[Any, ...]:
-    """What an item is about."""
+    """Return the key that identifies an item's target. A newer item with the same key replaces it."""
     if isinstance(item, Row):
         return ("row", item.table, item.key)
     if isinstance(item, Member):
@@ -349,7 +349,7 @@ def identity(item: Item) -> tuple[Any, ...]:
 
 
 def identified(items: Iterable[Item]) -> dict[tuple[Any, ...], Item]:
-    """Items by what they are about; the last one about the same thing counts."""
+    """Return the items by `identity`. Of several with the same identity, the last one wins."""
     return {identity(item): item for item in items}
 
 

@@ -1,8 +1,8 @@
-"""Diff of one natural key: what must be written so that the database holds what is desired.
+"""Computes the changes that bring one database row to its desired state.
 
-Fed by the committer (`ovsdb/commit/`) with desired state and the replica, both behind small protocols; returns
-`Change`s, which are values: they can be printed (`plan`), tested, applied to an in-memory database or turned into OVSDB
-operations. One call never looks at more than one row, so the cost of a change does not depend on the database's size.
+The committer (`ovsdb/committer.py`) calls it per natural key. A `Change` is a plain value that can be printed, applied
+to an in-memory database or converted to OVSDB operations. Each call reads one row, so its cost does not depend on the
+size of the database.
 """
 
 from __future__ import annotations
@@ -18,35 +18,35 @@ from ovnbridge.model.ovn import Atom, Columns, Key, Ref, TableFacts, Value
 
 
 class ActualRow(msgspec.Struct, frozen=True, gc=False):
-    """A row as the replica holds it; references are UUID strings, sets are sets, maps are dicts."""
+    """A row in the replica. References are UUID strings, sets are Python sets, and maps are dicts."""
 
     uuid: str
     columns: Mapping[str, Any]
     parent: tuple[str, str] | None = None
-    """(parent table, parent uuid), when it is known."""
+    """The parent's table and UUID, if known."""
 
 
 class Actual(Protocol):
-    """A database as seen by the diff."""
+    """The view of a database that the differ needs."""
 
     def find(self, table: str, key: Key) -> ActualRow | None:
-        """The row with this natural key, or None; with duplicates the first, the others are in `extra`."""
+        """Return the row with this natural key, or None. `extra` returns any duplicates."""
 
     def extra(self, table: str, key: Key) -> Iterable[ActualRow]:
-        """Further rows that share the natural key."""
+        """Return the duplicate rows that have the same natural key."""
 
     def uuid_of(self, ref: Ref) -> str:
-        """UUID of the referenced row: the existing row's, else the derived one that its insert will use."""
+        """Return the UUID of the referenced row, or if it does not exist, the UUID that its insert will use."""
 
     def has_column(self, table: str, column: str) -> bool:
-        """Whether the server's schema knows the column (feature gating)."""
+        """Return whether the server's schema has a column."""
 
     def known_columns(self, table: str) -> Set[str]:
-        """The columns of the table that the server's schema knows."""
+        """Return the table's columns that the server's schema has."""
 
 
 class Insert(msgspec.Struct, frozen=True, gc=False):
-    """A new row, referenced from `parent` through `parent_column` where the table has parents."""
+    """Inserts a row. If the table has parents, `parent` refers to the row through `parent_column`."""
 
     table: str
     key: Key
@@ -57,7 +57,7 @@ class Insert(msgspec.Struct, frozen=True, gc=False):
 
 
 class Update(msgspec.Struct, frozen=True, gc=False):
-    """New values for some columns of an existing row."""
+    """Sets some columns of an existing row."""
 
     table: str
     key: Key
@@ -67,7 +67,7 @@ class Update(msgspec.Struct, frozen=True, gc=False):
 
 
 class Mutate(msgspec.Struct, frozen=True, gc=False):
-    """Values to add to and remove from a set column, or entries of a map column (dict form)."""
+    """Adds and removes values of a set column, or entries of a map column."""
 
     table: str
     key: Key
@@ -78,7 +78,7 @@ class Mutate(msgspec.Struct, frozen=True, gc=False):
 
 
 class Delete(msgspec.Struct, frozen=True, gc=False):
-    """An existing row that must go; `parent` is (table, uuid, column) where it is referenced, if known."""
+    """Deletes a row. `parent` is the (table, UUID, column) that refers to it, if known."""
 
     table: str
     key: Key
@@ -87,15 +87,15 @@ class Delete(msgspec.Struct, frozen=True, gc=False):
 
 
 Change: TypeAlias = Insert | Update | Mutate | Delete
-_NOBODY: Final = MemberOwners()
+_NO_OWNERS: Final = MemberOwners()
 
 
 Owns: TypeAlias = Callable[[str, ActualRow], bool]
-"""Whether a row of the table that nobody desires is ours to delete."""
+"""Returns whether a row of this table may be deleted when no unit desires it."""
 
 
 class Differ:
-    """Desired against actual, one natural key at a time."""
+    """Compares desired and actual rows, one natural key at a time."""
 
     def __init__(self, *, desired: DesiredStore, actual: Actual, facts: Mapping[str, TableFacts], owns: Owns) -> None:
         self._desired = desired
@@ -107,9 +107,9 @@ class Differ:
         }
 
     def diff(self, table: str, key: Key, members: Set[tuple[str, Atom]] | None = None) -> list[Change]:
-        """Changes that make this row what is desired.
+        """Return the changes that bring a row to its desired state.
 
-        With `members` (column, value) only those members are looked at, for rows of which nothing else changed.
+        If only some members can have changed, pass them as (column, value) in `members` to skip the rest of the row.
         """
         row = self._desired.row(table, key)
         actual = self._actual.find(table, key)
@@ -139,7 +139,7 @@ class Differ:
         table, key, columns, parent = row.table, row.key, row.columns, row.parent
         known = self._actual.known_columns(table)
         members = self._desired.members(table, key)
-        if members or None in columns.values() or not columns.keys() <= known:  # else the row's own dict will do
+        if members or None in columns.values() or not columns.keys() <= known:  # Otherwise reuse the row's dict.
             columns = {name: value for name, value in columns.items() if value is not None and name in known}
             for column, values in members.items():
                 if any(values.first(value) not in (None, STANDS) for value in values):
@@ -152,17 +152,17 @@ class Differ:
         return Insert(table, key, self._actual.uuid_of(Ref(table, key)), columns, parent, parent_column)
 
     def _update(self, row: Row, actual: ActualRow) -> list[Change]:
-        facts = self._facts[row.table]
+        schema = self._facts[row.table]
         changed: dict[str, Value] = {}
         entries: list[Change] = []
         for name, value in row.columns.items():
-            if actual.columns.get(name) == value or name in row.initial:  # mostly it is what is desired, to the letter
+            if actual.columns.get(name) == value or name in row.initial:  # Fast path for an unchanged column.
                 continue
             if not self._actual.has_column(row.table, name):
                 continue
             value = _without_new(value, actual.columns.get(name), name, row)
-            if name in facts.own_entries and isinstance(value, dict):  # others may be writing theirs just now
-                change = self._map_members(row.table, row.key, name, value, actual, facts.own_entries[name])
+            if name in schema.own_entries and isinstance(value, dict):  # Other clients may be writing other keys.
+                change = self._map_members(row.table, row.key, name, value, actual, schema.own_entries[name])
                 entries += [change] if change.add or change.remove else []
             elif not same(self._resolved(value), actual.columns.get(name)):
                 changed[name] = value
@@ -195,13 +195,13 @@ class Differ:
         for column in dict.fromkeys((*owned, *wanted)):
             if not self._actual.has_column(table, column):
                 continue
-            values = wanted.get(column, _NOBODY)
+            values = wanted.get(column, _NO_OWNERS)
             present = actual.columns.get(column)
             if isinstance(present, dict):
                 own = present if column in owned else ()
                 change = self._map_members(table, key, column, _entries(values, values), actual, own)
             else:
-                # Sets may have every pod in them: their difference is left to the interpreter.
+                # A set can contain every pod, so use the built-in set operations.
                 referring = isinstance(next(iter(values), None), Ref)
                 resolved = {self._atom(value): value for value in values} if referring else dict(zip(values, values))
                 held = _as_set(present)
@@ -216,7 +216,7 @@ class Differ:
     def _map_members(
         self, table: str, key: Key, column: str, wanted: Mapping[str, str], actual: ActualRow, own: Iterable[str]
     ) -> Mutate:
-        """`own`: the entries that must go when nobody wants them."""
+        """Return the mutation of a map column. The keys in `own` are removed unless they are in `wanted`."""
         present: Mapping[str, str] = actual.columns.get(column) or {}
         add = {name: entry for name, entry in wanted.items() if present.get(name) != entry}
         remove = {name for name in own if name in present and name not in wanted}
@@ -232,7 +232,7 @@ class Differ:
             if not self._actual.has_column(table, column):
                 continue
             values = {value for name, value in members if name == column}
-            wanted = self._desired.members(table, key).get(column, _NOBODY)
+            wanted = self._desired.members(table, key).get(column, _NO_OWNERS)
             if isinstance(present, dict):
                 entries = _entries(wanted, values & wanted.keys())
                 change = self._map_members(table, key, column, entries, actual, ())
@@ -260,21 +260,21 @@ class Differ:
 
 
 def _entries(values: MemberOwners, of: Iterable[Atom]) -> dict[str, str]:
-    """Entries of a map column."""
+    """Return the desired entries of a map column for these keys."""
     return {str(value): values.first(value) or "" for value in of}
 
 
 def _without_new(value: Value, present: Any, column: str, row: Row) -> Value:
-    """A map without those entries that only new rows get."""
+    """Return a map value without the `Row.initial` entries that the existing row lacks."""
     if not row.initial or not isinstance(value, dict) or not isinstance(present, dict):
         return value
     return {name: entry for name, entry in value.items() if name in present or f"{column}:{name}" not in row.initial}
 
 
 def same(desired: Any, actual: Any) -> bool:
-    """Whether a desired column value equals the replica's, whatever container it comes in.
+    """Return whether a desired column value equals the replica's, regardless of container type.
 
-    An empty set, an empty map and an absent optional are the same thing in OVSDB.
+    OVSDB does not distinguish an empty set, an empty map and an unset optional value.
     """
     if isinstance(desired, frozenset) or isinstance(actual, frozenset | set):
         return _as_set(desired) == _as_set(actual)

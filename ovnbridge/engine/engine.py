@@ -1,10 +1,13 @@
-"""The incremental engine: runs compile units through a recording Reader and keeps their items.
+"""The incremental engine: runs units through a recording `Reader` and stores their items in a `DesiredStore`.
 
-Fed by `World` changes, drained by whoever takes touched keys from the `DesiredStore`. Promises: a unit or query reruns
-only when a value that it read has changed; memoised queries cut off early (dependants rerun only when the answer
-changed); evaluation is a pure function of the World, so a run from nothing gives the same desired state (the oracle in
-tests and the periodic self-check). `settle` works in bounded slices; directly changed objects overtake recomputation
-that shared changes caused; units of one World value run in one step, so nobody sees what only one of them wants of it.
+It guarantees the following:
+
+- A unit or query runs again only if a value that it read has changed. If a query returns the same result as before, its
+  readers do not run.
+- Evaluation is a pure function of the World, so a full recomputation gives the same desired state. Tests and the
+  self-check verify this.
+- `settle` works in bounded slices. Units of a changed object run before units that a shared value invalidated.
+- All units of one World value run in one step, so no consumer sees only some of their items.
 """
 
 from __future__ import annotations
@@ -22,16 +25,16 @@ from ovnbridge.engine.world import Cell, World
 __all__ = ["Engine", "Query", "Reader", "Source", "Unit"]
 
 _IDLE: Final = 100
-"""Queries that nobody asks any more and whose answers are kept: the next pod will ask what the one before it asked."""
+"""Number of results kept for queries without readers. The next pod usually makes the same queries as the last."""
 
 _CROWD: Final = 200
-"""Units that are marked in one step."""
+"""Number of units marked for evaluation in one step."""
 
 _UNKNOWN: Final = object()
 
 
 class Engine:
-    """Units over a World, with their desired items."""
+    """Evaluates units over a World and keeps their desired items up to date."""
 
     def __init__(self, world: World, units: Sequence[Unit]) -> None:
         self.world = world
@@ -42,29 +45,29 @@ class Engine:
         for unit in units:
             self._by_table.setdefault(unit.table, []).append(unit)
         self._beside = {u.name: tuple(o.name for o in self._by_table[u.table] if o is not u) for u in units}
-        """The other units that are run for the same World value."""
+        """For each unit, the other units of the same table."""
         self._needs = [(unit, Query(unit.needed, ())) for unit in units if unit.needed is not None]
         self._asleep = {unit.name for unit, _ in self._needs}
-        """Units that are not needed at present."""
+        """Units whose `needed` function is currently false."""
         self._reader = Reader(self)
         self._reads: dict[Node, tuple[Source, ...]] = {}
         self._readers: Links[Source, Node] = Links()
         self._answers: dict[Query, Any] = {}
         self._idle: OrderedDict[Query, None] = OrderedDict()
         self._suspects: OrderedDict[Query, None] = OrderedDict()
-        """Queries that something changed below; asked or refreshed before anything else looks at their answers."""
+        """Queries that may be stale because a direct or indirect input changed. They are refreshed before use."""
         self._changed: set[Source] = set()
-        """While there are suspects: the cells and answers that differ from what they have seen."""
-        # OrderedDict: taking the first of a plain dict again and again walks over all that were taken before.
+        """The cells and query results that changed, kept while there are possibly stale queries."""
+        # Repeatedly taking the first item of a plain dict is quadratic, so use OrderedDict.
         self._urgent: OrderedDict[UnitKey, None] = OrderedDict()
         self._normal: OrderedDict[UnitKey, None] = OrderedDict()
         self._crowds: deque[dict[Node, None]] = deque()
-        """Readers of changed things that are too many to be marked at once."""
+        """Large sets of invalidated readers, which are marked over several steps."""
 
     # -- reading -------------------------------------------------------------------------------------------------
 
     def ask(self, query: Query) -> Any:
-        """The current answer of a query, evaluated when missing or stale."""
+        """Return a query's current result, and evaluate it if it is missing or stale."""
         if self._suspects and query in self._suspects:
             self._refresh(query)
         answer = self._answers.get(query, _UNKNOWN)
@@ -76,9 +79,9 @@ class Engine:
     # -- propagation ---------------------------------------------------------------------------------------------
 
     def settle(self, limit: int = 0) -> bool:
-        """Bring desired items up to date, in at most `limit` steps of less than a millisecond or so (0: all).
+        """Update the desired items, and return whether work is left.
 
-        Returns whether work is left.
+        `limit` is the maximum number of steps, or 0 for no limit. A step typically takes under a millisecond.
         """
         self._spread_changes()
         done = 0
@@ -94,15 +97,15 @@ class Engine:
             elif self._suspects:
                 self._refresh(next(reversed(self._suspects)))
             elif self._crowds:
-                self._disperse()
+                self._mark_batch()
             else:
                 self._evaluate_value(self._normal.popitem(last=False)[0])
-        self._urgent.clear()  # emptied one by one, they would keep the memory of a load
+        self._urgent.clear()  # Release the memory that the emptied dicts retain.
         self._normal.clear()
         return False
 
     def refresh(self, table: str, key: str) -> bool:
-        """Bring the units of one World value up to date, ahead of all others. Returns whether any was not."""
+        """Update the units of one World value ahead of all others. Return whether any was stale."""
         stale = False
         if self.world.has_changes():
             self._spread_changes()
@@ -118,23 +121,23 @@ class Engine:
         return stale
 
     def units_for(self, table: str, key: str) -> list[UnitKey]:
-        """Units that are run for one World value."""
+        """Return the active units of one World value."""
         return [UnitKey(unit.name, key) for unit in self._by_table.get(table, ()) if unit.name not in self._asleep]
 
     def beside(self, unit: UnitKey) -> list[UnitKey]:
-        """A unit, and the others of its World value."""
+        """Return a unit and the other units of the same World value."""
         return [unit, *(UnitKey(name, unit.key) for name in self._beside[unit.unit])]
 
     def reads_of(self, unit: UnitKey) -> tuple[Source, ...]:
-        """What a unit read in its last run (for `explain`)."""
+        """Return the cells and queries that a unit read in its last run."""
         return self._reads.get(unit, ())
 
     def causes(self, unit: UnitKey) -> list[Cell]:
-        """World cells that a unit depends on, directly or through queries (for `explain`)."""
+        """Return the World cells that a unit depends on, directly or through queries."""
         return [node for node in self._reachable([unit], lambda n: self._reads.get(n, ())) if isinstance(node, Cell)]
 
     def dependants(self, cell: Cell) -> list[UnitKey]:
-        """Units that depend on a cell, directly or through queries (for `explain`)."""
+        """Return the units that depend on a cell, directly or through queries."""
         return sorted(node for node in self._reachable([cell], self._readers.of) if isinstance(node, UnitKey))
 
     @staticmethod
@@ -148,7 +151,7 @@ class Engine:
         return found
 
     def unaffected(self, cells: Iterable[Cell]) -> Callable[[Callable[..., Any], tuple[Any, ...]], bool]:
-        """A test of questions: whether the memoised answer stands whatever these cells become (for speculation)."""
+        """Return a predicate for whether a query has a cached result that does not depend on these cells."""
         seen: set[Source] = set()
         todo: list[Source] = list(cells)
         while todo:
@@ -157,34 +160,34 @@ class Engine:
                 seen.add(source)
                 todo.extend(node for node in self._readers.of(source) if isinstance(node, Query))
 
-        def stands(function: Callable[..., Any], arguments: tuple[Any, ...]) -> bool:
+        def is_unaffected(function: Callable[..., Any], arguments: tuple[Any, ...]) -> bool:
             query = Query(function, arguments)
             return query in self._answers and query not in seen
 
-        return stands
+        return is_unaffected
 
     def recompute(self) -> DesiredStore:
-        """The desired state computed from nothing: the oracle for the incremental one."""
+        """Return the desired state computed from scratch, as a reference for the incremental result."""
         fresh = Engine(self.world.fork(), list(self._units.values()))
         fresh.settle()
         return fresh.desired
 
-    # -- what the self-check asks for (`engine/check.py`) ----------------------------------------------------------
+    # -- Support for the self-check (`engine/check.py`)
 
     def run(self, reader: Reader, unit: UnitKey) -> tuple[Item, ...]:
-        """What a unit yields to this reader."""
+        """Run a unit with this reader and return its items."""
         return tuple(self._units[unit.unit].run(reader, unit.key))
 
     def queries(self) -> list[Query]:
-        """All questions that are remembered."""
+        """Return all queries that have a cached result."""
         return list(self._answers)
 
     def answer(self, query: Query) -> tuple[bool, Any]:
-        """Whether the answer is remembered, and which."""
+        """Return whether a query has a cached result, and that result."""
         return query in self._answers, self._answers.get(query)
 
     def unit_keys(self) -> Iterator[UnitKey]:
-        """Every unit for every World value, and those whose value is gone but not their items; both may change."""
+        """Yield every unit of every World value, then units that still have items for a deleted value."""
         for unit in self._units.values():
             for key in list(self.world.keys(unit.table)):
                 yield UnitKey(unit.name, key)
@@ -193,7 +196,7 @@ class Engine:
                 yield node
 
     def mend_queries(self, answers: Mapping[Query, Any]) -> None:
-        """Put wrong answers right, and what they depend on; whoever has read them is checked by itself."""
+        """Replace wrong query results and rebuild their dependencies. Their readers are verified separately."""
         self._answers.update(answers)
         for query in answers:
             for source in self._reads.pop(query, ()):
@@ -201,20 +204,20 @@ class Engine:
             self._link(query, self._run(query)[1])
 
     def mend_unit(self, unit: UnitKey) -> None:
-        """Evaluate a unit as if for the first time."""
+        """Discard a unit's items and dependencies, and evaluate it again."""
         self._link(unit, ())
         self.desired.set(unit, ())
         self._evaluate_unit(unit)
 
     def _spread_changes(self) -> None:
-        """Mark what has to be looked at because of what has changed in the World."""
+        """Mark the units and queries that the World's changes invalidate."""
         fresh: dict[Source, None] = {}
         for cell in self.world.take_changes():
             for unit in self._by_table.get(cell.space, ()):
                 if unit.name in self._asleep:
                     continue
                 node = UnitKey(unit.name, cell.key)
-                # A unit that looks at its object only through questions runs again when an answer changes.
+                # A unit that reads its object only through queries runs again only if a result changes.
                 if node not in self._reads or self._readers.has(cell, node) or not self._exists(node):
                     self._mark(node, urgent=True)
             if cell in self._readers:
@@ -222,24 +225,24 @@ class Engine:
         if not self._suspects:
             self._changed.clear()
         self._changed.update(fresh)
-        current = self._ask_again(fresh)
+        current = self._reevaluate_leaves(fresh)
         fresh.update(dict.fromkeys(query for query in current if query in self._changed))
         for changed in fresh:
             self._suspect(changed, current)
         self._wake_units()
 
     def _wake_units(self) -> None:
-        """Have those units run that have become needed, or have what they yielded taken back."""
+        """Schedule the units whose `needed` result changed, to produce or to withdraw their items."""
         for unit, needed in self._needs:
             if self.ask(needed) is (unit.name in self._asleep):
                 self._asleep ^= {unit.name}
                 self._crowds.append({UnitKey(unit.name, key): None for key in self.world.keys(unit.table)})
 
-    def _ask_again(self, fresh: Iterable[Source]) -> dict[Query, None]:
-        """Evaluate the queries that read changed cells and ask no others. Returns those that are current now.
+    def _reevaluate_leaves(self, fresh: Iterable[Source]) -> dict[Query, None]:
+        """Evaluate the queries that read changed cells and no other queries. Return those that are now current.
 
-        The World is current, so they can be asked in any order, before anything is suspected: what they answer as
-        before, nobody else needs to be looked at for.
+        They depend only on the World, so their order does not matter. If a result is unchanged, its readers need not be
+        marked at all.
         """
         current: dict[Query, None] = {}
         for query in {n: None for cell in fresh for n in self._readers.of(cell) if isinstance(n, Query)}:
@@ -247,7 +250,7 @@ class Engine:
                 continue
             answer, reads = self._run(query)
             if self._asks(reads):
-                continue  # asks others by now, which may not be current
+                continue  # It now reads other queries, which may be stale.
             current[query] = None
             self._link(query, reads)
             if answer != self._answers[query]:
@@ -260,7 +263,7 @@ class Engine:
         return any(isinstance(source, Query) for source in reads)
 
     def _suspect(self, changed: Source, current: Mapping[Query, None]) -> None:
-        """Mark the units that read what has changed, and every query that may answer differently because of it."""
+        """Mark the units that read a changed source, and mark every dependent query as possibly stale."""
         self._mark_readers(changed)
         todo = [changed]
         while todo:
@@ -270,7 +273,7 @@ class Engine:
                     todo.append(node)
 
     def _refresh(self, query: Query) -> None:
-        """Make a suspect's answer current: it runs again only if something that it read has changed."""
+        """Bring a possibly stale query up to date. It runs again only if one of its inputs changed."""
         del self._suspects[query]
         if query not in self._readers:
             self._forget_query(query)
@@ -289,8 +292,7 @@ class Engine:
             self._mark_readers(query)
 
     def _freshen(self, node: UnitKey) -> None:
-        """Make the answers current that a unit has read, so that it is known whether, and does not turn out while, it
-        runs again."""
+        """Refresh the queries that a unit read, so that they cannot invalidate the unit again while it runs."""
         if not self._suspects:
             return
         for source in self._reads.get(node, ()):
@@ -298,7 +300,7 @@ class Engine:
                 self._refresh(source)
 
     def _mark_readers(self, source: Source) -> None:
-        """Mark the units that read what has changed; when they are many, little by little."""
+        """Mark the units that read a changed source. A large number is marked over several steps."""
         readers = self._readers.of(source)
         if self._readers.count(source) > _CROWD:
             self._crowds.append(dict.fromkeys(readers))
@@ -307,8 +309,8 @@ class Engine:
             if not isinstance(node, Query):
                 self._mark(node, urgent=False)
 
-    def _disperse(self) -> None:
-        """Mark the next units of a crowd."""
+    def _mark_batch(self) -> None:
+        """Mark the next batch of a large set of readers."""
         crowd = self._crowds[0]
         for _ in range(min(_CROWD, len(crowd))):
             node, _ = crowd.popitem()
@@ -327,7 +329,7 @@ class Engine:
     # -- evaluation ----------------------------------------------------------------------------------------------
 
     def _evaluate_value(self, node: UnitKey) -> None:
-        """Run a unit, and the others of its World value that have to."""
+        """Evaluate a unit, and the other invalidated units of the same World value."""
         self._evaluate_unit(node)
         for name in self._beside[node.unit]:
             if name in self._asleep:
@@ -348,7 +350,7 @@ class Engine:
             self._forget_query(next(iter(self._idle)))
 
     def _exists(self, node: UnitKey) -> bool:
-        """Whether the World has the value that a unit is run for."""
+        """Return whether the World has the value that a unit runs for."""
         return self.world.get(self._units[node.unit].table, node.key) is not None
 
     def _evaluate_query(self, query: Query) -> None:
@@ -356,7 +358,7 @@ class Engine:
         self._link(query, reads)
 
     def _run(self, query: Query) -> tuple[Any, tuple[Source, ...]]:
-        """What a query answers now, and what it reads for it."""
+        """Evaluate a query and return its result and its dependencies."""
         return self._reader.noted(query.function, *query.arguments)
 
     def _link(self, node: Node, reads: tuple[Source, ...]) -> None:

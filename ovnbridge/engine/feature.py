@@ -1,8 +1,8 @@
-"""What a feature is: one value that says everything about it, exported by its module (`FEATURE`).
+"""Defines `Feature`, the single declaration that a feature's module exports as `FEATURE`.
 
-The controller, the webhook, `plan`, `explain` and `doctor` take their lists from the features (`ovnbridge.features`):
-which kinds are read, which units run, which rows of OVN are a feature's own to delete. Nothing is registered elsewhere.
-The node agent has features of its own, about rows of the kernel (`node/compile`).
+The controller, the webhook, `plan`, `explain` and `doctor` all derive from the features (`ovnbridge.features`) which
+kinds to watch, which units to run, and which OVN rows they may delete. The node agent has its own features
+(`node/compile`).
 """
 
 from __future__ import annotations
@@ -23,8 +23,10 @@ from ovnbridge.model.resource import Resource
 class Kind(NamedTuple):
     """A Kubernetes kind that a feature reads, with its decoded type.
 
-    `optional`: a cluster may not know it; an absent definition means that there are no such objects.
-    `fields`, `labels`: selectors of the objects that are enough. Features that select differently get all of a kind.
+    `optional`: the kind's CRD may be missing, which counts as having no objects.
+
+    `fields` and `labels` are selectors that limit the watch. If features use different selectors, all objects of the
+    kind are watched.
     """
 
     resource: Resource
@@ -35,9 +37,9 @@ class Kind(NamedTuple):
 
 
 class Write(NamedTuple):
-    """The RBAC verbs that a feature needs on a kind outside `kubeovn.io`, whose kinds the controller may all write.
+    """The RBAC verbs that a feature needs to write a kind. The `kubeovn.io` kinds need no declaration.
 
-    `status`: the feature patches the status subresource. A feature must also list the kind in `kinds`.
+    `status` means that the feature patches the status subresource. The feature must also list the kind in `kinds`.
     """
 
     resource: Resource
@@ -46,11 +48,11 @@ class Write(NamedTuple):
 
 
 class Fact(NamedTuple):
-    """What the World is told of existing rows.
+    """Copies observed state from existing database rows into the World.
 
-    Units do not read the database. Where a rule speaks of what is there (a MAC address that stands, a session that a
-    route names), rows of the table `table` (of NB or SB) appear in the World's table `kind`. `fact` gives key and value
-    for a row's UUID, natural key and columns.
+    Units do not read the database. If a unit needs existing state, such as a router port's MAC address, the rows of the
+    NB or SB `table` are mapped into the World table `kind`. `fact` receives a row's UUID, natural key and columns, and
+    returns the World key and value.
     """
 
     table: str
@@ -59,11 +61,11 @@ class Fact(NamedTuple):
 
 
 class LeaseRecord(NamedTuple):
-    """A kind whose objects record their own addresses, without an IP object. Nobody else is given these addresses.
+    """Declares a kind whose objects record their own addresses instead of having an IP object.
 
-    `owner`: the lease's owner for an object's key. It has a slash, which keeps it apart from names of IP objects.
-    `lease`: the `ipam.Lease` that an object records, or None.
-    `shared_with`: the other owner that may hold the same addresses, or "".
+    - `owner` maps an object's key to its lease owner. The result must contain a slash, unlike an IP object's name.
+    - `lease` returns the `ipam.Lease` that an object records, or None.
+    - `shared_with` returns another owner that may hold the same addresses, or "".
 
     To block the deletion of the subnet as well, declare a `compile.subnets.view.subnet_holder` index.
     """
@@ -79,13 +81,13 @@ Scopes: TypeAlias = Callable[[ActualRow, Key], Iterable[str]]
 
 
 class Feature(msgspec.Struct, frozen=True, kw_only=True):
-    """The kinds, units and rows of one subject.
+    """Everything that one feature reads, computes and owns.
 
-    `owns`: by NB table, which rows are the feature's own, to be deleted when nobody wants them. A row that no feature
-    owns is foreign: it is never touched, and `plan` lists it.
-    `scopes`: by NB table, which of the feature's scopes a row is in, whoever owns the row. It stays as long as one of
-    them is held (`items.Hold`). The second argument is the natural key of the row's parent.
-    `options`: a struct whose fields are the feature's flags (`engine/option.py`).
+    - `owns`: by NB table, a test for the rows that the feature may delete when no unit desires them. A row that no
+      feature owns is never modified, and `plan` lists it.
+    - `scopes`: by NB table, the hold scopes of a row, whichever feature owns it. The function also receives the
+      parent's natural key. A row is kept while any of its scopes is held (`items.Hold`).
+    - `options`: a struct whose fields are the feature's flags (`engine/option.py`).
     """
 
     name: str
@@ -102,17 +104,17 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Features:
-    """Several features as one."""
+    """The combined declarations of several features."""
 
     def __init__(self, features: Iterable[Feature]) -> None:
         self.all = tuple(features)
         found = {kind.resource: kind for feature in self.all for kind in feature.kinds}
-        # Pods last: what they need is there when they come.
+        # List pods last, so that their dependencies are loaded first.
         self.kinds = tuple(sorted(found.values(), key=lambda kind: kind.resource.kind == "Pod"))
-        """Kubernetes kinds that are read."""
+        """The Kubernetes kinds to read, one entry per resource."""
         asked = dict.fromkeys(kind for feature in self.all for kind in feature.kinds)
         self.asked = tuple(sorted(asked, key=lambda kind: kind.resource.kind == "Pod"))
-        """The same as often as features ask for it in different ways."""
+        """The kinds with one entry per distinct declaration, such as per selector."""
         self.optional_kinds = frozenset(kind.resource.kind for kind in self.kinds if kind.optional)
         self.units = tuple(unit for feature in self.all for unit in feature.units)
         self.indexes = tuple(dict.fromkeys(index for feature in self.all for index in feature.indexes))
@@ -122,7 +124,7 @@ class Features:
         self.writes = tuple(write for feature in self.all for write in feature.writes)
         self.options = tuple(dict.fromkeys(feature.options for feature in self.all if feature.options is not None))
         self.owned_tables = tuple(dict.fromkeys(table for feature in self.all for table in feature.owns))
-        """NB tables in which rows may be ours."""
+        """The NB tables in which some feature owns rows."""
         self._owns = {table: [f.owns[table] for f in self.all if table in f.owns] for table in self.owned_tables}
         self._scopes: dict[str, list[Scopes]] = {}
         for feature in self.all:
@@ -130,9 +132,9 @@ class Features:
                 self._scopes.setdefault(table, []).append(scopes)
 
     def own(self, table: str, row: ActualRow) -> bool:
-        """Whether a feature says that the row is its own."""
+        """Return whether any feature owns a row."""
         return any(test(row) for test in self._owns.get(table, ()))
 
     def scopes(self, table: str, row: ActualRow, parent: Key) -> Iterable[str]:
-        """The scopes that a row is in."""
+        """Return the hold scopes of a row."""
         return (scope for scopes in self._scopes.get(table, ()) for scope in scopes(row, parent))

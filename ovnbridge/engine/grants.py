@@ -1,6 +1,7 @@
-"""The grants of namespaces as node agents and speakers know them: from the summary on the join Subnet.
+"""Reads the grants of namespaces from the annotation on the join Subnet, for node agents and speakers.
 
-A tenant cannot write a Subnet. The summary is also how these roles learn of the controller's `--tenancy`.
+Tenants cannot write Subnets. The presence of the annotation also shows that the controller runs with
+`--tenancy=strict`.
 """
 
 from __future__ import annotations
@@ -20,20 +21,22 @@ from ovnbridge.model.service import GIVEN_VIPS, given_addresses, of_rule
 
 
 def published_grants(reader: Reader, namespace: str) -> Grants:
-    """Return the grants of a namespace (memoised question)."""
+    """Return the grants of a namespace. Memoised query."""
     summary = reader.query(_summary)
     return EVERYTHING if summary is None else summary.get(namespace, NOTHING)
 
 
 def granted_service(reader: Reader, key: str) -> Service | None:
-    """Return a Service without the `externalIPs` and the addresses of rules that its namespace may not take."""
+    """Return a Service without the `externalIPs` and rule addresses that its namespace may not use."""
     service = reader.get(Service, key)
     if service is None or not (service.spec.external_ips or of_rule(service)):
         return service
     grants = reader.query(published_grants, service.metadata.namespace)
     if not (grants.unrestricted or set(map(shortest, given_addresses(service))) <= set(grants.rule_ips)):
-        notes = {name: text for name, text in service.metadata.all_annotations().items() if name not in GIVEN_VIPS}
-        service = replace(service, metadata=replace(service.metadata, annotations=notes))
+        annotations = {
+            name: text for name, text in service.metadata.all_annotations().items() if name not in GIVEN_VIPS
+        }
+        service = replace(service, metadata=replace(service.metadata, annotations=annotations))
     return with_granted_addresses(service, grants)
 
 
@@ -48,4 +51,4 @@ def _mentions(subnet: Subnet) -> tuple[tuple[str, tuple[str, str]], ...]:
 
 
 INDEX: Final = Catalogue(PUBLISHED, "Subnet", _mentions)
-"""Name and summary of each Subnet that carries a summary. A feature that asks for grants lists this index."""
+"""The name and annotation of each Subnet that publishes grants. A feature that reads grants must list this index."""

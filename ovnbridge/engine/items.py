@@ -1,7 +1,7 @@
-"""Desired items: everything that a compile unit can ask for.
+"""The items that a unit can yield to describe desired state.
 
-Yielded by the units in `compile/`, kept by `engine/desired.py` together with the unit that yielded them (that is
-`explain`), compared with the outside by `engine/diff.py` (rows) and `kube/` (object items), allocated by `ipam/`.
+`engine/desired.py` stores them with the unit that yielded them. `engine/diff.py` reconciles rows, `kube/` reconciles
+Kubernetes objects, and `ipam/` serves address claims.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from ovnbridge.model.text import printable
 
 
 class Row(msgspec.Struct, frozen=True, gc=False):
-    """A row that must exist with these column values; columns not named are left alone.
+    """A row that must exist with these column values. Other columns are left unchanged.
 
-    `parent` is the row whose reference set holds it, for tables that have parents. `members` names the set or map
-    columns of this row that `Member` items own completely: a value in them that nobody desires is removed. `initial`
-    names what only a new row gets: a column, whose existing value stays, or an entry (`map:subkey`), which is not added
-    to an existing map that lacks it.
+    - `parent`: the row that refers to this one, for tables with parents.
+    - `members`: the set or map columns that `Member` items fill completely. Any other value in them is removed.
+    - `initial`: what is written only on insert. A listed column keeps its existing value. A listed `map:subkey` is not
+      added to an existing map.
     """
 
     table: str
@@ -34,13 +34,13 @@ class Row(msgspec.Struct, frozen=True, gc=False):
 
 
 STANDS: Final = "\0"
-"""`Member.entry` of a value of a set column that stands where it is, and is not added where it is not."""
+"""The `Member.entry` that marks a set member as keep-only: preserved if the row has it, but never added."""
 
 
 class Member(msgspec.Struct, frozen=True, gc=False):
-    """A value that must be in a set column (or, with `entry`, a key/value of a map column) filled by many units.
+    """One value of a set column, or with `entry`, one key and value of a map column. Many units can fill one column.
 
-    The row itself is yielded by one unit; members without a row wait for it.
+    Another item defines the row itself. Members are not written until the row exists.
     """
 
     table: str
@@ -51,7 +51,7 @@ class Member(msgspec.Struct, frozen=True, gc=False):
 
 
 class Annotations(msgspec.Struct, frozen=True, gc=False):
-    """Annotations that an existing Kubernetes object must carry; None removes one."""
+    """Annotations that an existing Kubernetes object must have. A value of None removes the annotation."""
 
     kind: str
     key: str
@@ -59,7 +59,7 @@ class Annotations(msgspec.Struct, frozen=True, gc=False):
 
 
 class Labels(msgspec.Struct, frozen=True, gc=False):
-    """Labels that an existing Kubernetes object must carry; None removes one."""
+    """Labels that an existing Kubernetes object must have. A value of None removes the label."""
 
     kind: str
     key: str
@@ -67,7 +67,7 @@ class Labels(msgspec.Struct, frozen=True, gc=False):
 
 
 class Finalizer(msgspec.Struct, frozen=True, gc=False):
-    """A finalizer that must be on the object (`present`) or must go (`not present`)."""
+    """A finalizer that must be present on an object, or absent from it."""
 
     kind: str
     key: str
@@ -76,7 +76,7 @@ class Finalizer(msgspec.Struct, frozen=True, gc=False):
 
 
 class Spec(msgspec.Struct, frozen=True, gc=False):
-    """Normalised `spec` fields (camelCase, as on the wire) of an existing object; written back as a merge patch."""
+    """Fields that an existing object's `spec` must have, by their camelCase names, written as a merge patch."""
 
     kind: str
     key: str
@@ -84,10 +84,10 @@ class Spec(msgspec.Struct, frozen=True, gc=False):
 
 
 class Status(msgspec.Struct, frozen=True, gc=False):
-    """The whole `status` of an object, as the kind's status struct.
+    """The complete `status` of an object, as the kind's status struct. The writer fills in the condition times.
 
-    `after_commit`: written only when everything that the unit wants in OVN is committed, so that a condition never says
-    Ready before it is true. Condition times are filled in by the writer.
+    With `after_commit`, the status is written only after the object's OVN rows are committed, so that it never reports
+    Ready too early.
     """
 
     kind: str
@@ -97,7 +97,7 @@ class Status(msgspec.Struct, frozen=True, gc=False):
 
 
 class Object(msgspec.Struct, frozen=True, gc=False):
-    """An object that must exist; created when absent, never overwritten afterwards."""
+    """An object that must exist. It is created if missing, and this item never updates it."""
 
     kind: str
     key: str
@@ -105,29 +105,28 @@ class Object(msgspec.Struct, frozen=True, gc=False):
 
 
 class Absent(msgspec.Struct, frozen=True, gc=False):
-    """An object that must not exist: it is deleted when it does."""
+    """An object that must not exist. It is deleted if present."""
 
     kind: str
     key: str
 
 
 LONGEST_MESSAGE: Final = 1024
-"""Characters of an Event's message that the API server takes; conditions of ours keep to it as well."""
+"""The API server's limit for an Event's message, in characters. Condition messages use the same limit."""
 
 
 def presentable(message: str) -> str:
-    """A message on one line, of bounded length: whoever writes a megabyte into a field is told the beginning of it, and
-    control characters do not get to the terminals of those who read it."""
+    """Truncate a message and escape its control characters, because it can quote arbitrary user input."""
     if len(message) > LONGEST_MESSAGE:
         message = f"{message[: LONGEST_MESSAGE - 1]}…"
     return printable(message)[:LONGEST_MESSAGE]
 
 
 class Fault(msgspec.Struct, frozen=True, gc=False):
-    """What is wrong with an object.
+    """A validation error of an object.
 
-    `field`: its path in the object as users write it, such as `spec.cidrBlock`. `waits`: it may end by itself, because
-    another object comes or changes.
+    `field` is the path of the field, such as `spec.cidrBlock`. `waits` means that the error can resolve when another
+    object is created or changed.
     """
 
     field: str
@@ -135,20 +134,20 @@ class Fault(msgspec.Struct, frozen=True, gc=False):
     waits: bool = False
 
     def __post_init__(self) -> None:
-        """Keep what can be read."""
+        """Truncate and escape the message."""
         force_setattr(self, "message", presentable(self.message))
 
 
 def annotation_fault(name: str, message: str) -> Fault:
-    """What is wrong with an annotation."""
+    """Return a validation error for an annotation."""
     return Fault(f"metadata.annotations[{name}]", message)
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
-    """A Kubernetes event about an object; posted when the item newly appears.
+    """A Kubernetes event for an object. It is posted when the item first appears.
 
-    `faults`: what is wrong with the object itself, when the event says that (`warning`). The webhook refuses an object
-    with a fault that does not end by itself.
+    `faults` holds the object's validation errors, if the event reports any (`warning`). The webhook rejects an object
+    with an error whose `waits` is false.
     """
 
     kind: str
@@ -159,35 +158,35 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     faults: tuple[Fault, ...] = ()
 
     def __post_init__(self) -> None:
-        """Keep what can be posted and read."""
+        """Truncate and escape the message."""
         if len(self.message) > LONGEST_MESSAGE or not self.message.isprintable():
             force_setattr(self, "message", presentable(self.message))
 
 
 def warning(kind: str, key: str, reason: str, *faults: Fault) -> Event:
-    """The event that says what is wrong with an object."""
+    """Return the Warning event that reports an object's validation errors."""
     return Event(kind, key, "Warning", reason, "; ".join(fault.message for fault in faults), faults)
 
 
 class Hold(msgspec.Struct, frozen=True, gc=False):
-    """Rows of this scope that nobody desires stay, while the object that says what they should be cannot be compiled.
+    """Protects the undesired rows of a scope from deletion while their source object cannot be compiled.
 
-    A bad edit must not tear down what runs. Features say which rows are in a scope (`Feature.scopes`).
-    One row whose key is known is held by its `Ref`.
+    This keeps an invalid edit from breaking a working network. `Feature.scopes` assigns rows to scopes. A `Ref` as the
+    scope holds a single row.
     """
 
     scope: str | Ref
 
 
 class Pool(msgspec.Struct, frozen=True, gc=False):
-    """A subnet's address range for the ledger; `facts` is an `ipam.SubnetFacts`."""
+    """An address range for the ledger. `facts` is an `ipam.SubnetFacts` or `ipam.PoolFacts`."""
 
     name: str
     facts: msgspec.Struct
 
 
 class Claim(msgspec.Struct, frozen=True, gc=False):
-    """A need for addresses: `owner` is the lease's name (the IP object's name), `request` an `ipam` request."""
+    """A request for addresses. `owner` is the name of the IP object, and `request` is an `ipam.AddressRequest`."""
 
     owner: str
     request: msgspec.Struct

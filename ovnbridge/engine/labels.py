@@ -1,4 +1,4 @@
-"""Label selectors (metav1.LabelSelector) in canonical form, and whether they match; for controller and node agent."""
+"""Normalises and evaluates label selectors (metav1.LabelSelector)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Requirement(Protocol):
 
 
 class Selector(Protocol):
-    """A label selector of any of our models."""
+    """A label selector of a built-in kind or of a CRD."""
 
     @property
     def match_labels(self) -> Mapping[str, str] | None: ...
@@ -35,20 +35,20 @@ class Term(NamedTuple):
 
 
 Terms: TypeAlias = tuple[Term, ...]
-"""A selector in canonical form: at most one positive and one negative term a key, sorted. () selects everything."""
+"""A selector in canonical form: sorted, with at most one positive and one negative term per key. () selects all."""
 
 NOTHING: Terms = (Term("", "In"),)
 
 
 def terms(selector: Selector) -> Terms:
-    """The canonical form, the same for selectors that say the same in different words.
+    """Return a selector's canonical form, which is equal for equivalent selectors.
 
-    Requirements that contradict one another, and operators that do not exist, select nothing.
+    A selector with contradictory requirements or an unknown operator becomes `NOTHING`.
     """
     allowed: dict[str, set[str]] = {}
     excluded: dict[str, set[str]] = {}
     present: dict[str, bool] = {}
-    """Whether the key must be there (True) or must not."""
+    """Whether each key must exist (True) or must not exist (False)."""
     every: list[tuple[str, str, tuple[str, ...]]]
     every = [("In", key, (value,)) for key, value in (selector.match_labels or {}).items()]
     every += [(r.operator, r.key, tuple(r.values or ())) for r in selector.match_expressions or ()]
@@ -80,12 +80,12 @@ def terms(selector: Selector) -> Terms:
 
 
 def matches(selector: Selector, labels: Mapping[str, str]) -> bool:
-    """Whether all requirements hold; an empty selector matches everything, an unknown operator nothing."""
+    """Return whether labels match a selector. An empty selector matches all, and an unknown operator nothing."""
     return satisfied(terms(selector), labels)
 
 
 def satisfied(wanted: Terms, labels: Mapping[str, str]) -> bool:
-    """Whether all terms hold."""
+    """Return whether labels satisfy all terms."""
     for key, operator, values in wanted:
         value = labels.get(key)
         if operator == "In":

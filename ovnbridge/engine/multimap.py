@@ -1,7 +1,7 @@
 """Multimaps that save memory when a key has one owner or one reader, which is the usual case.
 
-Used by `desired` (who wants it) and `engine` (who reads it). A dict for each of the millions of things that one unit
-wants or reads would be most of the controller's memory: a single one is kept as it is, several are kept in a dict.
+The desired store and the engine have millions of such keys, and a dict per key would dominate the controller's memory.
+A single entry is stored directly, and only several entries get a dict.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ N = TypeVar("N", bound=Hashable)
 
 
 class Owners(Generic[K, U, V]):
-    """For each key the units that want it, with what each wants. With several the smallest unit key counts."""
+    """Maps each key to the units that desire it, with each unit's value. The smallest unit key wins."""
 
     __slots__ = ("_of",)
 
     def __init__(self) -> None:
         self._of: dict[K, Any] = {}
-        """(unit, value), or for several units a dict."""
+        """A (unit, value) pair, or a dict if there are several units."""
 
     def put(self, key: K, unit: U, value: V) -> None:
-        """What `unit` wants; costs the same however many others want it."""
+        """Set a unit's value for a key, in constant time."""
         found = self._of.get(key)
         if found is None or (type(found) is tuple and found[0] == unit):
             self._of[key] = (unit, value)
@@ -35,7 +35,7 @@ class Owners(Generic[K, U, V]):
             found[unit] = value
 
     def discard(self, key: K, unit: U) -> None:
-        """`unit` wants nothing any more."""
+        """Remove a unit's value for a key."""
         found = self._of.get(key)
         if type(found) is dict:
             found.pop(unit, None)
@@ -45,7 +45,7 @@ class Owners(Generic[K, U, V]):
             del self._of[key]
 
     def first(self, key: K) -> V | None:
-        """What counts, or None when nobody wants anything."""
+        """Return the winning value for a key, or None."""
         found = self._of.get(key)
         if found is None:
             return None
@@ -53,7 +53,7 @@ class Owners(Generic[K, U, V]):
         return value
 
     def owner(self, key: K) -> U | None:
-        """The unit that counts, or None."""
+        """Return the winning unit for a key, or None."""
         found = self._of.get(key)
         if found is None:
             return None
@@ -61,18 +61,18 @@ class Owners(Generic[K, U, V]):
         return unit
 
     def all(self, key: K) -> Mapping[U, V]:
-        """Everything that is wanted, by unit."""
+        """Return all values for a key, by unit."""
         found = self._of.get(key)
         if found is None:
             return {}
         return found if isinstance(found, dict) else {found[0]: found[1]}
 
     def shared(self) -> list[K]:
-        """Keys that several units want."""
+        """Return the keys that have several units."""
         return [key for key, found in self._of.items() if type(found) is dict]
 
     def keys(self) -> KeysView[K]:
-        """Keys that somebody wants."""
+        """Return all keys."""
         return self._of.keys()
 
     def __contains__(self, key: object) -> bool:
@@ -86,16 +86,16 @@ class Owners(Generic[K, U, V]):
 
 
 class Links(Generic[K, N]):
-    """For each source its readers, in the order in which they came."""
+    """Maps each source to its readers, in insertion order."""
 
     __slots__ = ("_of",)
 
     def __init__(self) -> None:
         self._of: dict[K, Any] = {}
-        """The reader, or for several a dict with them as keys."""
+        """The single reader, or a dict whose keys are the readers."""
 
     def add(self, source: K, reader: N) -> bool:
-        """Returns whether it is the first reader."""
+        """Add a reader, and return whether it is the first."""
         found = self._of.get(source)
         if found is None:
             self._of[source] = reader
@@ -107,7 +107,7 @@ class Links(Generic[K, N]):
         return False
 
     def discard(self, source: K, reader: N) -> bool:
-        """Returns whether it was the last reader."""
+        """Remove a reader, and return whether it was the last."""
         found = self._of.get(source)
         if type(found) is dict:
             found.pop(reader, None)
@@ -120,19 +120,19 @@ class Links(Generic[K, N]):
         return True
 
     def of(self, source: K) -> Iterable[N]:
-        """The readers of a source."""
+        """Return the readers of a source."""
         found = self._of.get(source)
         if found is None:
             return ()
         return found if isinstance(found, dict) else (found,)
 
     def count(self, source: K) -> int:
-        """How many readers a source has."""
+        """Return the number of readers of a source."""
         found = self._of.get(source)
         return len(found) if isinstance(found, dict) else int(found is not None)
 
     def has(self, source: K, reader: N) -> bool:
-        """Whether `reader` reads it."""
+        """Return whether `reader` reads `source`."""
         found = self._of.get(source)
         return reader in found if isinstance(found, dict) else found is not None and found == reader
 

@@ -1,7 +1,6 @@
-"""How compile functions look at the World: units, questions, and the Reader that notes what they look at.
+"""Defines units, queries, and the `Reader` through which both read the World.
 
-Units and queries are given a `Reader` by `engine/engine.py`, which makes dependencies of the notes, or by
-`engine/check.py`, which takes none.
+`engine/engine.py` turns the recorded reads into dependencies. `engine/check.py` ignores them.
 """
 
 from __future__ import annotations
@@ -19,11 +18,10 @@ V = TypeVar("V")
 
 
 class Unit(msgspec.Struct, frozen=True):
-    """A compile function with the World table whose keys it is run for.
+    """A compile function, and the World table for whose keys it runs.
 
-    `run(reader, key)` must be pure; it is called for every key of `table`, also once more when the key is gone (its
-    reads then find nothing and it must yield nothing). `needed(reader)`, if given, says whether it may yield anything
-    for any key: as long as it does not, the unit is not called, and costs nothing.
+    `run(reader, key)` must be pure. It is called for every key of `table`, and once more after a key is deleted, when
+    it must yield nothing. If `needed(reader)` is given, the unit is skipped for all keys while that returns false.
     """
 
     name: str
@@ -33,7 +31,7 @@ class Unit(msgspec.Struct, frozen=True):
 
 
 class Query(msgspec.Struct, frozen=True):
-    """A memoised question: the function and its arguments."""
+    """A memoised call: a function and its arguments."""
 
     function: Callable[..., Any]
     arguments: tuple[Any, ...]
@@ -44,16 +42,16 @@ Source: TypeAlias = Cell | Query
 
 
 class Asked(Protocol):
-    """Whom a Reader asks."""
+    """The source of a Reader's World and query results."""
 
     world: World
 
     def ask(self, query: Query) -> Any:
-        """The answer of a query."""
+        """Return the result of a query."""
 
 
 class Reader:
-    """What a unit or query may look at; everything looked at is recorded as a dependency."""
+    """Gives a unit or query access to the World, and records every read as a dependency."""
 
     def __init__(self, engine: Asked) -> None:
         self._engine = engine
@@ -61,7 +59,7 @@ class Reader:
         self._seen: dict[Source, None] = {}
 
     def noted(self, function: Callable[..., V], *arguments: Any) -> tuple[V, tuple[Source, ...]]:
-        """What `function(reader, *arguments)` answers, and what it looks at for it."""
+        """Call `function(reader, *arguments)`, and return its result and what it read."""
         outer, self._seen = self._seen, {}
         try:
             return function(self, *arguments), tuple(self._seen)
@@ -75,14 +73,14 @@ class Reader:
     def get(self, table: str, key: str) -> Any | None: ...
 
     def get(self, table: type[V] | str, key: str) -> Any | None:
-        """One World value, or None. Tables of Kubernetes kinds are named by their type: `get(Pod, "default/web")`."""
+        """Return one World value, or None. Name a Kubernetes kind by its type: `get(Pod, "default/web")`."""
         if not isinstance(table, str):
             table = table.__name__
         self._seen[Cell(table, key)] = None
         return self._world.get(table, key)
 
     def keys(self, table: str) -> list[str]:
-        """All keys of a table, sorted."""
+        """Return the sorted keys of a table."""
         self._seen[Cell(f"keys:{table}", "")] = None
         return sorted(self._world.keys(table))
 
@@ -93,23 +91,23 @@ class Reader:
     def all(self, table: str) -> list[Any]: ...
 
     def all(self, table: type[V] | str) -> list[Any]:
-        """All values of a table, by sorted key. Costs a dependency each: for small tables or inside a query."""
+        """Return a table's values, sorted by key. Each is a dependency, so use this for small tables or in a query."""
         if not isinstance(table, str):
             table = table.__name__
         return [self.get(table, key) for key in self.keys(table)]
 
     def by(self, index: str, key: str) -> list[Any]:
-        """What is found under one entry of a declared index (keys) or catalogue, sorted."""
+        """Return the sorted entries of an `Index` or `Catalogue` for one key."""
         self._seen[Cell(f"index:{index}", key)] = None
         return sorted(self._world.lookup(index, key))
 
     def any(self, index: str, key: str) -> bool:
-        """Whether anything is found under one entry of a declared index."""
+        """Return whether an index has any entry for a key."""
         self._seen[Cell(f"index:{index}", key)] = None
         return bool(self._world.lookup(index, key))
 
     def query(self, function: Callable[..., V], *arguments: Any) -> V:
-        """The memoised answer of `function(reader, *arguments)`; arguments must be hashable."""
+        """Return the memoised result of `function(reader, *arguments)`. The arguments must be hashable."""
         query = Query(function, arguments)
         self._seen[query] = None
         return self._engine.ask(query)  # type: ignore[no-any-return]

@@ -1,8 +1,8 @@
-"""The World: tables of frozen values that edges fill and compile units read, with declared indexes.
+"""The World: the in-memory store of all inputs, as tables of immutable values with indexes.
 
-Fed by `kube/`, `ovsdb/` and `node/` edges through `put` and `replace`; drained by `engine/engine.py`, which asks
-`take_changes` for the cells that changed. A value equal to the one it replaces is no change: an update of an object
-that touches nothing we keep costs one comparison and reaches nobody.
+Watches and database replicas write it with `put` and `replace`. The engine collects the changed cells with
+`take_changes`. Storing an equal value is not a change, so an update of fields that are not decoded costs only one
+comparison.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import msgspec
 
 
 class Cell(msgspec.Struct, frozen=True, gc=False):
-    """One thing that can be read and can change: a value, the key set of a table, or one index entry.
+    """The unit of dependency tracking: one value, the key set of a table, or the entries of one index key.
 
     `space` is a table's name, `"keys:TABLE"` or `"index:NAME"`.
     """
@@ -25,22 +25,22 @@ class Cell(msgspec.Struct, frozen=True, gc=False):
 
 
 class Index(msgspec.Struct, frozen=True):
-    """A declared index: `keys(value)` gives the index keys under which a table's value is found."""
+    """A secondary index of a table. `keys(value)` returns the index keys under which the value's key is listed."""
 
     name: str
     table: str
     keys: Callable[[Any], Iterable[str]]
 
     def entries(self, key: str, value: Any) -> Iterable[tuple[str, Hashable]]:
-        """(index key, what is found there)."""
+        """Return the (index key, table key) pairs for a value."""
         return zip(entries, repeat(key)) if (entries := self.keys(value)) else ()
 
 
 class Catalogue(msgspec.Struct, frozen=True):
-    """An index of what values speak of: `mentions(value)` gives (index key, thing), and the thing is found there.
+    """A reference-counted index. `mentions(value)` returns (index key, entry) pairs.
 
-    However many values speak of it, it is there once, and nobody who looks it up notices one more or one less of them.
-    Catalogues of one name are one, whatever tables they are about.
+    An entry is listed once, however many values produce it. Readers are invalidated only when an entry first appears or
+    last disappears. Catalogues with the same name form one index, even across tables.
     """
 
     name: str
@@ -48,7 +48,7 @@ class Catalogue(msgspec.Struct, frozen=True):
     mentions: Callable[[Any], Iterable[tuple[str, Hashable]]]
 
     def entries(self, key: str, value: Any) -> Iterable[tuple[str, Hashable]]:
-        """(index key, what is found there)."""
+        """Return the (index key, entry) pairs for a value."""
         return self.mentions(value)
 
 
@@ -57,12 +57,12 @@ class World:
 
     def __init__(self, indexes: Iterable[Index | Catalogue] = ()) -> None:
         self.version = 0
-        """Grows with every change."""
+        """Incremented on every change."""
         self._tables: dict[str, dict[str, Any]] = {}
         self._indexes: dict[str, dict[str, dict[Any, int]]] = {}
-        """Name → index key → what is found there, and how often values put it there."""
+        """Reference counts by index name, index key and entry."""
         self._by_table: dict[str, list[tuple[Index | Catalogue, str]]] = {}
-        """Table → its indexes, each with the space of its cells."""
+        """The indexes of each table, with the `Cell.space` of each."""
         self._key_sets: dict[str, Cell] = {}
         self._changes: dict[Cell, None] = {}
         for index in indexes:
@@ -70,7 +70,7 @@ class World:
             self._indexes.setdefault(index.name, {})
 
     def put(self, table: str, key: str, value: Any | None) -> bool:
-        """Set one value, or remove it with None. Returns whether anything changed."""
+        """Set one value, or remove it with None. Return whether anything changed."""
         rows = self._tables.get(table)
         if rows is None:
             rows = self._tables[table] = {}
@@ -87,7 +87,7 @@ class World:
             self._changes[self._key_sets[table]] = None
         self._changes[Cell(table, key)] = None
         for index, space in self._by_table.get(table, ()):
-            # In this order, what both values have in an index is never missing there, and so is no change.
+            # Add before removing, so that an entry common to both values never disappears and causes no change.
             if value is not None and (came := index.entries(key, value)):
                 self._enter(self._indexes[index.name], space, came)
             if old is not None and (went := index.entries(key, old)):
@@ -95,43 +95,43 @@ class World:
         return True
 
     def replace(self, table: str, values: Mapping[str, Any]) -> list[str]:
-        """Make the table hold exactly `values` (after a complete list). Returns the keys that changed."""
+        """Replace a table's content with `values`. Return the keys that changed."""
         gone = [key for key in self._tables.get(table, ()) if key not in values]
         for key in gone:
             self.put(table, key, None)
         return gone + [key for key, value in values.items() if self.put(table, key, value)]
 
     def get(self, table: str, key: str) -> Any | None:
-        """One value, or None."""
+        """Return one value, or None."""
         try:
-            return self._tables[table].get(key)  # what is asked for more often than anything else
+            return self._tables[table].get(key)  # This is the hottest path.
         except KeyError:
             return None
 
     def keys(self, table: str) -> Iterator[str]:
-        """Keys of a table, in no particular order."""
+        """Iterate over the keys of a table, in no particular order."""
         return iter(self._tables.get(table, {}))
 
     def size(self, table: str) -> int:
-        """Number of values in a table."""
+        """Return the number of values in a table."""
         return len(self._tables.get(table, ()))
 
     def lookup(self, index: str, key: str) -> Mapping[Any, int]:
-        """What is found under one index key: keys of the table's values, or what a catalogue's values speak of."""
+        """Return the entries of an index for one key, with their reference counts."""
         return self._indexes[index].get(key, _NOTHING)
 
     def take_changes(self) -> list[Cell]:
-        """Cells that changed since the last call."""
+        """Return and clear the cells that changed since the last call."""
         changes = list(self._changes)
         self._changes.clear()
         return changes
 
     def has_changes(self) -> bool:
-        """Whether `take_changes` would return anything."""
+        """Return whether `take_changes` would return anything."""
         return bool(self._changes)
 
     def fork(self) -> World:
-        """A World with the same values, every one of them a fresh change; shares the (frozen) values."""
+        """Return a new World that shares these values, with all of them marked as changed."""
         twin = World(index for group in self._by_table.values() for index, _ in group)
         for table, rows in self._tables.items():
             for key, value in rows.items():
@@ -139,23 +139,23 @@ class World:
         return twin
 
     def _enter(self, found: dict[str, dict[Any, int]], space: str, entries: Iterable[tuple[str, Hashable]]) -> None:
-        for entry, thing in entries:
-            things = found.get(entry)
-            if things is None:
-                things = found[entry] = {}
-            if thing in things:
-                things[thing] += 1
+        for entry, member in entries:
+            counts = found.get(entry)
+            if counts is None:
+                counts = found[entry] = {}
+            if member in counts:
+                counts[member] += 1
             else:
-                things[thing] = 1
+                counts[member] = 1
                 self._changes[Cell(space, entry)] = None
 
     def _withdraw(self, found: dict[str, dict[Any, int]], space: str, entries: Iterable[tuple[str, Hashable]]) -> None:
-        for entry, thing in entries:
-            things = found[entry]
-            things[thing] -= 1
-            if not things[thing]:
-                del things[thing]
-                if not things:
+        for entry, member in entries:
+            counts = found[entry]
+            counts[member] -= 1
+            if not counts[member]:
+                del counts[member]
+                if not counts:
                     del found[entry]
                 self._changes[Cell(space, entry)] = None
 

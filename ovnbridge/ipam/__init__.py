@@ -1,7 +1,7 @@
-"""Address management: ranges, per-subnet pools and the ledger's state machine. Pure.
+"""IP address management: address ranges, per-subnet pools and the ledger of leases. The package is pure.
 
-Fed with subnets and leases (the IP objects, which are the write-ahead ledger); asked for leases by `compile/`'s claims
-through `reactor/`. Keeps no truth of its own: rebuilt from the World at start.
+The IP objects in Kubernetes are the persistent record. The ledger is rebuilt from them and from the subnets at startup.
+`reactor/allocator.py` passes it the claims of `compile/`.
 """
 
 from ovnbridge.ipam.ledger import Ledger

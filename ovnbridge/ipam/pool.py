@@ -1,4 +1,4 @@
-"""The addresses of one family in one subnet: which are free, released, reserved and in use."""
+"""Tracks the free, released, reserved and used addresses of one family in one subnet."""
 
 from __future__ import annotations
 
@@ -13,27 +13,27 @@ from ovnbridge.model.address import Network, text_of, usable
 K = TypeVar("K", int, str)
 
 MOST_RANGES: Final = 4096
-"""Ranges that a status lists: four such texts fit into an object of etcd's (1.5 MiB), and cost milliseconds."""
+"""Maximum number of ranges in a status field. Four such fields fit within etcd's object limit of 1.5 MiB."""
 
 
 class Holders(Generic[K]):
-    """Who holds what. Of several owners of one thing (a clash) the first holds it, the next one when that one goes."""
+    """Maps addresses to their owners. If owners conflict, the first one is the holder and the others succeed it."""
 
     def __init__(self) -> None:
         self._first: dict[K, str] = {}
         self._others: dict[K, list[str]] = {}
 
     def get(self, key: K) -> str | None:
-        """The holder, None when it is free."""
+        """Return the holder of an address, or None if it is free."""
         return self._first.get(key)
 
     def all(self, key: K) -> tuple[str, ...]:
-        """Everybody who holds it, the holder first."""
+        """Return all owners of an address, the holder first."""
         first = self._first.get(key)
         return () if first is None else (first, *self._others.get(key, ()))
 
     def take(self, key: K, owner: str) -> str | None:
-        """Add an owner. Returns the holder when that is somebody else."""
+        """Add an owner. Return the holder if that is another owner."""
         holder = self._first.setdefault(key, owner)
         if holder == owner:
             return None
@@ -43,7 +43,7 @@ class Holders(Generic[K]):
         return holder
 
     def give_back(self, key: K, owner: str) -> bool:
-        """Remove an owner. Returns whether this made it free."""
+        """Remove an owner. Return whether the address is now free."""
         others = self._others.get(key, [])
         if self._first.get(key) != owner:
             if owner in others:
@@ -59,7 +59,7 @@ class Holders(Generic[K]):
 
 
 class _Walk:
-    """One pool's share of a network: handed out walking forward, released addresses last."""
+    """The allocation state of one pool: addresses are allocated in ascending order, released ones last."""
 
     def __init__(self, members: RangeSet, free: RangeSet) -> None:
         self.members = members
@@ -75,10 +75,10 @@ class _Walk:
 
 
 class FamilyPool:
-    """Allocates walking forward: a released address is handed out again only after the whole range was walked once.
+    """Allocates in ascending order, and reuses released addresses only when no unused one is left.
 
-    Named pools (IPPool objects) have their addresses to themselves; the pool `""` has the rest. Who holds
-    what is known whatever the network is: a changed one costs as many steps as there are ranges, not addresses.
+    An IPPool's addresses are exclusive to it, and the pool `""` has the rest. Holders are tracked independently of the
+    network, so a CIDR change costs time per range and not per address.
     """
 
     def __init__(self) -> None:
@@ -91,10 +91,10 @@ class FamilyPool:
         self._members: dict[str, RangeSet] = {}
         self._walks: dict[str, _Walk] = {}
         self._named: tuple[list[int], list[int], list[str]] = ([], [], [])
-        """First and last addresses of the named pools' ranges, ascending, with the pool's name."""
+        """The first addresses, last addresses and pool names of the IPPools' ranges, in ascending order."""
 
     def set_network(self, network: Network | None, gateway: int | None, reserved: RangeSet) -> None:
-        """Learn the subnet's network of this family (None: it has none). A changed one is walked anew."""
+        """Set the subnet's network of this family, or None. After a change, allocation restarts at the beginning."""
         if (self.network, self.gateway, self.reserved) == (network, gateway, reserved):
             return
         self.network, self.gateway, self.reserved = network, gateway, reserved
@@ -103,10 +103,10 @@ class FamilyPool:
         self.set_named(self._members)
 
     def set_named(self, members: dict[str, RangeSet]) -> None:
-        """Learn all named pools. Of pools that intersect, the first one has the addresses.
+        """Set all IPPools. Where pools overlap, the first one gets the addresses.
 
-        A pool that has not changed goes on where it was; the others, and the default pool whenever one changed, walk
-        from the beginning again ("default pool Released cleared").
+        A pool whose addresses are unchanged keeps its position. Any other pool, including the default one, restarts at
+        its beginning.
         """
         self._members = members
         rest, walks = self._range.copy(), {}
@@ -129,22 +129,22 @@ class FamilyPool:
         return _Walk(members, free)
 
     def inside(self, value: int) -> bool:
-        """Whether the address is a usable one of this network."""
+        """Return whether an address is a usable address of the network."""
         return value in self._range
 
     def pool_of(self, value: int) -> str:
-        """The pool that an address of this network is in."""
+        """Return the name of the IPPool that contains an address, or ""."""
         lows, highs, names = self._named
         at = bisect_right(lows, value) - 1
         return names[at] if at >= 0 and value <= highs[at] else ""
 
     def next(self, skip: Container[int] = (), pool: str = "") -> int | None:
-        """The address the next allocation from a pool takes, or None when none is left."""
+        """Return the next address to allocate from a pool, or None if it is exhausted."""
         walk = self._walks.get(pool)
         return walk.next(skip) if walk is not None else None
 
     def take(self, value: int, owner: str) -> str | None:
-        """Mark an address as used by `owner`. Returns who holds it, when that is somebody else."""
+        """Mark an address as used by `owner`. Return the holder if that is another owner."""
         clash = self.using.take(value, owner)
         self._taken.add(value)
         if value in self._range:
@@ -162,28 +162,28 @@ class FamilyPool:
             self._walks[self.pool_of(value)].released.add(value)
 
     def users_in(self, ranges: RangeSet) -> Iterator[str]:
-        """Owners of addresses in these ranges."""
+        """Yield the owners of the addresses in these ranges."""
         for low, high in (self._taken & ranges).ranges():
             for value in range(low, high + 1):
                 yield from self.using.all(value)
 
-    # -- figures
+    # -- Usage
 
     def used(self, pool: str | None = None) -> RangeSet:
-        """Used addresses: of the network without those that are excluded, or all of one pool."""
+        """Return the used addresses of one pool, or of the whole network without the excluded ones."""
         if pool is None:
             return (self._taken & self._range) - self.reserved
         walk = self._walks.get(pool)
         return self._taken & walk.members if walk is not None else RangeSet()
 
     def available(self, pool: str | None = None) -> tuple[int, Iterator[tuple[int, int]]]:
-        """Addresses that can still be handed out, of all pools or of one: how many, and their ranges."""
+        """Return the number and the ranges of the allocatable addresses, in one pool or in all."""
         walks = self._walks.values() if pool is None else filter(None, [self._walks.get(pool)])
         sets = [found for walk in walks for found in (walk.free, walk.released)]
         return sum(found.count() for found in sets), union(*sets)
 
     def text(self, ranges: Iterable[tuple[int, int]]) -> str:
-        """Ranges as status text: `a-b,c`. Of very many ranges the first ones, and an ellipsis."""
+        """Format ranges as `a-b,c`. A list longer than `MOST_RANGES` is truncated with an ellipsis."""
         version = self.network.version if self.network is not None else 4
         first = list(islice(ranges, MOST_RANGES + 1))
         parts = [
@@ -193,5 +193,5 @@ class FamilyPool:
         return ",".join([*parts, "..."] if len(first) > MOST_RANGES else parts)
 
     def free(self) -> Iterator[tuple[int, int]]:
-        """Addresses that were not used since their range was last walked through, of all pools."""
+        """Return the ranges of all pools that are allocated before any released address is reused."""
         return union(*(walk.free for walk in self._walks.values()))

@@ -1,7 +1,7 @@
-"""Sets of integers as sorted, disjoint, inclusive ranges: the arithmetic below the pools.
+"""Sets of integers stored as sorted, disjoint, inclusive ranges.
 
-Every operation is logarithmic in the number of ranges (plus the shift of a list insert), whatever the number of
-addresses: a /8 or an IPv6 /64 costs the same as a /24.
+The cost of an operation depends on the number of ranges and not of addresses, so a /8 or an IPv6 /64 costs the same as
+a /24.
 """
 
 from __future__ import annotations
@@ -39,15 +39,15 @@ class RangeSet:
         return f"RangeSet({list(self.ranges())!r})"
 
     def ranges(self) -> Iterator[tuple[int, int]]:
-        """The ranges, ascending."""
+        """Iterate over the ranges in ascending order."""
         return zip(self._lows, self._highs)
 
     def count(self) -> int:
-        """Number of integers."""
+        """Return the number of integers in the set."""
         return sum(self._highs) - sum(self._lows) + len(self._lows)
 
     def copy(self) -> RangeSet:
-        """An independent set with the same content."""
+        """Return an independent copy."""
         twin = RangeSet()
         twin._lows, twin._highs = self._lows.copy(), self._highs.copy()
         return twin
@@ -57,7 +57,7 @@ class RangeSet:
         self.add_range(value, value)
 
     def add_range(self, low: int, high: int) -> None:
-        """Add `low`..`high`, merging with what touches it; nothing when low > high."""
+        """Add `low`..`high`, merging it with adjacent ranges. Do nothing if low > high."""
         if low > high:
             return
         first = bisect_left(self._highs, low - 1)
@@ -68,7 +68,7 @@ class RangeSet:
         self._highs[first:last] = [high]
 
     def discard(self, value: int) -> None:
-        """Remove one integer if it is there."""
+        """Remove one integer if present."""
         self.discard_range(value, value)
 
     def discard_range(self, low: int, high: int) -> None:
@@ -91,7 +91,7 @@ class RangeSet:
         self._highs[first:last] = highs
 
     def first(self, skip: Container[int] = ()) -> int | None:
-        """The lowest integer not in `skip`, or None."""
+        """Return the lowest integer that is not in `skip`, or None."""
         for low, high in zip(self._lows, self._highs):
             for value in range(low, high + 1):
                 if value not in skip:
@@ -99,7 +99,7 @@ class RangeSet:
         return None
 
     def clip(self, low: int, high: int) -> RangeSet:
-        """What is within `low`..`high`."""
+        """Return the part of the set within `low`..`high`."""
         first, last = bisect_left(self._highs, low), bisect_right(self._lows, high)
         part = RangeSet()
         part._lows, part._highs = self._lows[first:last], self._highs[first:last]
@@ -108,7 +108,7 @@ class RangeSet:
         return part
 
     def _without(self, low: int, high: int) -> RangeSet:
-        """`low`..`high` without what is here."""
+        """Return the integers in `low`..`high` that are not in the set."""
         inside = self.clip(low, high)
         lows, highs = [low, *(value + 1 for value in inside._highs)], [*(value - 1 for value in inside._lows), high]
         gaps = RangeSet()
@@ -120,11 +120,11 @@ class RangeSet:
         return gaps
 
     def _append(self, other: RangeSet) -> None:
-        """Take what lies behind all that is here, and does not touch it."""
+        """Append a set whose ranges are all above this set's and not adjacent to them."""
         self._lows += other._lows
         self._highs += other._highs
 
-    # Each costs as many steps as the smaller operand has ranges; what they pass over in the larger one is copied.
+    # Each operator loops over the ranges of the smaller operand, and copies slices of the larger one.
 
     def __sub__(self, other: RangeSet) -> RangeSet:
         if len(other._lows) <= len(self._lows):
@@ -155,11 +155,11 @@ class RangeSet:
 
 
 _FEW: Final = 8
-"""Inserting into the middle of a list is cheaper than building it anew up to one in so many."""
+"""Inserting is cheaper than rebuilding the list if the other set has this many times more ranges."""
 
 
 def union(*sets: RangeSet) -> Iterator[tuple[int, int]]:
-    """The ranges of all sets together, ascending and merged, one by one."""
+    """Yield the merged ranges of several sets in ascending order."""
     spans = merge(*(found.ranges() for found in sets))
     low, high = next(spans, (0, -1))
     for first, last in spans:

@@ -1,7 +1,7 @@
-"""One subnet of the ledger: its addresses by family, its MACs, and who holds them.
+"""One subnet of the ledger: its IP addresses by family, its MAC addresses, and their holders.
 
-What the subnet is may change, or be unknown for a while; leases stay. A change costs as many steps as there are ranges
-(and users of addresses that are excluded anew), not as there are leases.
+Leases are kept when the subnet changes or is temporarily unknown. A change costs time per range and per holder of a
+newly excluded address, not per lease.
 """
 
 from __future__ import annotations
@@ -15,37 +15,37 @@ from ovnbridge.model.address import Network, exclude_ranges, host_family, networ
 
 
 class Subnet:
-    """Addresses and leases of one subnet; `facts` is None while it is unknown or invalid."""
+    """The addresses and leases of one subnet. `facts` is None while the subnet is missing or invalid."""
 
     def __init__(self) -> None:
         self.facts: SubnetFacts | None = None
         self.named: Mapping[str, PoolFacts] = {}
-        """Named pools, in the order of their names."""
+        """The IPPools, sorted by name."""
         self.leases: dict[str, Lease] = {}
-        """By owner, in the order in which they came."""
+        """By owner, in insertion order."""
         self.macs: Holders[str] = Holders()
         self._families: dict[int, FamilyPool] = {4: FamilyPool(), 6: FamilyPool()}
         self._excluded: set[str] = set()
-        """Owners that do not count as users: IP objects with an address in excludeIps, and other objects
-        whose address an IP object holds as well (a Vip that a pod has taken over)."""
+        """Owners left out of the usage count: IP objects in `excludeIps`, and Vips whose address a pod has taken over.
+        """
 
     @property
     def versions(self) -> tuple[int, ...]:
-        """Families that the subnet has addresses of."""
+        """The IP versions of the subnet's CIDRs."""
         return tuple(version for version, pool in self._families.items() if pool.network is not None)
 
     def pool(self, version: int) -> FamilyPool:
-        """The addresses of one family."""
+        """Return the address pool of one IP version."""
         return self._families[version]
 
     def forgotten(self) -> bool:
-        """Whether nothing is known of it."""
+        """Return whether the subnet has no configuration, IPPool or lease, and so can be dropped."""
         return self.facts is None and not self.named and not self.leases
 
-    # -- what it is ------------------------------------------------------------------------------------------------
+    # -- Configuration
 
     def set_facts(self, facts: SubnetFacts | None) -> None:
-        """Learn what it is now. While that is unknown its addresses stay as they are."""
+        """Update the subnet's configuration. With None, the address pools are left unchanged."""
         if facts == self.facts:
             return
         self.facts = facts
@@ -60,20 +60,20 @@ class Subnet:
             self._count(*pool.users_in(changed))
 
     def set_named(self, named: Mapping[str, PoolFacts]) -> None:
-        """Learn the named pools."""
+        """Set the subnet's IPPools."""
         self.named = named
         for version, pool in self._families.items():
             pool.set_named(
                 {
-                    name: RangeSet((low, high) for v, low, high in facts.ranges if v == version)
-                    for name, facts in named.items()
+                    name: RangeSet((low, high) for v, low, high in config.ranges if v == version)
+                    for name, config in named.items()
                 }
             )
 
-    # -- who holds what --------------------------------------------------------------------------------------------
+    # -- Leases
 
     def occupy(self, owner: str, lease: Lease) -> str | None:
-        """Record a lease. Returns who holds one of its addresses, when that is somebody else."""
+        """Record a lease. Return the holder of one of its addresses if that is another owner."""
         clash: str | None = None
         self.leases[owner] = lease
         for pool, value in self._addresses(lease):
@@ -86,7 +86,7 @@ class Subnet:
         return clash
 
     def leave(self, owner: str) -> Lease:
-        """Forget a lease and free its addresses."""
+        """Remove a lease and free its addresses."""
         lease = self.leases.pop(owner)
         self._excluded.discard(owner)
         for pool, value in self._addresses(lease):
@@ -97,14 +97,14 @@ class Subnet:
         return lease
 
     def _addresses(self, lease: Lease) -> Iterator[tuple[FamilyPool, int]]:
-        """The lease's addresses, with the pools that they belong to."""
+        """Yield each address of a lease with its family's pool."""
         for text in (lease.v4, lease.v6):
             version = host_family(text)
             if version is not None:
                 yield self._families[version], number_of(text)
 
     def _count(self, *owners: str) -> None:
-        """Note which of them count as users."""
+        """Update whether these owners are included in the usage count."""
         for owner in owners:
             if any(self._does_not_count(owner, pool, value) for pool, value in self._addresses(self.leases[owner])):
                 self._excluded.add(owner)
@@ -116,10 +116,10 @@ class Subnet:
             return value in pool.reserved
         return any(map(is_ip_object, pool.using.all(value)))
 
-    # -- figures ---------------------------------------------------------------------------------------------------
+    # -- Usage
 
     def usage(self) -> SubnetUsage:
-        """Counts and ranges for its status."""
+        """Return the counts and ranges for the subnet's status."""
         texts: list[tuple[int, str, str]] = []
         for pool in self._families.values():
             count, ranges = pool.available()
@@ -127,7 +127,7 @@ class Subnet:
         return SubnetUsage(len(self.leases) - len(self._excluded), *texts[0], *texts[1])
 
     def pool_usage(self, name: str) -> PoolUsage:
-        """Counts and ranges for the status of one of its named pools."""
+        """Return the counts and ranges for an IPPool's status."""
         texts: list[tuple[int, str, int, str]] = []
         for pool in self._families.values():
             (count, ranges), used = pool.available(name), pool.used(name)

@@ -1,4 +1,4 @@
-"""What goes into and comes out of the ledger: requests, leases, refusals, facts and figures."""
+"""The inputs and results of the ledger: requests, leases, errors, subnet configuration and usage."""
 
 from __future__ import annotations
 
@@ -17,29 +17,32 @@ INVALID_FAMILY: Final = "InvalidIPFamily"
 
 
 class Mode(Enum):
-    """What a claim is about."""
+    """How the allocator treats a request."""
 
     TAKE = "take"
-    """A new lease, which becomes an IP object."""
+    """Allocate a lease and create an IP object for it."""
     GRANT = "grant"
-    """A new lease for an object that is there already and says its address itself."""
+    """Allocate a lease for an existing object that records the address itself."""
     RUN = "run"
-    """The owner works with `addresses` already, and lost only the record."""
+    """The owner already uses `addresses`, and only its IP object is missing."""
     KEEP = "keep"
-    """The owner runs with its lease, which fits whatever else is asked."""
+    """Keep the owner's existing lease, even if it no longer matches the request."""
     AMEND = "amend"
-    """The lease follows its subnet and this request: what does not fit is exchanged in place, and the rest stays."""
+    """Update the lease in place: replace the addresses that no longer fit the subnet or request, and keep the rest."""
 
 
 class AddressRequest(msgspec.Struct, frozen=True, gc=False):
-    """What a claim asks for.
+    """The addresses that a claim requests.
 
-    `subnets`: candidates, in order. `addresses`: candidate static groups, each `ip` or `v4,v6`; empty means the next
-    free one. `family`: "", "IPv4" or "IPv6" to ask for one family of a dual-stack subnet. `mac`: "" to have one made,
-    or a static one; `want_mac=False` for networks that carry none. `skip`: addresses never taken by chance (node
-    addresses). `pool`: the named pool that the owner asks for; `pools`: those that its namespace is bound to, of which
-    any will do; with neither, addresses of named pools are not given. `shares`: an owner whose addresses may be taken
-    over (a Vip's). `pod`, `namespace`, `node`, `pod_type` describe the owner on the IP object.
+    - `subnets`: the candidate subnets, in order.
+    - `addresses`: static candidates, each `ip` or `v4,v6`. If empty, the next free address is allocated.
+    - `family`: "IPv4" or "IPv6" for only one family of a dual-stack subnet, or "".
+    - `mac`: a static MAC address, or "" to generate one. Set `want_mac=False` for an IPAM-only network.
+    - `skip`: addresses that dynamic allocation must not use, such as node addresses.
+    - `pool`: the requested IPPool. `pools`: the namespace's IPPools, any of which may be used. With neither, dynamic
+      allocation uses no IPPool's addresses.
+    - `shares`: another owner, a Vip, whose addresses may be taken over.
+    - `pod`, `namespace`, `node` and `pod_type`: written to the IP object.
     """
 
     subnets: tuple[str, ...]
@@ -59,7 +62,7 @@ class AddressRequest(msgspec.Struct, frozen=True, gc=False):
 
 
 class Lease(msgspec.Struct, frozen=True, gc=False):
-    """Addresses held by an owner; "" where a family or the MAC is absent."""
+    """The addresses that an owner holds. A missing family or MAC address is ""."""
 
     subnet: str
     v4: str = ""
@@ -68,7 +71,7 @@ class Lease(msgspec.Struct, frozen=True, gc=False):
 
 
 class Refusal(msgspec.Struct, frozen=True, gc=False):
-    """Why a request cannot be met: a reason as Kube-OVN names it, and a sentence for the user."""
+    """A failed allocation: one of Kube-OVN's reason codes, and a message for the user."""
 
     reason: str
     message: str
@@ -76,9 +79,9 @@ class Refusal(msgspec.Struct, frozen=True, gc=False):
 
 
 class SubnetFacts(msgspec.Struct, frozen=True, gc=False):
-    """What the ledger must know about a subnet; `cidr_block` is empty for MAC-only subnets.
+    """The ledger's configuration of a subnet. `cidr_block` is empty for a MAC-only subnet.
 
-    `closing`: it is being deleted. Holder of an address of it keeps it, and nobody new gets one.
+    `closing` means that the subnet is being deleted. Existing leases are kept, and no new one is allocated.
     """
 
     name: str
@@ -89,14 +92,14 @@ class SubnetFacts(msgspec.Struct, frozen=True, gc=False):
 
 
 class PoolFacts(msgspec.Struct, frozen=True, gc=False):
-    """What the ledger must know about an IPPool: its subnet and its addresses as (version, first, last)."""
+    """The ledger's configuration of an IPPool: its subnet, and its ranges as (IP version, first, last)."""
 
     name: str
     subnet: str
     ranges: tuple[tuple[int, int, int], ...]
 
     def holds(self, text: str) -> bool:
-        """Whether an address is in the pool."""
+        """Return whether an address is in the pool."""
         version, value = host_family(text), number_of(text)
         return any(v == version and low <= value <= high for v, low, high in self.ranges)
 
@@ -117,7 +120,7 @@ class SubnetUsage(msgspec.Struct, frozen=True, gc=False):
 
 
 class PoolUsage(msgspec.Struct, frozen=True, gc=False):
-    """Addresses available and in use in one named pool, with ranges as text."""
+    """The available and used addresses of one IPPool, with ranges as text."""
 
     v4_available: int
     v4_available_range: str
@@ -130,14 +133,15 @@ class PoolUsage(msgspec.Struct, frozen=True, gc=False):
 
 
 def is_ip_object(owner: str) -> bool:
-    """Whether an owner of a lease is an IP object; other kinds' names follow a slash, which no object's name has."""
+    """Return whether a lease owner is an IP object. Other owners contain a slash, which an object name cannot."""
     return "/" not in owner
 
 
 def answers(lease: Lease, request: AddressRequest, cidr_block: str | None, pool: PoolFacts | None = None) -> bool:
-    """Whether a lease is what the request asks for; `cidr_block` is its subnet's, `pool` the one that is asked for.
+    """Return whether a lease satisfies a request, given its subnet's `cidr_block` and the requested `pool`.
 
-    A lease in a subnet that is unknown or invalid at the moment (None) is kept: a bad edit takes no addresses away.
+    `cidr_block` is None if the subnet is missing or invalid. The lease is then kept, so that an invalid edit releases
+    no address.
     """
     if lease.subnet not in request.subnets:
         return False
@@ -152,14 +156,14 @@ def answers(lease: Lease, request: AddressRequest, cidr_block: str | None, pool:
         if version is None or not low <= number_of(text) <= high:
             return False
         if pool is not None and not request.addresses and not pool.holds(text):
-            return False  # (a static address may be of any pool)
+            return False  # A static address may be in any pool.
     if request.addresses and not any(_matches(group, lease) for group in request.addresses):
         return False
     return not request.mac or request.mac.lower() == lease.mac.lower()
 
 
 def _matches(group: str, lease: Lease) -> bool:
-    """Whether every address of a static group is the lease's of that family, however it is written."""
+    """Return whether each address of a static request equals the lease's address of that family."""
     return all(not text or _same(text, held) for text, held in zip(split(group), (lease.v4, lease.v6)))
 
 

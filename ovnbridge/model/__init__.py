@@ -1,4 +1,4 @@
-"""Typed values that every layer speaks: Kubernetes objects, CRDs, addresses, names and OVN row types.
+"""The types that all layers share: Kubernetes objects, CRDs, addresses, names and OVN table descriptions.
 
-Nothing here does I/O or decides anything; everything above imports it, it imports nothing of ours.
+The package does no I/O and imports no other package of ovnbridge.
 """

@@ -1,6 +1,6 @@
-"""Addresses as Kube-OVN writes them: families, comma pairs, CIDR arithmetic, exclude ranges.
+"""Parses and formats addresses as Kube-OVN writes them: families, `v4,v6` pairs, CIDRs and exclude ranges.
 
-Strings in, strings or integers out; every helper says what it does with what it cannot parse.
+The functions take strings and return strings or integers.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ SPECIAL: Final = tuple(
 )
 _MAC = re.compile(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}")
 _NOT_SHORTEST: Final = re.compile(r"(?:^|:)0|::.*::|(?:[^,./]*:){7}")
-"""What an IPv6 address in a form other than its shortest has somewhere; some in their shortest form have it too."""
+"""Matches every IPv6 address that is not in its shortest form, and some that are."""
 _BETWEEN_ADDRESSES: Final = re.compile(r"(,|/|\.\.)")
 _OCTETS: Final = {str(number): number for number in range(256)}
 
 
 def _ipv4(text: str) -> int | None:
-    """An IPv4 address as an integer, None for everything else; `ipaddress` takes ten times as long."""
+    """Return an IPv4 address as an integer, or None. This is ten times faster than `ipaddress`."""
     parts = text.split(".")
     if len(parts) != 4:
         return None
@@ -53,7 +53,7 @@ def _ipv4(text: str) -> int | None:
 
 
 def family(text: str) -> Family | None:
-    """4 or 6 for one address or CIDR, None when it cannot be parsed. OVN knows no zones (`fe80::1%eth0`)."""
+    """Return 4 or 6 for an address or CIDR, or None if it is malformed. OVN does not accept zones (`fe80::1%eth0`)."""
     return 4 if "/" not in text and _ipv4(text) is not None else _other_family(text)
 
 
@@ -68,14 +68,14 @@ def _other_family(text: str) -> Family | None:
 
 
 def host_family(text: str) -> Family | None:
-    """4 or 6 for one address without a mask, None for everything else."""
+    """Return 4 or 6 for an address without a prefix length, or None for anything else."""
     if "/" in text:
         return None
     return 4 if _ipv4(text) is not None else _other_family(text)
 
 
 def protocol(text: str) -> str:
-    """`IPv4`, `IPv6`, `Dual` (exactly one of each, in any order) or ""."""
+    """Return `IPv4`, `IPv6`, `Dual` (exactly one of each, in any order), or "" for anything else."""
     families = [family(part) for part in text.split(",")]
     if families == [4]:
         return IPV4
@@ -85,7 +85,7 @@ def protocol(text: str) -> str:
 
 
 def split(text: str) -> tuple[str, str]:
-    """(v4, v6) of a comma pair in any order; "" for an absent family. What cannot be parsed is dropped."""
+    """Split a comma-separated pair into (v4, v6), with "" for a missing family. Malformed parts are dropped."""
     v4 = v6 = ""
     for part in (p.strip() for p in text.split(",")):
         version = family(part)
@@ -97,30 +97,30 @@ def split(text: str) -> tuple[str, str]:
 
 
 def join(v4: str, v6: str) -> str:
-    """v4 then v6, comma without blank, empty ones left out."""
+    """Join two addresses as `v4,v6`, omitting an empty one."""
     return f"{v4},{v6}" if v4 and v6 else v4 or v6
 
 
 @lru_cache(maxsize=8192)
 def network(cidr: str) -> Network:
-    """The network of a CIDR, host bits cut. Raises ValueError."""
+    """Return the network of a CIDR, ignoring host bits. Raise ValueError if it is malformed."""
     if "%" in cidr:
         raise ValueError(f"{cidr!r} has a zone")
     return ipaddress.ip_network(cidr, strict=False)
 
 
 def networks(cidr_block: str) -> tuple[Network, ...]:
-    """The networks of a cidrBlock (`v4`, `v6` or `v4,v6`). Raises ValueError."""
+    """Return the networks of a `cidrBlock` (`v4`, `v6` or `v4,v6`). Raise ValueError if it is malformed."""
     return tuple(network(part.strip()) for part in cidr_block.split(",") if part.strip())
 
 
 def normalise(cidr_block: str) -> str:
-    """cidrBlock with each CIDR reduced to its network form. Raises ValueError."""
+    """Return a `cidrBlock` with the host bits cleared. Raise ValueError if it is malformed."""
     return ",".join(str(n) for n in networks(cidr_block))
 
 
 def usable(net: Network) -> tuple[int, int]:
-    """First and last usable address: /31 and /127 use both, else network+1 .. network+2^n-2 (first > last for /32)."""
+    """Return the first and last usable address. A /31 or /127 uses both addresses. For a /32, first > last."""
     base = int(net.network_address)
     if net.num_addresses == 2:
         return base, base + 1
@@ -128,33 +128,32 @@ def usable(net: Network) -> tuple[int, int]:
 
 
 def address_count(net: Network) -> int:
-    """2^n, minus 2 when there are at least two host bits."""
+    """Return a network's size, without its first and last address if it has at least two host bits."""
     return net.num_addresses - 2 if net.num_addresses >= 4 else net.num_addresses
 
 
 def text_of(value: int, version: int) -> str:
-    """Text form of an address given as an integer."""
+    """Format an integer as an IP address."""
     if version == 4 and 0 <= value < 1 << 32:
         return f"{value >> 24}.{value >> 16 & 255}.{value >> 8 & 255}.{value & 255}"
     return str(ipaddress.IPv4Address(value) if version == 4 else ipaddress.IPv6Address(value))
 
 
 def number_of(text: str) -> int:
-    """Integer of an address. Raises ValueError."""
+    """Return an IP address as an integer. Raise ValueError if it is malformed."""
     number = _ipv4(text)
     return int(ipaddress.ip_address(text)) if number is None else number
 
 
 def canonical(text: str) -> str:
-    """An address in its shortest lower-case form. Raises ValueError."""
+    """Return an address in its shortest lower-case form. Raise ValueError if it is malformed."""
     return text if _ipv4(text) is not None else str(ipaddress.ip_address(text))
 
 
 def shortest(text: str) -> str:
-    """A list, range or CIDR with each IPv6 address in its shortest form, in which addresses are compared and written.
+    """Convert each IPv6 address in a list, range or CIDR to its shortest form, so that it can be compared as text.
 
-    What is no address stays. So does one in upper case, which validation rejects: the message is about what was
-    written.
+    Other text is left unchanged. So is an upper-case address, so that validation can reject it as written.
     """
     return _shortest(text) if ":" in text and _NOT_SHORTEST.search(text) else text
 
@@ -168,7 +167,7 @@ def _shortest(text: str) -> str:
 
 
 def default_gateway(cidr_block: str, given: str = "") -> str:
-    """Gateways of a cidrBlock: the given ones, else the first usable address of each CIDR."""
+    """Return the gateways of a `cidrBlock`: those given, and otherwise the first usable address of each CIDR."""
     nets = networks(cidr_block)
     if not given:
         return ",".join(text_of(usable(n)[0], n.version) for n in nets)
@@ -185,9 +184,9 @@ def default_gateway(cidr_block: str, given: str = "") -> str:
 
 
 def exclude_ranges(items: Iterable[str], net: Network) -> list[tuple[int, int]]:
-    """Integer ranges of `excludeIps` entries inside one CIDR; invalid entries are dropped.
+    """Return the `excludeIps` entries in one CIDR as integer ranges, clipped to its usable addresses.
 
-    A single address must not be network or broadcast; `a..b` is clipped to the usable range.
+    Malformed entries are dropped.
     """
     first, last = usable(net)
     ranges: list[tuple[int, int]] = []
@@ -201,7 +200,7 @@ def exclude_ranges(items: Iterable[str], net: Network) -> list[tuple[int, int]]:
 
 
 def _span(item: str) -> tuple[Family, int, int] | None:
-    """Family, first and last of an `ip` or `a..b` entry; None when it is neither, or reversed."""
+    """Return the family, first and last address of `ip` or `a..b`, or None if it is malformed or reversed."""
     low_text, dots, high_text = item.partition("..")
     version = host_family(low_text.strip())
     if version is None or (dots and host_family(high_text.strip()) != version):
@@ -212,7 +211,7 @@ def _span(item: str) -> tuple[Family, int, int] | None:
 
 
 def span(item: str) -> tuple[Family, int, int] | None:
-    """Family, first and last of an `ip`, `a..b` or CIDR entry of an IPPool; None when it is none of them."""
+    """Return the family, first and last address of `ip`, `a..b` or a CIDR, or None if it is malformed."""
     if "/" not in item:
         return _span(item)
     version = family(item)
@@ -223,7 +222,7 @@ def span(item: str) -> tuple[Family, int, int] | None:
 
 
 def exclude_problem(items: Iterable[str]) -> str:
-    """What is wrong with `excludeIps`, or ""."""
+    """Return the first validation error of `excludeIps`, or ""."""
     for item in items:
         if _span(item) is None:
             return f"{item!r} in excludeIps is neither an address nor a range first..last"
@@ -233,7 +232,7 @@ def exclude_problem(items: Iterable[str]) -> str:
 
 
 def normalise_excludes(items: Sequence[str], gateways: Iterable[str]) -> tuple[str, ...]:
-    """`excludeIps` as written back: ranges merged, `a..a` collapsed, uncovered gateways appended, sorted as strings."""
+    """Return `excludeIps` with overlapping ranges merged, `a..a` collapsed and the gateways added, sorted as text."""
     if not items:
         return tuple(sorted(gateways))
     spans: dict[int, list[tuple[int, int]]] = {4: [], 6: []}
@@ -251,7 +250,7 @@ def normalise_excludes(items: Sequence[str], gateways: Iterable[str]) -> tuple[s
 
 
 def _merged(spans: list[tuple[int, int]]) -> list[tuple[int, int]]:
-    """Overlapping and contained ranges merged; adjacent single addresses stay apart, as Kube-OVN leaves them."""
+    """Merge overlapping ranges. As in Kube-OVN, ranges that are only adjacent stay separate."""
     out: list[tuple[int, int]] = []
     for low, high in sorted(spans):
         if out and low <= out[-1][1]:
@@ -266,7 +265,7 @@ def _range_text(low: int, high: int, version: int) -> str:
 
 
 def with_mask(addresses: str, cidr_block: str) -> str:
-    """Each address with the mask of the CIDR of its own family. Raises ValueError when there is none."""
+    """Append to each address the prefix length of its family's CIDR. Raise ValueError if there is no such CIDR."""
     prefixes = {n.version: n.prefixlen for n in networks(cidr_block)}
     out = []
     for part in addresses.split(","):
@@ -278,7 +277,7 @@ def with_mask(addresses: str, cidr_block: str) -> str:
 
 
 def contains(cidr_block: str, addresses: str) -> bool:
-    """Whether every address lies in the CIDR of its family; an address of a family without CIDR does not."""
+    """Return whether every address is inside the CIDR of its family. It is False if that family has no CIDR."""
     spans = _spans(cidr_block)
     for part in addresses.split(","):
         version = host_family(part)
@@ -292,17 +291,17 @@ def contains(cidr_block: str, addresses: str) -> bool:
 
 @lru_cache(maxsize=8192)
 def _spans(cidr_block: str) -> dict[int, tuple[int, int]]:
-    """First and last address of each family's network."""
+    """Return the first and last address of each CIDR, by IP version."""
     return {n.version: (int(n.network_address), int(n.broadcast_address)) for n in networks(cidr_block)}
 
 
 def overlaps(first: str, second: str) -> bool:
-    """Whether any two CIDRs of the same family share an address."""
+    """Return whether two `cidrBlock` values share an address."""
     return any(a.version == b.version and a.overlaps(b) for a in networks(first) for b in networks(second))
 
 
 def special_range(cidr_block: str) -> str:
-    """The reserved range that a CIDR overlaps, or ""."""
+    """Return the reserved range that a `cidrBlock` overlaps, or ""."""
     for net in networks(cidr_block):
         for special in SPECIAL:
             if net.version == special.version and net.overlaps(special):
@@ -311,17 +310,17 @@ def special_range(cidr_block: str) -> str:
 
 
 def valid_mac(text: str) -> bool:
-    """Whether this is a colon separated MAC address."""
+    """Return whether the text is a colon-separated MAC address."""
     return _MAC.fullmatch(text) is not None
 
 
 def derived_mac(*parts: str) -> str:
-    """A locally administered unicast MAC derived from names: stable over restarts, no randomness."""
+    """Derive a locally administered unicast MAC address from names. The same names always give the same address."""
     digest = hashlib.blake2b("\0".join(parts).encode(), digest_size=6).digest()
     first = (digest[0] | 0x02) & 0xFE
     return ":".join(f"{byte:02x}" for byte in (first, *digest[1:]))
 
 
 def host_port(address: str, port: int | str) -> str:
-    """`address:port`, IPv6 in brackets."""
+    """Format `address:port`, with an IPv6 address in brackets."""
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"

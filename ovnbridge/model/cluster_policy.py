@@ -1,8 +1,7 @@
-"""Cluster-wide policies of the network-policy-api (policy.networking.k8s.io), reduced to what they say about traffic.
+"""The cluster-wide policies of network-policy-api (policy.networking.k8s.io), with only the fields that are read.
 
-AdminNetworkPolicy and BaselineAdminNetworkPolicy are v1alpha1, ClusterNetworkPolicy, which replaces both, is v1alpha2
-or v1beta1, which are the same.
-They share the types of their parts: each kind fills the fields that it has.
+AdminNetworkPolicy and BaselineAdminNetworkPolicy are v1alpha1. ClusterNetworkPolicy replaces both, and is identical in
+v1alpha2 and v1beta1. The three kinds share these types, and each sets only its own fields.
 """
 
 from __future__ import annotations
@@ -79,7 +78,7 @@ class ProtocolMatch(Struct, frozen=True, kw_only=True):
 
 
 class Rule(Struct, frozen=True, kw_only=True):
-    """One rule; `from` and `to` are one field here."""
+    """One ingress or egress rule. `sources` is `from`, and `targets` is `to`."""
 
     name: str = ""
     action: str = ""
@@ -106,7 +105,7 @@ class PolicyStatus(Status, frozen=True, kw_only=True):
 
 
 class AdminNetworkPolicy(Struct, frozen=True, kw_only=True):
-    """Comes before NetworkPolicies."""
+    """A cluster-wide policy that is evaluated before NetworkPolicies."""
 
     metadata: ObjectMeta
     spec: PolicySpec = PolicySpec()
@@ -114,7 +113,7 @@ class AdminNetworkPolicy(Struct, frozen=True, kw_only=True):
 
 
 class BaselineAdminNetworkPolicy(Struct, frozen=True, kw_only=True):
-    """Applies where no NetworkPolicy does; there is one, called `default`."""
+    """The cluster-wide policy for pods that no NetworkPolicy selects. It must be named `default`."""
 
     metadata: ObjectMeta
     spec: PolicySpec = PolicySpec()
@@ -122,7 +121,7 @@ class BaselineAdminNetworkPolicy(Struct, frozen=True, kw_only=True):
 
 
 class ClusterNetworkPolicy(Struct, frozen=True, kw_only=True):
-    """Either of the two, by its tier."""
+    """A cluster-wide policy in the admin or the baseline tier."""
 
     api_version: str = CLUSTER_NETWORK_POLICY.api_version
     metadata: ObjectMeta

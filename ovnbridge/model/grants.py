@@ -1,7 +1,7 @@
-"""What an administrator grants a namespace under `--tenancy=strict`, as labels and annotations of the Namespace.
+"""The permissions that an administrator grants with a Namespace's labels and annotations, for `--tenancy=strict`.
 
-The controller reads the Namespaces. Node agents and speakers do not: they read a summary that the controller writes to
-the join Subnet (`engine/grants.py`).
+Only the controller watches Namespaces. Node agents and speakers read a summary that it writes to the join Subnet
+(`engine/grants.py`).
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from ovnbridge.model import address
 from ovnbridge.model.kube import Namespace, Service
 
 NETWORK_ADMIN: Final = "ovnbridge.io/network-admin"
-"""Label of a Namespace whose objects may choose everything, as with `--tenancy=open`."""
+"""Label that exempts a Namespace from strict tenancy."""
 EXTERNAL_IPS: Final = "ovnbridge.io/external-ips"
-"""Annotation of a Namespace: addresses and CIDRs outside the cluster's allocation that its objects may take."""
+"""Annotation of a Namespace: addresses and CIDRs that the cluster does not allocate and that its objects may use."""
 MIRROR_TARGETS: Final = "ovnbridge.io/mirror-targets"
 """Annotation of a Namespace: addresses and CIDRs to which nodes may send copies of its pods' packets."""
 ALLOW_BGP: Final = "ovnbridge.io/allow-bgp"
-"""Annotation of a Namespace: "true" lets its pods and Services ask for BGP announcements."""
+"""Annotation of a Namespace: "true" lets its pods and Services request BGP announcements."""
 PUBLISHED: Final = "ovnbridge.io/tenant-grants"
 """Annotation of the join Subnet: the grants by namespace, in JSON. It is absent with `--tenancy=open`."""
 
@@ -38,7 +38,7 @@ class Grants(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rena
     """Addresses of the SwitchLBRules and RouterLBRules that name the namespace. Only the summary has them."""
 
     def may_announce(self) -> bool:
-        """Return whether speakers follow the annotation `bgp` of the namespace's objects."""
+        """Return whether speakers honour the `bgp` annotation of the namespace's objects."""
         return self.unrestricted or self.bgp
 
     def may_take(self, host: str) -> bool:
@@ -67,7 +67,7 @@ def grants_of(namespace: Namespace) -> Grants:
 
 
 def unreadable(namespace: Namespace) -> Iterator[tuple[str, str]]:
-    """Yield each annotation of a Namespace that has a wrong entry, with the message for the administrator."""
+    """Yield each grant annotation of a Namespace that has an invalid entry, with an error message."""
     meta = namespace.metadata
     for name in (EXTERNAL_IPS, MIRROR_TARGETS):
         for entry in _entries(meta.annotation(name)):
@@ -78,7 +78,7 @@ def unreadable(namespace: Namespace) -> Iterator[tuple[str, str]]:
 
 
 def with_granted_addresses(service: Service, grants: Grants) -> Service:
-    """Return the Service without those `externalIPs` that its namespace may not take."""
+    """Return the Service without the `externalIPs` that its namespace may not use."""
     given = service.spec.external_ips or ()
     kept = tuple(filter(grants.may_take, given))
     return service if kept == given else replace(service, spec=replace(service.spec, external_ips=kept or None))
@@ -90,7 +90,7 @@ def to_text(grants: Mapping[str, Grants]) -> str:
 
 
 def from_text(text: str) -> Mapping[str, Grants]:
-    """Decode the value of `PUBLISHED`. A damaged value grants nothing."""
+    """Decode the value of `PUBLISHED`. A malformed value grants nothing."""
     try:
         return msgspec.json.decode(text, type=dict[str, Grants])
     except msgspec.DecodeError:

@@ -1,6 +1,6 @@
-"""The annotation of the default Vpc through which the ic-controller instructs the controller.
+"""The annotation of the default Vpc that carries the OVN-IC settings.
 
-Written by `interconnect/`, read by `compile/vpcs/interconnection`.
+The ic-controller role writes it, and `compile/vpcs/interconnection.py` reads it.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ _TRANSIT_SWITCH: Final = re.compile(r"ts\d*")
 
 
 class Interconnection(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What this cluster is to other clusters. An empty zone: not connected, and nothing of it is to be left."""
+    """This cluster's OVN-IC settings. An empty `zone` means disconnected, and all OVN-IC rows are removed."""
 
     zone: str = ""
-    """The cluster's name among the others."""
+    """The cluster's availability zone name."""
     gateways: tuple[str, ...] = ()
-    """Nodes, in the order of their turn."""
+    """The gateway nodes, in order of priority."""
     switches: Mapping[str, tuple[str, ...]] = {}
-    """Our addresses with prefix lengths on each transit switch."""
+    """This cluster's addresses, with prefix lengths, by transit switch."""
     routes: bool = False
-    """Whether routes are exchanged by themselves."""
+    """Whether routes are advertised and learned automatically."""
     remote: tuple[str, ...] = ()
     """Prefixes that other clusters announce."""
 
 
 def parse(text: str) -> Interconnection | None:
-    """What an annotation says; None when there is none, or nobody can read it."""
+    """Parse the annotation. Return None if it is empty or malformed."""
     try:
         return msgspec.json.decode(text, type=Interconnection) if text else None
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -39,5 +39,5 @@ def parse(text: str) -> Interconnection | None:
 
 
 def is_transit_switch(name: str) -> bool:
-    """Whether a switch may be one between clusters: `ts`, `ts1`, …"""
+    """Return whether a switch has the name of a transit switch: `ts`, `ts1` and so on."""
     return _TRANSIT_SWITCH.fullmatch(name) is not None

@@ -1,9 +1,7 @@
-"""The kernel of a node as tables: links, routes, ip rules, our nftables table, other firewalls' chains, sysctls, rate
-limits, UDP backends and health-check ports.
+"""Describes a node's kernel state as tables: links, routes, ip rules, nftables objects, sysctls, qdiscs and more.
 
-The same declarations as for OVN's tables (`model/ovn.py`), so that units, differ and `explain` treat both alike. The
-rows are made by the functions in `node/compile/rows.py`, read and written by `node/dataplane/nftables.py` and
-`node/dataplane/routing.py`.
+The descriptions have the same form as those of OVN's tables (`model/ovn.py`), so that units, the differ and `explain`
+handle both. `node/compile/rows.py` builds the rows, and `node/dataplane/` reads and writes them.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ RULE: Final = "Rule"
 HOST_CHAIN: Final = "HostChain"
 UDP_SERVICE: Final = "UdpService"
 ANY_ADDRESS: Final = {4: "0.0.0.0", 6: "::"}
-"""By family, the address in the key of a `UdpService` row that stands for a node port."""
+"""By IP version, the address in the key of a `UdpService` row for a NodePort."""
 LOCAL_ADDRESS: Final = "LocalAddress"
 SYSCTL: Final = "Sysctl"
 HEALTH_PORT: Final = "HealthPort"
@@ -66,4 +64,4 @@ KERNEL: Final[Mapping[str, TableFacts]] = {table.name: table for table in _TABLE
 """Tables of the kernel, by name."""
 
 NFTABLES: Final = frozenset({NFT_SET, NFT_MAP, NFT_CHAIN})
-"""Those that live in our nftables table."""
+"""The tables whose rows are in ovnbridge's nftables table."""

@@ -1,7 +1,6 @@
-"""The built-in Kubernetes kinds, reduced to the fields that the network depends on.
+"""The built-in Kubernetes kinds, with only the fields that networking depends on.
 
-Decoded straight from the wire (msgspec) by `kube/`, kept in the World, read by `compile/`. A field that nobody
-reads is not here: an update that changes only such fields changes nothing for us.
+`kube/` decodes objects directly into these types. An update that changes only other fields causes no work.
 """
 
 from __future__ import annotations
@@ -16,10 +15,10 @@ from ovnbridge.model.address import shortest
 from ovnbridge.model.meta import ObjectMeta, OwnerReference, shared_tuple
 
 STATELESS: Final = frozenset({"ReplicaSet", "ReplicationController", "DaemonSet", "Job"})
-"""Owners of pods that do not keep their addresses: nobody asks which one it is, only whether there is one."""
+"""Owner kinds whose pods do not keep their addresses. Only the presence of such an owner is stored."""
 _ANONYMOUS: Final = OwnerReference(kind="ReplicaSet")
 OUT_OF_SERVICE: Final = "node.kubernetes.io/out-of-service"
-"""Taint by which a person says that a node is shut down and its pods do not run any more."""
+"""The taint with which an administrator marks a node as shut down, so that its pods no longer run."""
 
 
 class Struct(msgspec.Struct, frozen=True, kw_only=True, rename="camel", gc=False):
@@ -35,14 +34,14 @@ class ContainerPort(Struct, frozen=True, kw_only=True):
 
 
 class ProbeTarget(Struct, frozen=True, kw_only=True):
-    """Where a kubelet's probe goes: `httpGet`, `tcpSocket` or `grpc`."""
+    """The target of a kubelet probe: `httpGet`, `tcpSocket` or `grpc`."""
 
     port: int | str = 0
     host: str = ""
 
 
 class Probe(Struct, frozen=True, kw_only=True):
-    """A probe of a container, as far as it needs the network."""
+    """The network targets of a container probe."""
 
     http_get: ProbeTarget | None = None
     tcp_socket: ProbeTarget | None = None
@@ -50,7 +49,7 @@ class Probe(Struct, frozen=True, kw_only=True):
 
 
 class Container(Struct, frozen=True, kw_only=True):
-    """A container, as far as its ports matter (named ports of policies and services, probes)."""
+    """A container's ports and probes."""
 
     name: str = ""
     ports: tuple[ContainerPort, ...] | None = None
@@ -70,7 +69,7 @@ class PodSpec(Struct, frozen=True, kw_only=True):
     init_containers: tuple[Container, ...] | None = None
 
     def __post_init__(self) -> None:
-        """Share what the pods of one template or node have in common."""
+        """Share the values that pods of one template or node have in common, to save memory."""
         force_setattr(self, "node_name", intern(self.node_name))
         force_setattr(self, "restart_policy", intern(self.restart_policy))
         if self.containers:
@@ -86,7 +85,7 @@ class PodIP(Struct, frozen=True, kw_only=True):
 
 
 class PodStatus(Struct, frozen=True, kw_only=True):
-    """`status` of a Pod. Conditions are left out: readiness reaches us through EndpointSlices."""
+    """`status` of a Pod. Conditions are omitted, because readiness is read from EndpointSlices."""
 
     phase: str = ""
     reason: str | None = None
@@ -94,7 +93,7 @@ class PodStatus(Struct, frozen=True, kw_only=True):
     pod_ips: tuple[PodIP, ...] | None = msgspec.field(name="podIPs", default=None)
 
     def __post_init__(self) -> None:
-        """Keep equal texts once."""
+        """Share equal strings, to save memory."""
         force_setattr(self, "phase", intern(self.phase))
         if self.pod_ips and self.pod_ips[0].ip == self.pod_ip:
             force_setattr(self, "pod_ip", self.pod_ips[0].ip)
@@ -108,7 +107,7 @@ class Pod(Struct, frozen=True, kw_only=True):
     status: PodStatus = PodStatus()
 
     def __post_init__(self) -> None:
-        """Forget which owner it is where nobody asks: those that keep addresses (StatefulSets, machines) stay."""
+        """Replace the references to stateless owners with one shared placeholder, to save memory."""
         owners = self.metadata.owner_references
         if owners:
             kept = tuple(_ANONYMOUS if owner.kind in STATELESS else owner for owner in owners)
@@ -134,7 +133,7 @@ class NodeAddress(Struct, frozen=True, kw_only=True):
     address: str = ""
 
     def __post_init__(self) -> None:
-        """Cloud providers and flags of kubelet say addresses in any form."""
+        """Normalise the address, which cloud providers and the kubelet can report in any form."""
         force_setattr(self, "address", shortest(self.address))
 
 
@@ -167,7 +166,7 @@ class Namespace(Struct, frozen=True, kw_only=True):
 
 
 class PodTemplate(Struct, frozen=True, kw_only=True):
-    """`spec.template` of a workload, as far as its pods' annotations go."""
+    """`spec.template` of a workload, with only its metadata."""
 
     metadata: ObjectMeta = ObjectMeta()
 
@@ -187,20 +186,20 @@ class StatefulSetSpec(Struct, frozen=True, kw_only=True):
 
 
 class StatefulSet(Struct, frozen=True, kw_only=True):
-    """A StatefulSet: its pods keep their addresses."""
+    """A StatefulSet, whose pods keep their addresses."""
 
     metadata: ObjectMeta
     spec: StatefulSetSpec = StatefulSetSpec()
 
 
 class VirtualMachine(Struct, frozen=True, kw_only=True):
-    """A KubeVirt VirtualMachine: whether it is there is all that matters."""
+    """A KubeVirt VirtualMachine. Only its existence matters."""
 
     metadata: ObjectMeta
 
 
 class VirtualMachineInstance(Struct, frozen=True, kw_only=True):
-    """A KubeVirt VirtualMachineInstance, as far as its owner goes."""
+    """A KubeVirt VirtualMachineInstance. Only its existence and its owner matter."""
 
     metadata: ObjectMeta
 
@@ -212,20 +211,20 @@ class NetworkAttachmentSpec(Struct, frozen=True, kw_only=True):
 
 
 class NetworkAttachmentDefinition(Struct, frozen=True, kw_only=True):
-    """A further network for pods."""
+    """The definition of a secondary pod network."""
 
     metadata: ObjectMeta
     spec: NetworkAttachmentSpec = NetworkAttachmentSpec()
 
 
 class ServiceCIDRSpec(Struct, frozen=True, kw_only=True):
-    """What a ServiceCIDR says."""
+    """`spec` of a ServiceCIDR."""
 
     cidrs: tuple[str, ...] = ()
 
 
 class ServiceCIDR(Struct, frozen=True, kw_only=True):
-    """Addresses of Services beside those of the flag."""
+    """Service CIDRs in addition to those of `--service-cluster-ip-range`."""
 
     metadata: ObjectMeta
     spec: ServiceCIDRSpec = ServiceCIDRSpec()
@@ -257,7 +256,7 @@ class ServicePort(Struct, frozen=True, kw_only=True):
 
 
 class ClientIPConfig(Struct, frozen=True, kw_only=True):
-    """How long a client that asks nothing keeps its backend."""
+    """`sessionAffinityConfig.clientIP`: how long an idle client keeps its backend."""
 
     timeout_seconds: int | None = None
 
@@ -316,7 +315,7 @@ class Service(Struct, frozen=True, kw_only=True):
 
 
 class NetworkPolicyPort(Struct, frozen=True, kw_only=True):
-    """`ports[]` of a rule: a number, a range, or the name that the destination's container gives a port."""
+    """`ports[]` of a rule: a port number, a range, or the name of a container port."""
 
     protocol: str | None = None
     port: int | str | None = None
@@ -369,7 +368,7 @@ class NetworkPolicy(Struct, frozen=True, kw_only=True):
 
 
 class EndpointConditions(Struct, frozen=True, kw_only=True):
-    """`endpoints[].conditions`; a missing `ready` or `serving` means yes, a missing `terminating` no."""
+    """`endpoints[].conditions`. If unset, `ready` and `serving` are true and `terminating` is false."""
 
     ready: bool | None = None
     serving: bool | None = None
@@ -385,13 +384,13 @@ class EndpointTarget(Struct, frozen=True, kw_only=True):
 
 
 class HintedPlace(Struct, frozen=True, kw_only=True):
-    """A zone or node whose clients an endpoint is for."""
+    """A zone or node in an endpoint's topology hints."""
 
     name: str = ""
 
 
 class EndpointHints(Struct, frozen=True, kw_only=True):
-    """`endpoints[].hints`: what Kubernetes makes of a Service's `trafficDistribution`."""
+    """`endpoints[].hints`, which Kubernetes derives from a Service's `trafficDistribution`."""
 
     for_zones: tuple[HintedPlace, ...] | None = None
     for_nodes: tuple[HintedPlace, ...] | None = None
@@ -428,17 +427,17 @@ class EndpointSlice(Struct, frozen=True, kw_only=True):
     ports: tuple[EndpointPort, ...] | None = None
 
     def __post_init__(self) -> None:
-        """Forget when a pod changed last, which the slice's controller notes on it: it changes nothing."""
+        """Drop the annotations, whose last-change time would make every update look like a change."""
         force_setattr(self.metadata, "annotations", None)
 
 
 class Endpoints(Struct, frozen=True, kw_only=True):
-    """An Endpoints object. Its addresses are not read: a hash on it says whether it is the one that a rule wants."""
+    """An Endpoints object. Its addresses are not read: a hash annotation shows whether it matches its rule."""
 
     metadata: ObjectMeta
 
     def __post_init__(self) -> None:
-        """Forget the time of the last change, which Kubernetes notes with each change of a pod."""
+        """Drop the last-change time, which Kubernetes updates whenever a pod changes."""
         if self.metadata.annotations:
             self.metadata.annotations.pop("endpoints.kubernetes.io/last-change-trigger-time", None)
 
@@ -458,7 +457,7 @@ class DeploymentSpec(Struct, frozen=True, kw_only=True):
 
 
 class Deployment(Struct, frozen=True, kw_only=True):
-    """A Deployment that the controller made; a hash on it says what its pods are like."""
+    """A Deployment. Those that the controller owns have a hash of their pod template in an annotation."""
 
     metadata: ObjectMeta
     spec: DeploymentSpec = DeploymentSpec()

@@ -1,10 +1,10 @@
-"""Object metadata as the World keeps it.
+"""Object metadata as it is stored in the World.
 
-`resourceVersion` and `managedFields` are left out on purpose: they change with every write of anybody, also our
-own, and a World value must compare equal when nothing that the network depends on has changed.
+`resourceVersion` and `managedFields` are omitted. They change with every write, and a World value must compare equal
+when nothing relevant has changed.
 
-A cluster has hundreds of thousands of objects that say the same things: what is equal is kept once (`shared_*`; only
-identity depends on these caches, never a value).
+A cluster has hundreds of thousands of objects with equal values. The `shared_*` caches keep one copy of each. They
+affect only object identity, never a value.
 """
 
 from __future__ import annotations
@@ -20,25 +20,25 @@ from msgspec.structs import force_setattr
 T = TypeVar("T")
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-"""The object once more, as an annotation of up to 256 KiB: not kept."""
+"""This annotation is a copy of the object of up to 256 KiB, and is dropped."""
 
 
-# Values seen once (addresses) push each other out of the cache; those that everybody has stay in it.
+# Unique values, such as addresses, are soon evicted from the cache. Common values stay.
 @lru_cache(maxsize=4096)
 def shared_text(text: str) -> str:
-    """One copy of a text that many objects have."""
+    """Return a shared copy of a string."""
     return text
 
 
 @lru_cache(maxsize=8192)
 def shared_tuple(values: tuple[T, ...]) -> tuple[T, ...]:
-    """One copy of a tuple of hashable values that many objects have."""
+    """Return a shared copy of a tuple of hashable values."""
     return values
 
 
 @lru_cache(maxsize=8192)
 def shared_labels(labels: tuple[tuple[str, str], ...]) -> dict[str, str]:
-    """One dict for the same labels in the same order."""
+    """Return a shared dict for these labels in this order."""
     return {intern(name): intern(value) for name, value in labels}
 
 
@@ -68,7 +68,7 @@ class ObjectMeta(msgspec.Struct, frozen=True, kw_only=True, rename="camel", gc=F
     owner_references: tuple[OwnerReference, ...] | None = None
 
     def __post_init__(self) -> None:
-        """Share what is equal in many objects."""
+        """Share the values that many objects have in common, to save memory."""
         force_setattr(self, "namespace", intern(self.namespace))
         force_setattr(self, "creation_timestamp", shared_text(self.creation_timestamp))
         if self.labels:
@@ -86,21 +86,21 @@ class ObjectMeta(msgspec.Struct, frozen=True, kw_only=True, rename="camel", gc=F
 
     @property
     def deleting(self) -> bool:
-        """Whether deletion was asked for and finalizers or grace keep the object."""
+        """Whether the object has a `deletionTimestamp`."""
         return self.deletion_timestamp is not None
 
     def label(self, name: str, default: str = "") -> str:
-        """Value of one label, `default` when absent."""
+        """Return the value of a label, or `default`."""
         return self.labels.get(name, default) if self.labels else default
 
     def annotation(self, name: str, default: str = "") -> str:
-        """Value of one annotation, `default` when absent."""
+        """Return the value of an annotation, or `default`."""
         return self.annotations.get(name, default) if self.annotations else default
 
     def all_labels(self) -> Mapping[str, str]:
-        """Labels, never None."""
+        """Return the labels, or an empty mapping."""
         return self.labels or {}
 
     def all_annotations(self) -> Mapping[str, str]:
-        """Annotations, never None."""
+        """Return the annotations, or an empty mapping."""
         return self.annotations or {}

@@ -9,11 +9,11 @@ from typing import Final
 
 _ELSEWHERE: Final = re.compile(r"(gre|erspan)://(\[[0-9a-fA-F:.]+\]|[0-9.]+)/([0-9]{1,10})")
 _LARGEST: Final = {"gre": 2**32 - 1, "erspan": 1023}
-"""What the numbers of both kinds have room for."""
+"""The largest GRE key and ERSPAN session ID."""
 
 
 def tunnel(text: str) -> Mapping[str, str] | None:
-    """Type and options of the tunnel that an annotation asks for; None if it does not say one."""
+    """Return the type and options of the tunnel that an annotation requests, or None if it is not a valid target."""
     match = _ELSEWHERE.fullmatch(text)
     try:
         address = str(ipaddress.ip_address(match[2].strip("[]"))) if match else ""

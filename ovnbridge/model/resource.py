@@ -1,4 +1,4 @@
-"""Names of Kubernetes API resources: the one table that says how a kind is addressed over HTTP."""
+"""The group, version and plural of each Kubernetes API resource that ovnbridge uses."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class Resource(msgspec.Struct, frozen=True, gc=False):
         return f"{self.group}/{self.version}" if self.group else self.version
 
     def path(self, namespace: str = "", name: str = "", subresource: str = "") -> str:
-        """URL path of the collection, of one object, or of its subresource.
+        """Return the URL path of the collection, of one object, or of its subresource.
 
-        An empty namespace on a namespaced resource is the collection over all namespaces.
+        For a namespaced resource, an empty namespace selects all namespaces.
         """
         parts = ["/apis", self.group, self.version] if self.group else ["/api", self.version]
         if namespace and self.namespaced:
@@ -59,7 +59,7 @@ CLUSTER_NETWORK_POLICY = Resource(
 OTHER_VERSIONS = {
     CLUSTER_NETWORK_POLICY.path(): msgspec.structs.replace(CLUSTER_NETWORK_POLICY, version="v1beta1").path()
 }
-"""Collections that a cluster may serve in another version instead, in which objects have the same fields."""
+"""Alternative collection paths for kinds that a cluster may serve in another version with the same fields."""
 SERVICE_CIDR = Resource("networking.k8s.io", "v1", "servicecidrs", "ServiceCIDR", False)
 LEASE = Resource("coordination.k8s.io", "v1", "leases", "Lease", True)
 DEPLOYMENT = Resource("apps", "v1", "deployments", "Deployment", True)

@@ -1,6 +1,6 @@
-"""What a Service means: its addresses, and the backends of its ports from EndpointSlices, chosen as kube-proxy does.
+"""Extracts a Service's addresses, and selects its backends from EndpointSlices as kube-proxy does.
 
-Functions of decoded objects, for the units that write load balancers of OVN and for those that write a node's rules.
+Both the controller's load balancers and the node agent's rules use these functions.
 """
 
 from __future__ import annotations
@@ -12,21 +12,21 @@ from ovnbridge.model.address import host_family, host_port
 from ovnbridge.model.kube import SERVICE_NAME, Endpoint, EndpointSlice, Service
 
 AFFINITY_SECONDS: Final = 10800
-"""What Kubernetes fills in for `timeoutSeconds`."""
+"""The Kubernetes default of `timeoutSeconds`."""
 OTHER_PROXY: Final = "service.kubernetes.io/service-proxy-name"
-"""Label of Services that somebody else serves."""
+"""Label of a Service that another proxy implements."""
 HEADLESS: Final = "service.kubernetes.io/headless"
 """Label of Services and EndpointSlices that no proxy serves."""
 ANNOUNCED_BY: Final = "ovn.kubernetes.io/announced_by"
-"""Annotation of a Service of type LoadBalancer: the node that answers for its address."""
+"""Annotation of a LoadBalancer Service: the node that announces its address."""
 NAME_SERVER: Final = "ovn.kubernetes.io/name_server"
-"""Annotation of a VpcDns' pods: the address in the VPC at which they resolve names."""
+"""Annotation of a VpcDns pod: the DNS server's address in the VPC."""
 RESOLVING: Final = "ovn.kubernetes.io/resolving"
-"""Annotation of a Node: those of these pods there that got an answer from the address (`namespace/name,…`)."""
+"""Annotation of a Node: its VpcDns pods from which that address answers queries (`namespace/name,…`)."""
 SWITCH_VIP_NOTE: Final = "ovn.kubernetes.io/switch_lb_vip"
 ROUTER_VIP_NOTE: Final = "ovn.kubernetes.io/router_lb_vip"
 GIVEN_VIPS: Final = (SWITCH_VIP_NOTE, ROUTER_VIP_NOTE)
-"""Annotations with the addresses of Services that were made for load-balancer rules."""
+"""The annotations that hold the addresses of a load balancer rule's Service."""
 VPC_NOTE: Final = "ovn.kubernetes.io/vpc"
 DERIVED_NOTE: Final = "ovn.kubernetes.io/vpc_derived"
 """Repeats `VPC_NOTE` when the controller wrote that one. Only a different value of `VPC_NOTE` is an input."""
@@ -34,7 +34,7 @@ FAMILIES: Final = {"IPv4": 4, "IPv6": 6}
 
 
 class Backend(NamedTuple):
-    """Where a connection may go."""
+    """The address and port of a Service backend."""
 
     address: str
     port: int
@@ -44,9 +44,9 @@ class Backend(NamedTuple):
 
 
 class SlicePort(NamedTuple):
-    """One port of a slice with its backends, in the slice's order.
+    """One port of an EndpointSlice with its backends, in the slice's order.
 
-    `last` are those that end and still answer: they serve while no other endpoint of the Service is ready.
+    `last` are the terminating backends that still serve. They are used only if the Service has no ready endpoint.
     """
 
     family: int
@@ -57,9 +57,9 @@ class SlicePort(NamedTuple):
 
 
 def slice_ports(found: EndpointSlice, node: str = "") -> tuple[SlicePort, ...]:
-    """The ports of an EndpointSlice, with all its endpoints or those on one node."""
+    """Return the ports of an EndpointSlice, with all its endpoints or only those on `node`."""
     family = FAMILIES.get(found.address_type)
-    if family is None:  # slices of names (FQDN) have no addresses
+    if family is None:  # An FQDN slice has no addresses.
         return ()
     ready: list[str] = []
     last: list[str] = []
@@ -80,7 +80,7 @@ def slice_ports(found: EndpointSlice, node: str = "") -> tuple[SlicePort, ...]:
 
 
 def serves(endpoint: Endpoint) -> bool | None:
-    """True: ready; False: ends, and answers until then; None: does not answer."""
+    """Return True for a ready endpoint, False for a terminating one that still serves, and None for any other."""
     conditions = endpoint.conditions
     if conditions.ready is not False:
         return True
@@ -88,50 +88,50 @@ def serves(endpoint: Endpoint) -> bool | None:
 
 
 def chosen(ports: Iterable[SlicePort], family: int, name: str, protocol: str) -> set[Backend]:
-    """Backends of one port of a Service: those that are ready, else those that still answer."""
+    """Return the ready backends of a Service port, or if there are none, the terminating ones that still serve."""
     mine = [port for port in ports if (port.family, port.name, port.protocol) == (family, name, protocol)]
     return {found for port in mine for found in port.ready} or {found for port in mine for found in port.last}
 
 
 def outer_addresses(service: Service) -> Iterator[str]:
-    """Addresses from outside the cluster that lead to a Service: `externalIPs` and those of its load balancer."""
+    """Yield a Service's external addresses: its `externalIPs` and LoadBalancer addresses."""
     yield from (ip for ip in service.spec.external_ips or () if host_family(ip))
     yield from balancer_addresses(service)
 
 
 def balancer_addresses(service: Service) -> Iterator[str]:
-    """Addresses that a load balancer hands on as they are."""
+    """Yield the LoadBalancer addresses, except those with `ipMode: Proxy`."""
     if service.spec.type == "LoadBalancer":
         found = (entry.ip for entry in service.status.load_balancer.ingress or () if entry.ip_mode != "Proxy")
         yield from (ip for ip in found if host_family(ip))
 
 
 def cluster_addresses(service: Service) -> Iterator[str]:
-    """Cluster IPs; none of a headless Service, nor of one that is a name."""
+    """Yield a Service's cluster IPs. A headless or ExternalName Service has none."""
     spec = service.spec
     if spec.type != "ExternalName":
         yield from (ip for ip in spec.cluster_ips or (spec.cluster_ip,) if host_family(ip))
 
 
 def named_vpc(service: Service) -> str:
-    """The value of `VPC_NOTE` that a user or Kube-OVN wrote, or ""."""
+    """Return the `VPC_NOTE` annotation if a user or Kube-OVN wrote it, otherwise ""."""
     value = service.metadata.annotation(VPC_NOTE)
     return "" if value == service.metadata.annotation(DERIVED_NOTE) else value
 
 
 def of_rule(service: Service) -> bool:
-    """Whether an annotation gives the Service its addresses, as for a SwitchLBRule or RouterLBRule."""
+    """Return whether a Service gets its addresses from an annotation, as a load balancer rule's Service does."""
     return any(map(service.metadata.annotation, GIVEN_VIPS))
 
 
 def given_addresses(service: Service) -> Iterator[str]:
-    """The addresses that such an annotation gives."""
+    """Return the addresses in the annotation of a load balancer rule's Service."""
     given = next(filter(None, map(service.metadata.annotation, GIVEN_VIPS)), "")
     return (vip for part in given.split(",") if host_family(vip := part.strip()))
 
 
 def affinity_seconds(service: Service) -> int:
-    """For how long a client that is silent keeps its endpoint; 0 without session affinity."""
+    """Return a Service's session affinity timeout, or 0 if it has no session affinity."""
     if service.spec.session_affinity != "ClientIP":
         return 0
     config = service.spec.session_affinity_config
@@ -139,11 +139,11 @@ def affinity_seconds(service: Service) -> int:
 
 
 def by_asked_node(service: Service) -> bool:
-    """Whether a node port leads to endpoints of the node that is asked."""
+    """Return whether a Service has a NodePort with `externalTrafficPolicy: Local`."""
     return service.spec.external_traffic_policy == "Local" and any(port.node_port for port in service.spec.ports or ())
 
 
 def service_of(found: EndpointSlice) -> tuple[str, ...]:
-    """World key of the Service that a slice belongs to, for an index."""
+    """Return the World key of a slice's Service, as index keys."""
     name = found.metadata.label(SERVICE_NAME)
     return (f"{found.metadata.namespace}/{name}",) if name else ()

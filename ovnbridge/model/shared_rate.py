@@ -1,8 +1,8 @@
-"""One rate limit for all pods of a Namespace or Subnet: its division, and the Node annotations that carry it.
+"""Divides the total rate limit of a Namespace or Subnet, and encodes the Node annotations that carry the shares.
 
-The controller (`compile/qos/shared_rate`) divides it among the nodes, each node's agent (`node/shaping/fair_share`) its
-share among the interfaces of its pods. They speak through annotations of the Node, which both follow anyway. A pool is
-one direction of one object's limit, such as `Namespace/team-a/egress`. All rates are bytes a second.
+The controller (`compile/qos/shared_rate.py`) divides a limit among the nodes. Each agent (`node/shaping/fair_share.py`)
+divides its share among its pods' interfaces. A pool is one direction of one object's limit, such as
+`Namespace/team-a/egress`. All rates are in bytes per second.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ import msgspec
 T = TypeVar("T")
 
 DIRECTIONS: Final = ("ingress", "egress")
-"""Seen from the pod."""
+"""The directions, from the pod's point of view."""
 DEMANDS: Final = "ovnbridge.io/rate-demands"
-"""Annotation of a Node: what its pods need of each pool. The agent writes it."""
+"""Annotation of a Node: its pods' demand for each pool. The agent writes it."""
 SHARES: Final = "ovnbridge.io/rate-shares"
-"""Annotation of a Node: what its pods get of each pool. The controller writes it."""
+"""Annotation of a Node: its share of each pool. The controller writes it."""
 MEGABIT: Final = 125_000
 _START: Final = 128
-"""Who asks for nothing gets at least this part of an even share: enough to show that he needs more."""
+"""An idle consumer gets about 1/128 of an equal share, which is enough to reveal new demand."""
 
 
 class Share(msgspec.Struct, frozen=True, array_like=True):
@@ -30,19 +30,19 @@ class Share(msgspec.Struct, frozen=True, array_like=True):
 
     rate: int
     total: int
-    """What the whole pool has."""
+    """The rate of the whole pool."""
 
 
 def total_rate(direction: str) -> str:
-    """Annotation of a Namespace or Subnet: Mbit/s that all its pods together get."""
+    """Return the annotation of a Namespace or Subnet that limits the total rate of its pods, in Mbit/s."""
     return f"ovnbridge.io/total-{direction}-rate"
 
 
 def divide(total: int, demands: Mapping[str, int]) -> dict[str, int]:
-    """Shares of a rate by name; their sum is never more than it.
+    """Divide a rate by max-min fairness. The shares never add up to more than `total`.
 
-    Who asks for less than an even share gets what he asks for, the others get equal shares of the rest. What nobody
-    asks for is spread over all, in a power of two, so that a changed demand changes few shares.
+    A demand below an equal share is met in full, and the others share the rest equally. Spare capacity is spread over
+    all and rounded down to a power of two, so that a changed demand changes few shares.
     """
     if not demands:
         return {}
@@ -57,17 +57,17 @@ def divide(total: int, demands: Mapping[str, int]) -> dict[str, int]:
 
 
 def _power_of_two(most: int) -> int:
-    """The largest one that is not more."""
+    """Return the largest power of two that is at most `most`, or 0."""
     return 1 << most.bit_length() - 1 if most else 0
 
 
 def to_text(values: Mapping[str, Any]) -> str:
-    """Demands or shares by pool as an annotation has them."""
+    """Encode demands or shares by pool as an annotation value."""
     return msgspec.json.encode(values, order="sorted").decode()
 
 
 def from_text(text: str, kind: type[T]) -> dict[str, T]:
-    """The reverse of `to_text`, for `int` or `Share`; nothing when it cannot be read."""
+    """Decode the result of `to_text` into `int` or `Share` values. Return an empty dict if it is malformed."""
     try:
         return msgspec.json.decode(text, type=dict[str, kind]) if text else {}  # type: ignore[valid-type]
     except msgspec.DecodeError:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 
 def printable(text: str) -> str:
-    """A text on one line, with control characters written out: whoever may name an object, or write an annotation, must
-    neither forge a line of a log nor speak to the terminal of whoever reads it."""
+    """Escape control characters, so that user input cannot forge a log line or send escape codes to a terminal."""
     if text.isprintable():
         return text
     return "".join(c if c.isprintable() else repr(c)[1:-1] for c in text)

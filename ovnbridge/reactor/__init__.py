@@ -1,8 +1,10 @@
-"""The machine between the pure layers and the edges: World changes in, engine slices, touched keys out to the sinks.
+"""The reconcile loop between the pure layers and the I/O clients.
 
-Controller and node agent are the same machine with different sources, compilers and sinks. `reactor`
-pumps; `allocator` turns claims into leases and leases into IP objects; `sources` adapts reflectors and replicas;
-`overdue` knows which pods are lost with their nodes; `check` compares what is kept with a recomputation.
+- `reactor` runs the engine in slices and passes changed keys to the writers.
+- `allocator` turns claims into leases and IP objects.
+- `sources` copies watched objects into the World.
+- `overdue` detects terminating pods on lost nodes.
+- `check` runs the self-check.
 """
 
 from ovnbridge.reactor.allocator import Allocator

@@ -1,10 +1,13 @@
-"""Claims → leases → IP objects: the only decision that is not a function of the World.
+"""Turns address claims into leases and IP objects.
 
-Level-triggered per owner: `decide` compares the claim with the IP object and says which object must exist. The writer
-creates it (create is the compare-and-swap), and it comes back through the watch or the reply as World data, upon which
-the pod unit yields the port. Where the object exists before its addresses (a Vip, a reservation made by hand) the
-answer is put into the World as a `Grant`, and the unit that claims writes it into its object. Nothing here writes;
-nothing is remembered that the objects do not say, except leases whose object is being written.
+The allocator is level-triggered per owner. `decide` compares the claim with the IP object and determines which object
+must exist. The writer creates it, and the create acts as a compare-and-swap. Once the object appears in the World, the
+claiming unit yields its port.
+
+A Vip or a user-created reservation exists before its addresses. Its lease is stored in the World table `Grant`, and the
+claiming unit writes it to the object.
+
+The allocator does no I/O. Its only state that the objects do not contain is the leases whose write is pending.
 """
 
 from __future__ import annotations
@@ -48,16 +51,19 @@ from ovnbridge.observe.log import logger
 log = logger(__name__)
 
 _OWN_RECORD: Final = (Mode.GRANT, Mode.KEEP)
-"""Modes in which a lease may be there without an IP object: the owner's object says it."""
+"""Modes in which the owner's own object can record the lease, without an IP object."""
 _Queue: TypeAlias = tuple[str, str]
-"""(subnet, reason). The reason is that no address is left, of a family and of pools: owners that were refused for the
-same one are answered in their order. It is "" for all other reasons, where any of them may succeed next."""
+"""The (subnet, reason) of a queue of failed claims.
+
+For exhaustion, the reason includes the family and pools, and claims are retried in order. For all other errors it is
+"", and all claims are retried.
+"""
 
 
 class Ended(msgspec.Struct, frozen=True):
-    """In the World instead of an IP object whose deletion has been asked for: a lease no more, an address not yet free.
+    """Replaces an IP object in the World once its deletion is decided. Its address is neither usable nor free.
 
-    A pod of the same name that comes meanwhile must not be given what is about to go: it waits until it is gone.
+    A new pod with the same name waits until the object is deleted, instead of using that address.
     """
 
     metadata: ObjectMeta
@@ -65,7 +71,7 @@ class Ended(msgspec.Struct, frozen=True):
 
 
 class Allocator:
-    """Follows IP objects and subnets, answers claims."""
+    """Keeps the ledger in sync with IP objects and subnets, and allocates addresses for claims."""
 
     def __init__(
         self,
@@ -82,23 +88,23 @@ class Allocator:
         self._usage_changed = usage_changed
         self._pending: dict[str, AddressRequest] = {}
         self._ended: dict[str, str] = {}
-        """Owner → uid of the IP object whose deletion has been asked for."""
+        """By owner, the UID of the IP object that is being deleted."""
         self._replacing: set[str] = set()
-        """Owners of leases that have given up addresses, until their object says so."""
+        """Owners whose amended lease is not yet written to their IP object."""
         self._shared_with: dict[str, str] = {}
-        """Owner → who shares its lease, as a pod does a Vip's. The World gets an object only after `observe_record`."""
+        """By owner, the other owner that shares its lease. Stored here because `observe_record` precedes the World."""
         self._dirty: OrderedDict[str, None] = OrderedDict()
-        self._refused: dict[str, dict[str, OrderedDict[str, None]]] = {}
-        """Subnet → reason → owners that were refused, in the order in which they came."""
+        self._failed: dict[str, dict[str, OrderedDict[str, None]]] = {}
+        """The owners of failed claims by subnet and reason, in arrival order."""
         self._queues: dict[str, tuple[_Queue, ...]] = {}
-        """Owner → the queues that it waits in."""
+        """The queues that each owner waits in."""
         self._freed_queues: dict[_Queue, None] = {}
         self._stale_usage: dict[str, None] = {}
 
-    # -- following -------------------------------------------------------------------------------------------------
+    # -- Observation
 
     def observe_ip(self, owner: str, ip: Any | None) -> Any | None:
-        """An IP object came, changed or went. Returns what the engine is to see of it."""
+        """Record an added, changed or deleted IP object. Return the value to store in the World."""
         ended = self._ended.get(owner)
         if ended is not None:
             if isinstance(ip, IP) and ip.metadata.uid == ended:
@@ -113,7 +119,7 @@ class Allocator:
         return ip
 
     def _unedited(self, owner: str, ip: IP) -> IP:
-        """The lease as it counts: addresses that an object has said once do not change, unless we exchange them."""
+        """Return the IP object with its original immutable fields. Only the allocator may change its addresses."""
         known, before = self._world.get("IP", owner), self._world.get(EDITED, owner)
         if not isinstance(known, IP) or known.metadata.uid != ip.metadata.uid or not addressed(known):
             known = None
@@ -126,7 +132,7 @@ class Allocator:
         return unedited(ip, right.spec if edited else None)
 
     def observe_record(self, record: LeaseRecord, key: str, value: Any | None) -> Any | None:
-        """An object that records its own lease came, changed or went. Returns it."""
+        """Record an added, changed or deleted object that has its own lease. Return the object."""
         owner = record.owner(key)
         self._shared_with.pop(owner, None)
         if value is not None and (other := record.shared_with(value)):
@@ -152,7 +158,7 @@ class Allocator:
             if before is not None and before != lease:
                 self._freed(before.subnet)
         elif pending is None or (pending.mode is Mode.GRANT) is gone:
-            # An object to be filled in is gone, or one to be created is there already, without an address.
+            # The object to fill in was deleted, or the object to create already exists without an address.
             self._pending.pop(owner, None)
             self._world.put(GRANT, owner, None)
             released = self.ledger.release(owner)
@@ -161,60 +167,60 @@ class Allocator:
         self._dirty[owner] = None
 
     def _shared(self, owner: str, other: str) -> bool:
-        """Whether one of two holders is a pod that has taken over the address of the other one, a Vip."""
+        """Return whether two holders are a Vip and the pod that took over its address."""
         return self._shared_with.get(owner) == other or self._shared_with.get(other) == owner
 
     def follow_pools(self, names: Iterable[str]) -> None:
-        """Address ranges of subnets and IPPools came, changed or went."""
+        """Update the ledger for added, changed or deleted address ranges of subnets and IPPools."""
         for name in names:
             pool = self._desired.pool(name)
-            facts = pool.facts if pool is not None else None
+            config = pool.facts if pool is not None else None
             if name.startswith(POOL_SCOPE):
-                self._follow_ippool(name.removeprefix(POOL_SCOPE), facts if isinstance(facts, PoolFacts) else None)
+                self._update_ippool(name.removeprefix(POOL_SCOPE), config if isinstance(config, PoolFacts) else None)
                 continue
-            self.ledger.set_subnet(name, facts if isinstance(facts, SubnetFacts) else None)
+            self.ledger.set_subnet(name, config if isinstance(config, SubnetFacts) else None)
             self._changed(name)
             self._dirty.update(dict.fromkeys(filter(self._exchangeable, self.ledger.owners_in(name))))
             # The subnet's status waits for these counts.
             self._world.put("SubnetUsage", name, self.ledger.usage(name))
-            self._world.put(COUNTED, name, facts)
+            self._world.put(COUNTED, name, config)
 
-    def _follow_ippool(self, name: str, facts: PoolFacts | None) -> None:
+    def _update_ippool(self, name: str, config: PoolFacts | None) -> None:
         old = self.ledger.pool(name)
-        self.ledger.set_pool(name, facts)
-        if facts is None:
+        self.ledger.set_pool(name, config)
+        if config is None:
             self._world.put(POOL_USAGE, name, None)
-        for subnet in {f.subnet for f in (old, facts) if f is not None}:
+        for subnet in {f.subnet for f in (old, config) if f is not None}:
             self._changed(subnet)
 
     def _changed(self, subnet: str) -> None:
-        """A subnet's ranges are others: whoever was refused may be answered now."""
-        for waiting in self._refused.get(subnet, {}).values():
+        """Retry all failed claims of a subnet whose ranges changed."""
+        for waiting in self._failed.get(subnet, {}).values():
             self._dirty.update(waiting)
         self._usage_stale(subnet)
 
     def _exchangeable(self, owner: str) -> bool:
-        """Whether a lease may have to become another with its subnet: not that of a pod that runs."""
+        """Return whether a subnet change can replace this lease. It cannot replace a running pod's."""
         request = self._request(owner)
         return request is not None and request.mode is not Mode.KEEP
 
     def touch_unclaimed(self) -> None:
-        """A subnet that was held is no more: leases in it that nobody claims may go."""
+        """Re-examine all unclaimed IP objects after a hold was released. They may now be deleted."""
         self._dirty.update((owner, None) for owner in self._world.keys("IP") if self._desired.claim(owner) is None)
 
     def touch_claims(self, owners: Iterable[str]) -> None:
-        """Claims came, changed or went. Who works with an address is asked before those who may be given it."""
+        """Queue added, changed or removed claims. Claims for addresses that are already in use go first."""
         for owner in owners:
             self._dirty[owner] = None
             request = self._request(owner)
-            # Nodes' claims name the address that the node has.
+            # A node's claim lists the address that it already has.
             if request is not None and (request.mode is Mode.RUN or (request.addresses and not request.namespace)):
                 self._dirty.move_to_end(owner, last=False)
 
-    # -- deciding --------------------------------------------------------------------------------------------------
+    # -- Allocation
 
     def decide(self, limit: int = 0) -> bool:
-        """Answer at most `limit` owners (0: all). Returns whether some are left."""
+        """Process at most `limit` owners, or all if it is 0. Return whether any are left."""
         done = 0
         while self._dirty or self._freed_queues:
             if limit and done >= limit:
@@ -223,11 +229,11 @@ class Allocator:
             if self._dirty:
                 self._decide(self._dirty.popitem(last=False)[0])
             else:
-                self._decide_refused(next(iter(self._freed_queues)))
+                self._retry_queue(next(iter(self._freed_queues)))
         return False
 
-    def _decide_refused(self, queue: _Queue) -> None:
-        """Ask for the first of a queue again; when it is refused again, so would be those behind it."""
+    def _retry_queue(self, queue: _Queue) -> None:
+        """Retry the first claim in a queue. If it fails again, so would the rest."""
         first = next(iter(self._waiting(queue)), None)
         if first is not None:
             self._decide(first)
@@ -236,55 +242,54 @@ class Allocator:
 
     def _waiting(self, queue: _Queue) -> Mapping[str, None]:
         subnet, reason = queue
-        return self._refused.get(subnet, {}).get(reason, {})
+        return self._failed.get(subnet, {}).get(reason, {})
 
     def _decide(self, owner: str) -> None:
         request = self._request(owner)
-        if request is not None and request.mode is Mode.AMEND and self._exchanged(owner, request):
+        if request is not None and request.mode is Mode.AMEND and self._amend(owner, request):
             return
         ip = self._world.get("IP", owner)
         if ip is not None and not (isinstance(ip, IP) and by_hand(ip) and not ip.metadata.deleting):
-            self._answered(owner)
+            self._clear_failure(owner)
             if isinstance(ip, Ended) or self.unwanted(owner, ip):
                 self._touch("IP", owner)
         elif owner in self._pending:
-            # The object may be on its way. Whether it is still wanted is seen when it has come: until then its
-            # addresses cannot be given to anybody else.
+            # The IP object may be in flight. Its addresses stay reserved until it appears and is re-examined.
             held = self.ledger.lease(owner)
             if request is not None and held is not None and self.ledger.fits(held, request):
                 self._pending[owner] = request
         elif request is None or (request.mode in _OWN_RECORD and self.ledger.lease(owner) is not None):
-            self._answered(owner)
+            self._clear_failure(owner)
         elif ip is not None and request.mode is not Mode.GRANT:
-            return  # somebody has made the object, and cannot be answered
+            return  # A user created the object, and its reservation is still pending.
         else:
             decision = self.ledger.allocate(owner, request)
             if isinstance(decision, Lease):
                 self._pending[owner] = request
-                self._answered(owner)
+                self._clear_failure(owner)
                 self._usage_stale(decision.subnet)
                 if request.mode is Mode.GRANT:
                     self._world.put(GRANT, owner, decision)
                 else:
                     self._touch("IP", owner)
             else:
-                self._refuse(owner, request, decision)
+                self._record_failure(owner, request, decision)
 
-    def _exchanged(self, owner: str, request: AddressRequest) -> bool:
-        """Exchange what does not fit of a lease in its object. Returns whether there was anything to do."""
+    def _amend(self, owner: str, request: AddressRequest) -> bool:
+        """Amend a lease in place. Return whether it needed a change."""
         ip, before = self._world.get("IP", owner), self.ledger.lease(owner)
         decision = self.ledger.amend(owner, request) if isinstance(ip, IP) and not ip.metadata.deleting else None
         if decision is None or before is None:
             return False
         if isinstance(decision, Refusal):
-            self._refuse(owner, request, decision)
+            self._record_failure(owner, request, decision)
         else:
-            # What it gives up is nobody else's before its object says so.
+            # Keep the old addresses reserved until the IP object is updated.
             v4, v6 = ("" if old == new else old for old, new in ((before.v4, decision.v4), (before.v6, decision.v6)))
             self.ledger.restore(_replaced(owner), Lease(before.subnet, v4, v6))
             self._replacing.add(owner)
             self._world.put(GRANT, owner, decision)
-            self._answered(owner)
+            self._clear_failure(owner)
             self._usage_stale(decision.subnet)
         return True
 
@@ -292,44 +297,44 @@ class Allocator:
         claim = self._desired.claim(owner)
         return claim.request if claim is not None and isinstance(claim.request, AddressRequest) else None
 
-    def _refuse(self, owner: str, request: AddressRequest, refusal: Refusal) -> None:
-        self._world.put("Refusal", owner, refusal)
+    def _record_failure(self, owner: str, request: AddressRequest, error: Refusal) -> None:
+        self._world.put("Refusal", owner, error)
         reason = ""
-        if refusal.reason == NO_ADDRESS:
+        if error.reason == NO_ADDRESS:
             reason = "/".join((NO_ADDRESS, request.family, request.pool or ",".join(request.pools)))
-        queues = tuple((subnet, reason) for subnet in refusal.subnets)
+        queues = tuple((subnet, reason) for subnet in error.subnets)
         if self._queues.get(owner) != queues:
             self._leave(owner)
             self._queues[owner] = queues
             for subnet, _ in queues:
-                self._refused.setdefault(subnet, {}).setdefault(reason, OrderedDict())[owner] = None
+                self._failed.setdefault(subnet, {}).setdefault(reason, OrderedDict())[owner] = None
 
-    def _answered(self, owner: str) -> None:
+    def _clear_failure(self, owner: str) -> None:
         self._world.put("Refusal", owner, None)
         self._leave(owner)
 
     def _leave(self, owner: str) -> None:
         for subnet, reason in self._queues.pop(owner, ()):
-            reasons = self._refused[subnet]
+            reasons = self._failed[subnet]
             del reasons[reason][owner]
             if not reasons[reason]:
                 del reasons[reason]
             if not reasons:
-                del self._refused[subnet]
+                del self._failed[subnet]
 
     def _freed(self, subnet: str) -> None:
-        """Addresses in a subnet may be free again: ask for those that were refused."""
-        for reason, waiting in self._refused.get(subnet, {}).items():
+        """Retry the failed claims of a subnet in which addresses were released."""
+        for reason, waiting in self._failed.get(subnet, {}).items():
             if reason:
                 self._freed_queues[(subnet, reason)] = None
             else:
                 self._dirty.update(waiting)
         self._usage_stale(subnet)
 
-    # -- what must exist -------------------------------------------------------------------------------------------
+    # -- Desired IP objects
 
     def body(self, owner: str) -> Mapping[str, Any] | None:
-        """The IP object that must exist for a lease that is not written yet."""
+        """Return the IP object to create for a pending lease, or None."""
         request = self._pending.get(owner)
         lease = self.ledger.lease(owner)
         if request is None or lease is None or request.mode is Mode.GRANT:
@@ -337,7 +342,7 @@ class Allocator:
         return ip_body(owner, request, lease, self._owner_reference(request))
 
     def end(self, owner: str, ip: Any) -> bool:
-        """Whether an existing IP object must be deleted. It is, and whoever asks now: from here on it is no lease."""
+        """Return whether an existing IP object must be deleted. If so, it stops counting as a lease immediately."""
         if isinstance(ip, Ended):
             return True
         if not self.unwanted(owner, ip):
@@ -348,9 +353,9 @@ class Allocator:
         return True
 
     def unwanted(self, owner: str, ip: Any) -> bool:
-        """Whether an existing IP object is a lease of ours that nobody claims (any more)."""
+        """Return whether an IP object should be deleted: it is terminating, malformed, unclaimed or outdated."""
         if isinstance(ip, IP) and ip.metadata.deleting:
-            return True  # somebody wants it gone: only our finalizer is in the way
+            return True  # A user deleted it, and only the finalizer remains.
         if not isinstance(ip, IP) or not claimable(ip):
             return False
         ip = unedited(ip, self._world.get(EDITED, owner))
@@ -371,7 +376,7 @@ class Allocator:
         return self._world.get("Node", ip.spec.node_name) is not None
 
     def _owner_reference(self, request: AddressRequest) -> dict[str, Any] | None:
-        """Node leases belong to their Node, a subnet's own to the Subnet."""
+        """Return the owner reference of a node's or a subnet's own IP object. Other IP objects have none."""
         if _of_subnet(request.pod):
             (name,) = request.subnets
             subnet = self._world.get("Subnet", name)
@@ -385,14 +390,14 @@ class Allocator:
             return None
         return {"apiVersion": "v1", "kind": "Node", "name": request.node, "uid": node.metadata.uid}
 
-    # -- figures ---------------------------------------------------------------------------------------------------
+    # -- Usage
 
     def _usage_stale(self, subnet: str) -> None:
         self._stale_usage[subnet] = None
         self._usage_changed()
 
     def publish_usage(self) -> None:
-        """Put the counts of the subnets whose use has changed into the World."""
+        """Store the address counts of the subnets whose usage changed in the World."""
         for subnet in self._stale_usage:
             self._world.put("SubnetUsage", subnet, self.ledger.usage(subnet))
             for pool in self.ledger.pools_of(subnet):
@@ -401,10 +406,10 @@ class Allocator:
 
 
 def _of_subnet(owner: str) -> bool:
-    """Whether the object is the lease of one of a subnet's own addresses."""
+    """Return whether a lease is for one of a subnet's own addresses: its U2O router port or multicast querier."""
     return owner.startswith((U2O_PREFIX, MCAST_PREFIX))
 
 
 def _replaced(owner: str) -> str:
-    """The owner of the addresses that a lease gives up, until its object says so; no object has such a name."""
+    """Return the placeholder owner that reserves an amended lease's old addresses until its IP object is updated."""
     return f"{owner}/replaced"

@@ -1,7 +1,7 @@
-"""The self-check in a running process: slices, counters, logs, repair; and rows that are not what is desired.
+"""Runs the self-check in a live process: verifies the engine's cache, and finds database rows that have drifted.
 
-`SelfCheck` belongs to a `Reactor` (`Reactor.self_check`). It never holds the loop for
-longer than a slice, rests between slices, and compares only what is settled, so that it can run at any time.
+`Reactor.self_check` starts it. It blocks the event loop for at most one slice, pauses between slices, and compares only
+settled state, so it can run at any time.
 """
 
 from __future__ import annotations
@@ -25,31 +25,31 @@ log = logger(__name__)
 T = TypeVar("T")
 
 SLICE: Final = 0.01
-"""Seconds of checking before other tasks get their turn."""
+"""Seconds of checking before yielding to other tasks."""
 REST: Final = 0.02
-"""Seconds without checking after it."""
+"""Seconds to pause between slices."""
 LOGGED: Final = 20
-"""Differences of one pass that are logged in full."""
+"""Maximum number of differences that one pass logs in full."""
 _LENGTH: Final = 600
 
 
 class Checked(msgspec.Struct):
-    """What self-checks have found: one of them, or all since the process began."""
+    """The results of one self-check, or of all since the process started."""
 
     passes: int = 0
     things: int = 0
-    """Questions, units and merged items that were compared."""
+    """Number of queries, units and merged items compared."""
     rows: int = 0
-    """Rows that were compared with the database."""
+    """Number of rows compared with the database."""
     cpu: float = 0.0
-    """Seconds of CPU."""
+    """CPU time in seconds."""
     differences: Counter[str] = msgspec.field(default_factory=Counter)
-    """Things that the engine kept wrong, by kind ("Query", "Row", "Member", …). Each of them is a bug."""
+    """Wrong cached values by kind ("Query", "Row", "Member", …). Each one indicates a bug."""
     drift: Counter[str] = msgspec.field(default_factory=Counter)
-    """Rows of the database that were not as desired though nothing was under way, by table."""
+    """Database rows that differed from the desired state with no write pending, by table."""
 
     def add(self, other: Checked) -> None:
-        """Add what another pass has found."""
+        """Add the results of another pass."""
         self.passes += other.passes
         self.things += other.things
         self.rows += other.rows
@@ -59,36 +59,36 @@ class Checked(msgspec.Struct):
 
 
 class Checkable(Protocol):
-    """The reactor, as the self-check sees it."""
+    """The part of the reactor that the self-check uses."""
 
     engine: Engine
 
     def pump(self) -> bool:
-        """One slice of evaluation and hand-over. Returns whether work is left."""
+        """Run one slice of the reconcile loop. Return whether work is left."""
 
     def all_rows(self) -> Iterable[RowKey]:
-        """Every row, desired or existing; none while nothing is written."""
+        """Return the keys of all desired and existing rows, or none if this process is not writing."""
 
     def under_way(self, row: RowKey) -> bool:
-        """Whether a row is being written or waits for it."""
+        """Return whether a row is queued or being written."""
 
     def rows_changed(self, keys: Iterable[RowKey]) -> None:
         """Compare these rows and write the difference."""
 
 
 class SelfCheck:
-    """Self-checks of one reactor, one at a time."""
+    """Runs the self-checks of one reactor, one at a time."""
 
     def __init__(self, reactor: Checkable) -> None:
         self.total = Checked()
         self.compare: Callable[..., Sequence[Any]] | None = None
-        """(table, key) → what would be written for a row, without noting that it was asked for."""
+        """Returns the changes for a (table, key) without recording the comparison."""
         self._reactor = reactor
         self._one = asyncio.Lock()
         self._cpu = 0.0
 
     async def run(self) -> Checked:
-        """One pass: whatever differs is counted, logged and put right."""
+        """Run one pass, and count, log and repair every difference."""
         async with self._one:
             found, self._cpu = Checked(passes=1), 0.0
             async for count, steps in self._sliced(Check(self._reactor.engine).steps()):
@@ -116,9 +116,9 @@ class SelfCheck:
                 yield (row, changes) if changes else None
 
     async def _sliced(self, steps: Iterator[T | None]) -> AsyncIterator[tuple[int, list[T]]]:
-        """How many steps were taken, and those that found something, slice by slice.
+        """Run `steps` in slices, and yield each slice's number of steps and its findings.
 
-        Between slices the loop is free, and the engine is settled before each.
+        The engine is settled before each slice, and other tasks run in between.
         """
         more = True
         while more:
@@ -140,7 +140,7 @@ class SelfCheck:
     def _log_difference(self, found: Difference, number: int) -> None:
         if number <= LOGGED:
             log.error(
-                "self-check: wrong and put right",
+                "self-check repaired a cached value",
                 kind=found.kind,
                 owner=found.owner,
                 kept=_short(found.kept),

@@ -1,11 +1,11 @@
-"""Finds terminating pods whose grace period is over and whose node is lost.
+"""Hides terminating pods from the engine when their grace period is over and their node is lost.
 
-The engine sees them as gone, so that whoever replaces them gets their address. On a node whose kubelet answers a pod is
-there until its object is gone, however long that takes: its containers run until then. Fed by the sources of pods and
-nodes; the only rule that depends on the time, which is why it stands before the World and not behind it.
+A replacement pod can then get the address. On a node whose kubelet responds, a pod is kept until its object is deleted,
+because its containers may still run. This rule depends on the clock, so it filters the World's input instead of being a
+unit.
 
-A deleted mirror pod is the opposite case. The kubelet creates it again and keeps the static pod's sandbox, so the
-engine keeps seeing it for a short time, and its address and port stay.
+A deleted mirror pod is the opposite case. The kubelet recreates it and keeps the static pod's sandbox. The pod
+therefore stays in the World for a short time and keeps its address and port.
 """
 
 from __future__ import annotations
@@ -28,8 +28,7 @@ _MIRROR: Final = "kubernetes.io/config.mirror"
 
 
 def due(pod: Pod) -> float | None:
-    """When a pod's termination should be over, in seconds since the epoch: its deletionTimestamp and its grace period
-    once more."""
+    """Return when a terminating pod is overdue, in epoch seconds: `deletionTimestamp` plus another grace period."""
     meta = pod.metadata
     if meta.deletion_timestamp is None or meta.deletion_grace_period_seconds is None:
         return None
@@ -41,9 +40,9 @@ def due(pod: Pod) -> float | None:
 
 
 def lost(node: object) -> bool:
-    """Whether nobody ends the pods of a node: it is no more, its kubelet is silent, or a person has said so.
+    """Return whether a node is deleted, has the out-of-service taint, or has an unresponsive kubelet.
 
-    A kubelet that says that its node is not ready answers, and will say when a pod has ended.
+    A kubelet that reports NotReady is still responsive, and reports when a pod has terminated.
     """
     if not isinstance(node, Node):
         return True
@@ -53,9 +52,9 @@ def lost(node: object) -> bool:
 
 
 class Overdue:
-    """Takes pods out of the World, and puts them back when their node is found again.
+    """Removes overdue pods of lost nodes from the World, and restores them if their node recovers.
 
-    `now`: seconds since the epoch.
+    `now` returns seconds since the epoch.
     """
 
     def __init__(self, *, world: World, wake: Callable[[], None], now: Callable[[], float]) -> None:
@@ -63,15 +62,15 @@ class Overdue:
         self._wake = wake
         self._now = now
         self._waiting: list[tuple[float, str]] = []
-        """Times and keys of pods that are being deleted, the next one first; some may be gone meanwhile."""
+        """Heap of the deadlines and keys of terminating pods. It can contain pods that are already deleted."""
         self._late: dict[str, Pod] = {}
-        """Pods that are there although their time is over."""
+        """Pods that still exist after their deadline."""
         self._deleted_mirrors: dict[str, float] = {}
-        """Key of each deleted mirror pod that the engine still sees, and when that ends."""
+        """The deleted mirror pods that are still in the World, with the time at which each expires."""
         self._earlier = asyncio.Event()
 
     def observe_pod(self, key: str, pod: Any | None) -> Any | None:
-        """A pod came, changed or went. Returns what the engine is to see of it."""
+        """Record an added, changed or deleted pod. Return the value to store in the World."""
         self._late.pop(key, None)
         if pod is None:
             return self._deleted_mirror(key)
@@ -86,7 +85,7 @@ class Overdue:
         return pod
 
     def _deleted_mirror(self, key: str) -> Pod | None:
-        """Return what the engine is to see of a deleted pod: nothing, unless the kubelet may create it again."""
+        """Return the last value of a deleted mirror pod, which the kubelet may recreate. Return None for other pods."""
         known = self._world.get("Pod", key)
         if not isinstance(known, Pod) or known.spec.host_network or not known.metadata.annotation(_MIRROR):
             return None
@@ -95,26 +94,26 @@ class Overdue:
         return known
 
     def _last_seen(self, key: str, pod: Pod) -> Pod:
-        """The API server sets the grace period to 0 in the request that removes a pod. No unit runs for that."""
+        """Ignore the final update that sets the grace period to 0 before deletion, so that no unit runs for it."""
         known: Pod | None = self._world.get("Pod", key)
         removed = pod.metadata.deletion_grace_period_seconds == 0 and not pod.metadata.finalizers
         return known if removed and known is not None and known.metadata.uid == pod.metadata.uid else pod
 
     def observe_node(self, name: str, node: Any | None) -> Any | None:
-        """A node came, changed or went. Returns it."""
+        """Re-examine the overdue pods of an added, changed or deleted node. Return the node."""
         for key, pod in self._late.items():
             if pod.spec.node_name == name:
-                self._judge(key, pod, node)
+                self._update_visibility(key, pod, node)
         return node
 
     def expire(self) -> float | None:
-        """Look at those whose time has come. Returns the seconds until the next one, None when nobody waits."""
+        """Process the deadlines that have passed. Return the seconds until the next one, or None."""
         while self._waiting and self._waiting[0][0] <= self._now():
             when, key = heapq.heappop(self._waiting)
             pod = self._world.get("Pod", key)
             if isinstance(pod, Pod) and due(pod) == when:
                 self._late[key] = pod
-                self._judge(key, pod, self._world.get("Node", pod.spec.node_name))
+                self._update_visibility(key, pod, self._world.get("Node", pod.spec.node_name))
         for key in [key for key, end in self._deleted_mirrors.items() if end <= self._now()]:
             del self._deleted_mirrors[key]
             self._late.pop(key, None)
@@ -123,7 +122,7 @@ class Overdue:
         times = [*self._deleted_mirrors.values(), *(when for when, _ in self._waiting[:1])]
         return min(times) - self._now() if times else None
 
-    def _judge(self, key: str, pod: Pod, node: object) -> None:
+    def _update_visibility(self, key: str, pod: Pod, node: object) -> None:
         gone = lost(node)
         if self._world.put("Pod", key, None if gone else pod):
             if gone:
@@ -131,7 +130,7 @@ class Overdue:
             self._wake()
 
     async def run(self) -> None:
-        """Do so until cancelled."""
+        """Process deadlines until cancelled."""
         while True:
             self._earlier.clear()
             try:

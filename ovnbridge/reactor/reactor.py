@@ -1,8 +1,7 @@
-"""The pump: World changes → engine slices → touched keys to the committer, the object writer and the allocator.
+"""The reconcile loop: runs the engine, and passes changed keys to the committer, object writer and allocator.
 
-Woken by sources; works in slices so that the loop is never held for long; never waits for a sink. Sinks pull the
-difference for a key when they get to it (`Differ` for rows, `items` for objects), so a burst coalesces by itself and a
-failed write needs no memory other than its key.
+Sources wake it. It works in short slices and never waits for a sink. A sink computes the difference for a key only when
+it processes that key. Bursts therefore coalesce, and a failed write needs to remember only its key.
 """
 
 from __future__ import annotations
@@ -25,37 +24,37 @@ from ovnbridge.reactor.check import Checked, SelfCheck
 log = logger(__name__)
 
 SLICE: Final = 0.02
-"""Seconds of evaluation before other tasks get their turn."""
+"""Seconds of evaluation before yielding to other tasks."""
 LONGEST_HOLD: Final = 1.0
-"""Seconds that a change of traffic rules waits for the rest of its consequences while there is always more to do."""
+"""Maximum seconds that a change to ACL rules is delayed while the engine is still busy."""
 _STEPS: Final = 16
-"""Steps between two looks at the clock: those of a burst's pods take a third of a millisecond each."""
+"""Engine steps between two clock reads. A pod's step takes about 0.3 ms."""
 USAGE_INTERVAL: Final = 1.0
-"""Least time in seconds between two publications of subnets' counts during a burst."""
+"""Minimum seconds between two updates of the subnets' address counts."""
 
 
 class RowSink(Protocol):
-    """The committer, as the reactor sees it."""
+    """The part of the committer that the reactor uses."""
 
     def touch(self, keys: Iterable[RowKey], *, urgent: bool = False, together: bool = False) -> None:
-        """These rows may differ from what is desired. `together`: what differs is to be written in one transaction."""
+        """Queue rows that may differ from their desired state. With `together`, write them in one transaction."""
 
     def busy(self, table: str, key: Key) -> bool:
-        """Whether a row is being written or waits for it."""
+        """Return whether a row is queued or being written."""
 
     def idle(self) -> bool:
-        """Whether nothing is left to be compared or written."""
+        """Return whether nothing is left to compare or write."""
 
 
 class ObjectSink(Protocol):
-    """The object writer, as the reactor sees it."""
+    """The part of the object writer that the reactor uses."""
 
     def touch(self, kind: str, key: str, *, urgent: bool = False) -> None:
-        """This object may differ from what is desired."""
+        """Queue an object that may differ from its desired state."""
 
 
 class Reactor:
-    """One World, one engine, and the sinks that they feed."""
+    """Connects one World and its engine to the sinks that write the desired state."""
 
     def __init__(self, *, world: World, engine: Engine) -> None:
         self.world = world
@@ -66,43 +65,43 @@ class Reactor:
         self._partial: dict[RowKey, set[tuple[str, Atom]]] = {}
         self._whole: set[RowKey] = set()
         self._unconfirmed: dict[RowKey, set[tuple[str, Atom]] | None] = {}
-        """Rows that were compared, and which members if not all of it, whose outcome is not known to be committed."""
+        """Compared rows whose commit is not confirmed, with the members that differed, or None for the whole row."""
         self.repaired: Counter[str] = Counter()
-        """Rows that somebody else had changed and that are written again, by table."""
+        """Number of rows rewritten after another client changed them, by table."""
         self._suspects: set[RowKey] = set()
-        """Rows that changed though nobody here was writing them, until they are compared."""
+        """Rows that changed while this process was not writing them, and that are not compared yet."""
         self._behind_since: float | None = None
         self._wake = asyncio.Event()
         self._rows: RowSink | None = None
         self._objects: ObjectSink | None = None
         self._owned_rows: Callable[[], Iterable[RowKey]] = tuple
         self._leftovers: dict[RowKey, None] = {}
-        """Existing rows that nobody desires, to be compared when all desired ones have been."""
+        """Existing rows that are not desired. They are compared after all desired rows."""
         self._waiting: dict[ObjectKey, None] = {}
         self._usage_due: float | None = None
         self._deciding = False
         self._held_since: float | None = None
-        """Since when what was touched is kept back: a policy's pods are still putting themselves into its groups."""
+        """Since when changes are delayed because pods are still being added to a changed policy's groups."""
         self.idle = asyncio.Event()
         self.checks = SelfCheck(self)
 
     def wake(self) -> None:
-        """Something in the World changed."""
+        """Notify the reactor that the World changed."""
         if self._behind_since is None:
             self._behind_since = time.monotonic()
         self.idle.clear()
         self._wake.set()
 
     def behind_since(self) -> float:
-        """The time (`time.monotonic`) of the first change whose consequences are not all known yet; now for none."""
+        """Return the `time.monotonic` of the oldest change that is not fully evaluated, or the current time."""
         return time.monotonic() if self._behind_since is None else self._behind_since
 
     # -- sinks -----------------------------------------------------------------------------------------------------
 
     def attach(self, *, rows: RowSink, objects: ObjectSink, actual_rows: Callable[[], Iterable[RowKey]]) -> None:
-        """Start writing: everything desired and everything that exists is compared once, from here on changes only.
+        """Start writing and allocating. Everything is compared once, and after that only changes are.
 
-        Call it when all sources are complete; claims are answered from now on.
+        Call this once all sources have synced.
         """
         self._rows, self._objects, self._owned_rows = rows, objects, actual_rows
         self._deciding = True
@@ -115,28 +114,28 @@ class Reactor:
         self.wake()
 
     def _annotated(self, kind: str, key: str) -> bool:
-        """Whether only annotations are wanted of an object, and it has them: true of nearly every pod at a start."""
+        """Return whether an object needs only annotations and already has them, as most pods do at startup."""
         match self.engine.desired.items(kind, key):
             case [Annotations(values=wanted)] if (actual := self.world.get(kind, key)) is not None:
                 return bool(wanted.items() <= actual.metadata.all_annotations().items())
         return False
 
     def detach(self) -> None:
-        """Stop writing; sources and engine go on (a warm standby)."""
+        """Stop writing. The sources and the engine keep running, as a warm standby."""
         self._rows = self._objects = None
         self._leftovers = {}
         self._deciding = False
 
     @property
     def writing(self) -> bool:
-        """Whether there are sinks."""
+        """Whether sinks are attached."""
         return self._rows is not None
 
     def touch_all(self) -> None:
-        """Compare every row, desired or existing (after a resynchronised database).
+        """Queue every desired and every existing row for comparison.
 
-        What nobody desires is looked at when the desired rows are written: after a takeover, or with other settings,
-        the old way of connecting things works until the new one does.
+        Undesired rows are processed after the desired ones are written. After a takeover or a change of flags, the old
+        rows thus keep forwarding until their replacements exist.
         """
         if self._rows is None:
             return
@@ -151,7 +150,7 @@ class Reactor:
             self._touch_rows(leftovers)
 
     def all_rows(self) -> Iterable[RowKey]:
-        """Every row, desired or existing; none while nothing is written."""
+        """Return the keys of all desired and existing rows, or none if this process is not writing."""
         if self._rows is None:
             return ()
         keys = self._desired_rows()
@@ -164,13 +163,13 @@ class Reactor:
         return keys
 
     def rows_changed(self, keys: Iterable[RowKey]) -> None:
-        """The database notified changes of these rows, or writing them failed: compare them completely."""
+        """Queue a full comparison of rows that changed in the database or failed to be written."""
         rows = dict.fromkeys(keys)
         self._suspect(rows)
         self._touch_rows(rows)
 
     def members_changed(self, row: RowKey, members: set[tuple[str, Atom]]) -> None:
-        """The database notified that these members of a row came or went: compare only them."""
+        """Queue a comparison of only these members of a row, which the database added or removed."""
         self._suspect((row,))
         self._touch_members(row, members)
 
@@ -179,15 +178,15 @@ class Reactor:
             self._suspects.update(row for row in rows if not self.under_way(row))
 
     def object_changed(self, kind: str, key: str) -> None:
-        """An object that something is wanted of has changed: it is compared, whatever is wanted now."""
+        """Queue a changed Kubernetes object for comparison if it has any desired items."""
         if self._objects is not None and self.engine.desired.items(kind, key):
             self._touch_object(kind, key)
 
     def committed(self, keys: Sequence[RowKey]) -> None:
-        """Rows are as desired now: statuses that waited for it may be written."""
+        """Record that rows are committed, and queue the statuses that waited for them."""
         for row in keys:
             self._unconfirmed.pop(row, None)
-        # Walking over an emptied dict or set takes as long as when it was fullest.
+        # Iterating over an emptied dict or set takes as long as at its largest size, so replace them.
         if not self._unconfirmed:
             self._unconfirmed = {}
         if not self._whole:
@@ -200,22 +199,22 @@ class Reactor:
                 self._touch_object(kind, key)
         self._compare_leftovers()
 
-    # -- what the object writer asks -------------------------------------------------------------------------------
+    # -- Interface for the object writer
 
     def items(self, kind: str, key: str) -> Sequence[ObjectItem]:
-        """Desired items about an object, as it is now: what was wanted for a predecessor is not written to it."""
+        """Return an object's desired items. Its units run first, so a recreated object never gets stale items."""
         if self.engine.refresh(kind, key):
             if self._held_since is None:
-                self._hand_over_touched()  # `blocked` must know of the rows that this has changed
+                self._hand_over_touched()  # `blocked` must see the rows that this changed.
             self.wake()
         return self.engine.desired.items(kind, key)
 
     def lease_body(self, kind: str, key: str) -> Mapping[str, Any] | None:
-        """The object that must exist, of kinds that we own completely (IP)."""
+        """Return the IP object to create for a pending lease. Return None for other kinds."""
         return self.allocator.body(key) if kind == "IP" else None
 
     def owned(self, kind: str, key: str, actual: Any) -> bool:
-        """Whether an existing object of a kind that we own completely must go."""
+        """Return whether an existing IP object must be deleted. Return False for other kinds."""
         if kind != "IP" or not self.allocator.end(key, actual):
             return False
         if self.world.has_changes():
@@ -223,7 +222,7 @@ class Reactor:
         return True
 
     def blocked(self, kind: str, key: str) -> bool:
-        """Whether a status must wait for rows of the same object to be committed."""
+        """Return whether an object's status must wait until the object's rows are committed."""
         rows = self._rows
         if rows is None:
             return True
@@ -233,17 +232,17 @@ class Reactor:
         doubtful = (self._partial.keys(), self._whole, self._unconfirmed.keys())
         for unit in self.engine.units_for(kind, key):
             wanted = self.engine.desired.rows_of(unit)
-            if sum(map(len, doubtful)) < len(wanted):  # one of the few units with many rows, of which few change
+            if sum(map(len, doubtful)) < len(wanted):  # For a unit with many rows, scan the pending ones.
                 wanted = {row for group in doubtful for row in group if row in wanted}
             if any(rows.busy(*row) for row in wanted):
                 self._waiting[(kind, key)] = None
                 return True
         return False
 
-    # -- pumping ---------------------------------------------------------------------------------------------------
+    # -- Reconcile loop
 
     async def run(self) -> None:
-        """Pump until cancelled."""
+        """Run the reconcile loop until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
             if self._usage_due is None:
@@ -266,7 +265,7 @@ class Reactor:
                     self.idle.set()
 
     def settle(self) -> None:
-        """Pump until nothing is left, without yielding (dry runs and tests)."""
+        """Reconcile until no work is left, without yielding. Dry runs and tests use this."""
         while self.pump():
             pass
         self.allocator.publish_usage()
@@ -274,7 +273,7 @@ class Reactor:
             pass
 
     async def settled(self) -> None:
-        """Pump until nothing is left, letting other tasks run between slices (start-up)."""
+        """Reconcile until no work is left, and let other tasks run between slices."""
         while self.pump():
             await asyncio.sleep(0)
         self.allocator.publish_usage()
@@ -282,7 +281,7 @@ class Reactor:
             await asyncio.sleep(0)
 
     def pump(self) -> bool:
-        """One slice of evaluation and hand-over. Returns whether work is left."""
+        """Evaluate one slice and pass the changes to the sinks. Return whether work is left."""
         end = time.monotonic() + SLICE
         more, now = self.engine.settle(_STEPS), end
         while more and (now := time.monotonic()) < end:
@@ -297,7 +296,7 @@ class Reactor:
         return more or self.world.has_changes()
 
     def _holds(self, now: float) -> bool:
-        """Whether what was touched is kept back: who is in a policy's sets must be known when the policy is applied."""
+        """Return whether to delay the changes, so that a policy is applied only once its sets are complete."""
         if self._rows is None or not self.engine.desired.rules_touched():
             return False
         if self._held_since is None:
@@ -305,20 +304,20 @@ class Reactor:
         return now - self._held_since < LONGEST_HOLD
 
     async def self_check(self) -> Checked:
-        """Compare everything that is kept with what the World wants and the database holds, and put right what differs.
+        """Run one self-check (`reactor/check.py`), repair all differences, and return its results.
 
-        Returns what was found; `checks.total` has it for all passes. See `reactor/check.py`.
+        `checks.total` accumulates the results of all passes.
         """
         return await self.checks.run()
 
     def under_way(self, row: RowKey) -> bool:
-        """Whether a row is being written or waits for it."""
+        """Return whether a row is queued or being written."""
         return row in self._whole or row in self._partial or (self._rows is not None and self._rows.busy(*row))
 
     def members_to_compare(self, row: RowKey) -> set[tuple[str, Atom]] | None:
-        """Which members of a row the next comparison may be limited to; None for all of it.
+        """Return the members to which a row's next comparison can be limited, or None for the whole row.
 
-        What was compared before is compared again as long as the outcome is not known to be committed.
+        Members of earlier comparisons are included until their commit is confirmed.
         """
         members = self._partial.pop(row, None)
         if row in self._whole:
@@ -331,9 +330,9 @@ class Reactor:
         return members
 
     def compared(self, row: RowKey, different: set[tuple[str, Atom]] | None) -> None:
-        """What a comparison found different: these members, or (None) more than members.
+        """Record which members of a row differed. None means that more than members differed.
 
-        Only that is compared again: in a burst a row is touched again and again before its commit is reported.
+        Only these are compared again. During a burst, a row is queued many times before its commit is confirmed.
         """
         if row in self._suspects:
             self._suspects.discard(row)
@@ -349,7 +348,7 @@ class Reactor:
             self._rows.touch(rows)
 
     def _hand_over_touched(self) -> None:
-        """Tell the sinks and the allocator what evaluation has changed."""
+        """Pass the changed keys to the sinks and the allocator."""
         touched = self.engine.desired.take_touched()
         if touched.pools:
             self.allocator.follow_pools(touched.pools)
@@ -359,7 +358,7 @@ class Reactor:
             if touched.released:
                 self.touch_all()
                 self.allocator.touch_unclaimed()
-            self._compare_leftovers()  # the last desired row may have been refused
+            self._compare_leftovers()  # The last desired row may have been rejected.
         for kind, key in touched.objects:
             self._touch_object(kind, key)
 
@@ -382,7 +381,7 @@ class Reactor:
 
     def _touch_object(self, kind: str, key: str) -> None:
         if self._objects is not None:
-            # A pod waits for its annotations; leases of the pods behind it in a burst do not overtake it.
+            # A pod's start waits for its annotations, so they go before the IP objects of later pods.
             self._objects.touch(kind, key, urgent=kind == "Pod")
 
     def _usage_changed(self) -> None:

@@ -1,4 +1,4 @@
-"""Reflector → World: objects of one resource become a World table named after their kind."""
+"""Copies the objects that a reflector watches into the World table of their kind."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from ovnbridge.model.resource import Resource
 class KubeSource:
     """A reflector sink that fills the World and wakes the reactor.
 
-    `observers` are called by kind for every object that came or went, before the engine sees it, and say what the
-    engine is to see (the allocator follows IP objects that way); `changed` for every object whose World value changed.
+    `observers` maps a kind to a function that sees each object first and returns the value to store. The allocator
+    tracks IP objects that way. `changed` is called for every object whose World value changed.
     """
 
     def __init__(
@@ -30,15 +30,15 @@ class KubeSource:
         self._changed = changed
 
     def replace(self, resource: Resource, objects: dict[str, Any] | None) -> None:
-        """A complete list; None: nobody knows (the kind is not served, a dump does not have it)."""
+        """Replace all objects of a kind. None marks the kind as unknown: not served, or missing from a dump."""
         for _ in self.replace_in_steps(resource, objects):
             pass
 
     def replace_in_steps(self, resource: Resource, objects: dict[str, Any] | None) -> Iterator[None]:
-        """`replace`, an object a step: 50,000 at once would hold the loop for most of a second.
+        """Do `replace` one object per step, because 50,000 at once would block the loop for most of a second.
 
-        What is seen in between is what a watch could have brought. `objects` is asked for each object when its turn
-        comes, since replies to our own writes may change it meanwhile.
+        Each intermediate state is one that a watch could produce. `objects` is read at each step, because replies to
+        this process's writes can update it meanwhile.
         """
         self._world.put(UNKNOWN_KINDS, resource.kind, True if objects is None else None)
         objects = {} if objects is None else objects
@@ -51,7 +51,7 @@ class KubeSource:
         self._wake()
 
     def apply(self, resource: Resource, key: str, obj: Any | None) -> None:
-        """One event."""
+        """Store one added or changed object, or remove it with None."""
         observer = self._observers.get(resource.kind)
         if observer is not None:
             obj = observer(key, obj)

@@ -1,6 +1,7 @@
-"""The controller role: Kubernetes objects and IP leases in, OVN rows (NB; in SB chassis) and Kubernetes writes out.
+"""The controller role: reconciles Kubernetes objects into OVN rows, and writes annotations, statuses and IP objects.
 
-Everyone reads and compiles (a warm standby); only the holder of the lease `kube-ovn-controller` writes.
+Every replica watches and compiles, as a warm standby. Only the holder of the leader-election Lease
+`kube-ovn-controller` writes.
 """
 
 from __future__ import annotations
@@ -65,23 +66,23 @@ _TABLES = {unit.name: unit.table for unit in FEATURES.units}
 
 
 def _sent(items: Iterable[ObjectItem]) -> list[ObjectItem]:
-    """Return the items whose events count as sent. After a takeover, no controller has sent those about limits."""
+    """Return the items whose events count as already sent. Events about limits do not: Kube-OVN never sent them."""
     again = (unsupported.REASON, tunnel_keys.REASON)
     return [item for item in items if not (isinstance(item, Event) and item.reason in again)]
 
 
 class LeadershipLost(Exception):
-    """Another controller leads, or may; the process ends and starts again as a candidate.
+    """Another controller is, or may be, the leader. The process exits and restarts as a candidate.
 
-    When this is raised, everything that wrote has ended: `Elector.run` has cancelled and awaited it, before the lease
-    can have run out, or NB itself has refused the last write (`ovsdb/commit/fence.py`).
+    All writing has stopped by then. Either `Elector.run` cancelled and awaited it before the Lease could expire, or NB
+    rejected the last write (`ovsdb/fence.py`).
     """
 
     exit_status = 3
 
 
 class Controller:
-    """One process's controller; `run` is the role."""
+    """The controller of one process. `run` implements the role."""
 
     def __init__(self, settings: argparse.Namespace, shared: Shared) -> None:
         self._settings = settings
@@ -94,7 +95,7 @@ class Controller:
         self.leading = False
         self._writer: Writer | None = None
         self._committers: dict[str, Committer] = {}
-        """By the name of their database, while leading."""
+        """The committers by database name. Empty unless this process is the leader."""
 
     def _database(self, name: str, remotes: Sequence[str], columns: Mapping[str, Sequence[str]]) -> Database:
         settings = self._settings
@@ -108,7 +109,7 @@ class Controller:
         )
 
     async def run(self) -> None:
-        """Read, compile, and write while leading, until cancelled."""
+        """Watch and compile until cancelled, and write while this process is the leader."""
         settings, shared = self._settings, self._shared
         shared.health.ready("controller", self._not_ready)
         if settings.pprof_port:
@@ -132,7 +133,7 @@ class Controller:
         for database in self._databases():
             database.on_state(connection_observer(metrics, database.name))
             database.on_exchange(exchange_observer(metrics, database.name))
-        shared.health.before_scrape(expose(metrics, lambda: self._figures(cache)))
+        shared.health.before_scrape(expose(metrics, lambda: self._metrics(cache)))
         shared.health.before_scrape(lambda: publish(metrics, self.state))
         gc.disable()
         async with asyncio.TaskGroup() as tasks:
@@ -170,7 +171,7 @@ class Controller:
         )
 
     async def _lead(self, leadership: Leadership, cache: Cache) -> None:
-        """Write until leadership ends, which cancels this."""
+        """Write to OVN and Kubernetes. The loss of leadership cancels this task."""
         settings, connection = self._settings, TermConnection(await self._shared.connection(), leadership)
         fence = TermFence(leadership, NORTHBOUND_TABLE)
         north, south = self._committer(self.database, self.state.replica, NORTHBOUND, fence), None
@@ -191,7 +192,9 @@ class Controller:
         self.leading, self._writer = True, writer
         try:
             wanted = self.state.engine.desired
-            writer.baseline((key, _sent(wanted.items(*key))) for key in wanted.object_keys() if not self._waits(*key))
+            writer.baseline(
+                (key, _sent(wanted.items(*key))) for key in wanted.object_keys() if not self._is_pending_pod(*key)
+            )
             rows = Sinks(north, south)
             self.state.reactor.attach(rows=rows, objects=writer, actual_rows=self.state.owned_rows)
             async with asyncio.TaskGroup() as tasks:
@@ -204,7 +207,7 @@ class Controller:
                     issuers.append(Issuer(DATABASES_SIGNER, "ovn-ovs", certificates.issue))
                 if settings.enable_ovn_ipsec:
                     authority = TunnelAuthority(connection, settings.pod_namespace)
-                    tasks.create_task(authority.keep(), name="authority of encrypted tunnels")
+                    tasks.create_task(authority.keep(), name="IPsec CA")
                     issuers.append(Issuer(TUNNELS_SIGNER, "kube-ovn-cni", authority.issue))
                 for issuer in issuers:
                     signer = NodeCertificates(connection, issuer, settings.pod_namespace, self._nodes)
@@ -218,14 +221,17 @@ class Controller:
         world = self.state.world
         return [node for name in world.keys("Node") if isinstance(node := world.get("Node", name), Node)]
 
-    def _waits(self, kind: str, key: str) -> bool:
-        """Whether it is a pod that waits for its network. It may have come while no controller was there, so that its
-        events are told anew; those of all other objects have been."""
+    def _is_pending_pod(self, kind: str, key: str) -> bool:
+        """Return whether an object is a pod without an address.
+
+        A new leader emits the events of such pods again, because they may have been created while there was no leader.
+        Events of other objects count as sent.
+        """
         pod = self.state.world.get(kind, key) if kind == "Pod" else None
         return isinstance(pod, Pod) and pod_annotation(pod, "allocated") != "true"
 
     async def _self_check(self) -> Checked:
-        """Compare everything; ends when what differed is written, or cannot be within some seconds."""
+        """Run a self-check, and wait a few seconds for its repairs to be written."""
         found = await self.state.reactor.self_check()
         written = [committer.settled() for committer in self._committers.values()]
         if self._writer is not None:
@@ -236,13 +242,13 @@ class Controller:
         return found
 
     def _committer(
-        self, database: Database, replica: Replica, facts: Mapping[str, TableFacts], fence: TermFence
+        self, database: Database, replica: Replica, config: Mapping[str, TableFacts], fence: TermFence
     ) -> Committer:
         committer = self._committers[database.name] = Committer(
             database,
             replica,
             self.state.to_write,
-            facts=facts,
+            facts=config,
             deadline=float(self._settings.ovn_timeout),
             fence=fence,
             on_error=self._bad_row,
@@ -260,7 +266,7 @@ class Controller:
         owner = self.state.engine.desired.row_owner(table, key)
         log.error("row refused", table=table, key=key, owner=owner, error=text)
         if owner is not None:
-            self._tell(owner, f"{table} {key}: {text}")
+            self._store_row_error(owner, f"{table} {key}: {text}")
 
     def _committed(self, keys: Sequence[RowKey]) -> None:
         self.state.reactor.committed(keys)
@@ -268,15 +274,15 @@ class Controller:
             for key in keys:
                 owner = self.state.engine.desired.row_owner(*key)
                 if owner is not None:
-                    self._tell(owner, None)
+                    self._store_row_error(owner, None)
 
-    def _tell(self, unit: UnitKey, problem: str | None) -> None:
-        """Put what the database refuses into the World, for the object that the unit is about."""
+    def _store_row_error(self, unit: UnitKey, problem: str | None) -> None:
+        """Store or clear the database's error for the object that a unit compiles (`compile/problem.py`)."""
         key = problem_key(_TABLES[unit.unit], unit.key)
         if self.state.world.put(TABLE, key, problem):
             self.state.reactor.wake()
 
-    def _figures(self, cache: Cache) -> Iterable[Figure]:
+    def _metrics(self, cache: Cache) -> Iterable[Figure]:
         yield from kubernetes_figures(cache, self._writer)
         yield from self._conflicts.figures()
         for database in self._databases():
@@ -296,7 +302,7 @@ class _Role:
     flags = FLAGS
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """See `flag_problems`; and where NB is must be said."""
+        """Yield the errors in the flags, including a missing NB address."""
         yield from flag_problems(settings)
         yield from problems(settings)
         try:
@@ -305,11 +311,11 @@ class _Role:
             yield str(error)
             return
         if not remotes:
-            yield "where is OVN NB? Give --ovn-nb-addr, or set OVN_NB_ADDR or OVN_DB_IPS"
+            yield "no OVN NB address: pass --ovn-nb-addr, or set OVN_NB_ADDR or OVN_DB_IPS"
         yield from remote_problems((*remotes, *southbound_remotes(settings.ovn_sb_addr)))
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """See `Controller`."""
+        """Run a `Controller` until cancelled."""
         await Controller(settings, shared).run()
 
 

@@ -35,12 +35,12 @@ _DECLARED: Final = (
     *flags_from(Options),
     *(flag for struct in FEATURES.options for flag in flags_from(struct)),
     Flag("ovn-timeout", 60, "deadline of a database transaction in seconds", int),
-    Flag("ovsdb-con-timeout", 3, "time-out of a database connection in seconds", int),
-    Flag("ovsdb-con-maxretry", 60, "tries to connect to a database", int, inert="connections are retried for ever"),
+    Flag("ovsdb-con-timeout", 3, "timeout of a database connection in seconds", int),
+    Flag("ovsdb-con-maxretry", 60, "database connection attempts", int, inert="connections are retried forever"),
     Flag("ovsdb-inactivity-timeout", 10, "probe interval of database connections in seconds", int),
-    Flag("leader-elect-lease-duration", 30.0, "life of the leader lease", duration),
-    Flag("leader-elect-renew-deadline", 20.0, "time after which an unrenewed leader gives up", duration),
-    Flag("leader-elect-retry-period", 6.0, "time between two tries to become or stay leader", duration),
+    Flag("leader-elect-lease-duration", 30.0, "duration of the leader-election Lease", duration),
+    Flag("leader-elect-renew-deadline", 20.0, "time after which a leader that cannot renew steps down", duration),
+    Flag("leader-elect-retry-period", 6.0, "interval between attempts to acquire or renew the Lease", duration),
     *(
         Flag(f"cluster-{protocol}{kind}-loadbalancer", f"cluster-{protocol}{kind}-loadbalancer", "load balancer name")
         for protocol in PROTOCOLS
@@ -49,7 +49,7 @@ _DECLARED: Final = (
     Flag("worker-num", 3, "workers for each kind", int, inert="there are no worker queues"),
     Flag("enable-pprof", False, "serve profiles", boolean, inert="it profiles Go programs"),
     Flag("pprof-port", 10660, "port of /metrics, /livez and /readyz; 0 for none", int),
-    Flag("nodepg-probe-time", 1, "minutes between two checks of node port groups", int, inert="they follow at once"),
+    Flag("nodepg-probe-time", 1, "minutes between node port group checks", int, inert="they are updated immediately"),
     Flag("enable-external-vpc", False, "mirror foreign routers as Vpcs", boolean),
     Flag("enable-metrics", True, "serve metrics", boolean),
     Flag("cert-manager-ipsec-cert", False, "IPsec certificates by cert-manager", boolean),
@@ -57,12 +57,12 @@ _DECLARED: Final = (
     Flag("external-gateway-config-ns", "kube-system", "namespace of the external gateway's settings"),
     Flag("external-gateway-net", "external", "external network"),
     Flag("external-gateway-vlanid", 0, "vlan of the external network", int),
-    Flag("gc-interval", 360, "seconds between two collections of garbage", int, inert="there is no garbage to collect"),
-    Flag("inspect-interval", 20, "seconds between two inspections", int, inert="state is compared at every change"),
-    Flag("self-check-interval", 0.0, "time between two comparisons with a full recomputation; 0 for none", duration),
+    Flag("gc-interval", 360, "seconds between garbage collections", int, inert="stale rows are deleted immediately"),
+    Flag("inspect-interval", 20, "seconds between inspections", int, inert="state is compared at every change"),
+    Flag("self-check-interval", 0.0, "interval between checks against a full recomputation; 0 disables them", duration),
     Flag("self-check-remote", False, "accept POST /self-check from other hosts", boolean),
-    Flag("cust-crd-retry-min-delay", 1, "least delay of a retry", int, inert="there are no queues with delays"),
-    Flag("cust-crd-retry-max-delay", 20, "longest delay of a retry", int, inert="there are no queues with delays"),
+    Flag("cust-crd-retry-min-delay", 1, "minimum retry delay", int, inert="there are no rate-limited queues"),
+    Flag("cust-crd-retry-max-delay", 20, "maximum retry delay", int, inert="there are no rate-limited queues"),
     Flag("frr-image", "", "image of FRR in egress gateways"),
     *SERVING_FLAGS,
     Flag("pod-name", "", "identity in the leader election", env="POD_NAME"),
@@ -71,7 +71,7 @@ FLAGS: Final = with_unsupported("controller", _DECLARED)
 
 
 def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
-    """What in the settings cannot be, or does not fit together."""
+    """Yield an error for each flag that is invalid or conflicts with another."""
     cidrs = {
         "--default-cidr": settings.default_cidr,
         "--node-switch-cidr": settings.node_switch_cidr,
@@ -79,7 +79,7 @@ def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
     }
     unread = {name for name, value in cidrs.items() if not address.protocol(value.replace(" ", ""))}
     for name in sorted(unread):
-        yield f"{name} {cidrs[name]!r} is neither a CIDR nor one of each family, as 10.16.0.0/16,fd00:10:16::/112"
+        yield f"{name} {cidrs[name]!r} must be one CIDR or one per family, such as 10.16.0.0/16,fd00:10:16::/112"
     readable = {name: value for name, value in cidrs.items() if name not in unread}
     for name, value in readable.items():
         if special := address.special_range(value):
@@ -95,7 +95,7 @@ def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
     if not life > deadline > 1.2 * settings.leader_elect_retry_period:
         yield (
             "--leader-elect-lease-duration must be longer than --leader-elect-renew-deadline, "
-            "and that longer than 1.2 times --leader-elect-retry-period"
+            "which must be longer than 1.2 times --leader-elect-retry-period"
         )
 
 
@@ -110,7 +110,7 @@ def compile_options(settings: argparse.Namespace) -> Options:
 
 
 def flags_of(command: Sequence[str]) -> list[str]:
-    """The controller's own flags in the command line of a process; none when it is not a controller."""
+    """Return the controller's flags in a process's command line, or none if it does not run that role."""
     at = next((at for at, word in enumerate(command) if word.startswith("--role=")), len(command))
     if at == len(command) or "controller" not in comma_list(command[at].removeprefix("--role=")):
         return []

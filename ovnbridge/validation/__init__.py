@@ -1,8 +1,8 @@
-"""Admission: whether an object that somebody is about to write is one that the controller can carry out.
+"""Admission control: decides whether the controller could implement an object that is being written.
 
-There is no second set of rules: a candidate is put in front of the World (`speculate`), and the controller's own
-compile units say what they have against it. A feature's `checks` add what a unit cannot see: what an update changed,
-what a deletion would leave behind, and who holds an address already. Pure; `roles/webhook.py` serves it.
+The webhook has no separate rules. It overlays the object on the World (`speculate`) and runs the controller's own
+units. A feature's `checks` add what units cannot see: forbidden updates, deletions of objects in use, and address
+conflicts. The package is pure, and `roles/webhook.py` serves it.
 """
 
 from ovnbridge.validation.judge import Judge

@@ -1,9 +1,11 @@
-"""The judge: a World that follows the cluster, and what is wrong with a write to one of its objects.
+"""Validates a write against a World that mirrors the cluster.
 
-`review` first lets the controller's compile units look at the candidate; a fault that they find in the object itself
-is a refusal. Otherwise come the features' checks. Only changes of the spec are judged: metadata, status and objects
-that are being deleted always pass, so that finalizers can go and a broken object can be repaired step by step.
-Services and EndpointSlices are the exception (`_EVERY_EDIT`).
+The controller's units run on the submitted object first, and their validation errors reject it. If there are none, the
+features' checks run.
+
+An update is validated only if it changes the spec. Metadata, status and terminating objects always pass, so that
+finalizers can be removed and an invalid object can be repaired in steps. Services and EndpointSlices are the exception
+(`_EVERY_EDIT`).
 """
 
 from __future__ import annotations
@@ -27,13 +29,12 @@ from ovnbridge.validation.speculate import Speculation
 
 _INDEXES: Final = tuple(dict.fromkeys(chain(FEATURES.indexes, *(check.indexes for check in FEATURES.checks))))
 _EVERY_EDIT: Final = frozenset({"Service", "EndpointSlice"})
-"""Kinds that also take effect by their metadata, and while they are being deleted. An edit is refused only for a fault
-that it adds."""
+"""Kinds whose metadata has an effect, even while they terminate. An update is rejected only for errors that it adds."""
 _LAST: Final = "9999-12-31T23:59:59Z"
 
 
 def _keep_subnet(reader: Reader, name: str) -> Iterator[Item]:
-    """Keeps the engine's answer about every subnet, so that a review of one does not ask for all others again."""
+    """Keep each subnet's view cached in the engine, so that reviewing one subnet does not recompute the others."""
     reader.query(subnet_view, name)
     yield from ()
 
@@ -44,31 +45,31 @@ def _keep_nodes(reader: Reader, _: str) -> Iterator[Item]:
 
 
 class Judge:
-    """One World with the objects that the rules look at; fed by the same edges as the controller's."""
+    """The admission validator. It has its own World, which is filled from the same watches as the controller's."""
 
     def __init__(self, options: Options) -> None:
         self.world = World(_INDEXES)
         self.world.put("Options", "", options)
-        # The webhook does not see OVN. If OVN is too old for a rule, the controller says so on the object.
+        # The webhook has no OVN connection. The controller reports a rule that needs a newer OVN.
         self.world.put("Schema", "ACL.tier", True)
-        keepers = (Unit("keep-subnet", "Subnet", _keep_subnet), Unit("keep-nodes", "Options", _keep_nodes))
-        self._engine = Engine(self.world, keepers)
+        units = (Unit("keep-subnet", "Subnet", _keep_subnet), Unit("keep-nodes", "Options", _keep_nodes))
+        self._engine = Engine(self.world, units)
 
     def settle(self) -> None:
-        """Take in what changed; called before every review, and when there is time."""
+        """Process pending World changes. This runs before every review, and when the webhook is idle."""
         self._engine.settle()
 
     @property
     def evaluations(self) -> int:
-        """How many units the engine has run: what changes cost, not reviews."""
+        """The number of unit evaluations that World changes have caused. Reviews are not counted."""
         return self._engine.evaluations
 
     def review(self, request: Request) -> tuple[Denial, ...]:
-        """What is wrong with a write; nothing when it may be done."""
+        """Return the reasons to reject a write. An empty result admits it."""
         return tuple(found for found in self.findings(request) if not isinstance(found, Caution))
 
     def findings(self, request: Request) -> tuple[Denial, ...]:
-        """The refusals of a write, and the warnings about it (`Caution`)."""
+        """Return the reasons to reject a write, and the warnings about it (`Caution`)."""
         if request.kind in workload.TEMPLATES:
             if request.operation != CREATE:
                 return ()
@@ -91,14 +92,16 @@ class Judge:
 
 
 def _newest(value: Any) -> Any:
-    """The candidate as the youngest of its kind: where the older of two objects prevails, the edit is refused."""
+    """Return the object with the latest possible creation time, so that it loses any conflict decided by age."""
     metadata = msgspec.structs.replace(value.metadata, creation_timestamp=_LAST)
     return msgspec.structs.replace(value, metadata=metadata)
 
 
 def _compiled(reader: Reader, request: Request) -> Iterator[Denial]:
-    """What the controller would tell the user about the object. What may end by itself is no reason: the object that it
-    waits for may be the next one in the manifest."""
+    """Yield the validation errors that the controller's units report for the object.
+
+    Errors with `waits` are skipped, because the missing object may be next in the same manifest.
+    """
     for unit in FEATURES.units:
         for item in unit.run(reader, request.key) if unit.table == request.kind else ():
             if isinstance(item, Event) and (item.kind, item.key) == (request.kind, request.key):

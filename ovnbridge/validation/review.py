@@ -1,4 +1,4 @@
-"""AdmissionReview in, AdmissionReview out (admission.k8s.io/v1), as bytes."""
+"""Decodes an AdmissionReview (admission.k8s.io/v1), validates its request, and encodes the response."""
 
 from __future__ import annotations
 
@@ -29,58 +29,58 @@ class MalformedReview(Exception):
 
 
 def answer(judge: Judge, body: bytes) -> bytes:
-    """The reply to one review. Raises MalformedReview."""
+    """Return the response to one AdmissionReview. Raise MalformedReview if the body is not one."""
     try:
         document = orjson.loads(body)
     except orjson.JSONDecodeError as error:
         raise MalformedReview(f"not JSON: {error}") from None
-    asked = document.get("request") if isinstance(document, dict) else None
-    if not isinstance(asked, dict) or not isinstance(asked.get("uid"), str):
+    submitted = document.get("request") if isinstance(document, dict) else None
+    if not isinstance(submitted, dict) or not isinstance(submitted.get("uid"), str):
         raise MalformedReview("no request with a uid")
     if document.get("apiVersion") != "admission.k8s.io/v1":
         raise MalformedReview(f"apiVersion {document.get('apiVersion')!r} is not admission.k8s.io/v1")
-    findings = _problems(judge, asked)
+    findings = _problems(judge, submitted)
     problems = tuple(found for found in findings if not isinstance(found, Caution))
-    response: dict[str, Any] = {"uid": asked["uid"], "allowed": not problems}
+    response: dict[str, Any] = {"uid": submitted["uid"], "allowed": not problems}
     if problems:
-        response["status"] = _status(asked, problems)
+        response["status"] = _status(submitted, problems)
     elif findings:
         response["warnings"] = [presentable(str(found)) for found in findings]
     return orjson.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
 
 
-def _problems(judge: Judge, asked: dict[str, Any]) -> tuple[Denial, ...]:
-    kind, operation = _kind(asked), asked.get("operation")
-    if kind is None or operation not in (CREATE, UPDATE, DELETE) or asked.get("subResource"):
+def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:
+    kind, operation = _kind(submitted), submitted.get("operation")
+    if kind is None or operation not in (CREATE, UPDATE, DELETE) or submitted.get("subResource"):
         return ()
-    new, old = asked.get("object"), asked.get("oldObject")
+    new, old = submitted.get("object"), submitted.get("oldObject")
     try:
         return judge.findings(
             Request(
                 kind=kind,
                 operation=operation,
-                key=_key(asked, old if operation == DELETE else new),
+                key=_key(submitted, old if operation == DELETE else new),
                 value=_decoded(kind, new) if operation != DELETE else None,
                 old=_readable(kind, old),
             )
         )
     except msgspec.ValidationError as error:
-        return (Denial("", f"{kind} cannot be read: {error}"),)
+        return (Denial("", f"{kind} cannot be decoded: {error}"),)
 
 
-def _kind(asked: dict[str, Any]) -> str | None:
-    found = asked.get("kind")
+def _kind(submitted: dict[str, Any]) -> str | None:
+    found = submitted.get("kind")
     kind = found.get("kind") if isinstance(found, dict) else None
     known = isinstance(kind, str) and isinstance(found, dict) and _GROUPS.get(kind) == found.get("group")
     return kind if known else None
 
 
-def _key(asked: dict[str, Any], document: Any) -> str:
+def _key(submitted: dict[str, Any], document: Any) -> str:
     meta = document.get("metadata") if isinstance(document, dict) else None
     meta = meta if isinstance(meta, dict) else {}
-    name = asked.get("name") or meta.get("name") or meta.get("generateName") or ""
-    namespace = asked.get("namespace") or meta.get("namespace") or ""
-    # A cluster-scoped object has no namespace in its key, a namespaced one always has.
+    name = submitted.get("name") or meta.get("name") or meta.get("generateName") or ""
+    namespace = submitted.get("namespace") or meta.get("namespace") or ""
+    # Only a namespaced object has a namespace in its key.
     return f"{namespace}/{name}" if namespace else str(name)
 
 
@@ -91,23 +91,23 @@ def _decoded(kind: str, document: Any) -> Any:
 
 
 def _readable(kind: str, document: Any) -> Any | None:
-    """The old object, None when there is none or the server stores one that cannot be read any more."""
+    """Return the decoded old object, or None if there is none or it cannot be decoded."""
     try:
         return _decoded(kind, document) if document is not None else None
     except msgspec.ValidationError:
         return None
 
 
-def _status(asked: dict[str, Any], problems: tuple[Denial, ...]) -> dict[str, Any]:
-    """A Status like those of the server's own validation: one cause for each field."""
+def _status(submitted: dict[str, Any], problems: tuple[Denial, ...]) -> dict[str, Any]:
+    """Return a Status in the format of the API server's own validation, with one cause per error."""
     code = problems[0].code
     message = "; ".join(map(str, problems))[:_LONGEST]
     causes = [{"field": p.field, "message": p.message[:_LONGEST]} for p in problems[:50]]
-    kind = _kind(asked)
+    kind = _kind(submitted)
     return {
         "status": "Failure",
         "message": message,
         "reason": _REASONS[code],
         "code": code,
-        "details": {"name": _key(asked, asked.get("object")), "kind": kind, "causes": causes},
+        "details": {"name": _key(submitted, submitted.get("object")), "kind": kind, "causes": causes},
     }

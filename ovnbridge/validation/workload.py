@@ -1,4 +1,4 @@
-"""The webhook reviews a workload as the pod that its template would make."""
+"""Converts the review of a workload into a review of the pod that its template would create."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ TEMPLATES: Final[Mapping[str, tuple[str, ...]]] = {
     "Job": ("spec", "template"),
     "CronJob": ("spec", "jobTemplate", "spec", "template"),
 }
-"""Where the pod template of a workload is."""
+"""The path of the pod template in each kind of workload."""
 
 
 def as_pod(request: Request) -> Request:
-    """The review of a workload (`value` is plain JSON) as one of a pod of its name, made of its template."""
+    """Return a request to create a pod with the workload's name and template. `request.value` is plain JSON."""
     found = request.value
     path = TEMPLATES[request.kind]
     for part in path:
         found = found.get(part) if isinstance(found, dict) else None
     template: dict[str, Any] = found if isinstance(found, dict) else {}
     namespace, _, name = request.key.partition("/")
-    notes = (template.get("metadata") or {}).get("annotations")
+    annotations = (template.get("metadata") or {}).get("annotations")
     spec = template.get("spec")
-    body = {"metadata": {"name": name, "namespace": namespace, "annotations": notes}, "spec": spec or {}}
+    body = {"metadata": {"name": name, "namespace": namespace, "annotations": annotations}, "spec": spec or {}}
     return Request(
         kind="Pod",
         operation=CREATE,

@@ -478,7 +478,7 @@ EDITS: list[tuple[str, str, dict[str, Any], tuple[str, ...]]] = [
     ("ippool", "pool", {"ips": ["10.9.0.1"]}, ("ips", "10.1.0.0/16")),
 ]
 DELETIONS = [
-    ("subnet", "ovn-default", "cannot be without subnet ovn-default"),
+    ("subnet", "ovn-default", "requires subnet ovn-default"),
     ("vlan", "vl", "subnet u"),
     ("provider-network", "pn", "vlan vl"),
 ]

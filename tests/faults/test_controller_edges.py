@@ -249,10 +249,10 @@ async def test_a_pod_that_should_have_ended_lets_its_address_go() -> None:
 @pytest.mark.parametrize(
     ("flags", "words"),
     [
-        ((), ("where is OVN NB? Give --ovn-nb-addr",)),
+        ((), ("no OVN NB address: pass --ovn-nb-addr",)),
         (("--ovn-nb-addr=here",), ("not an OVSDB remote: 'here'",)),
         (("--default-cidr=10.16.0.0/33",), ("--default-cidr '10.16.0.0/33' is neither a CIDR nor",)),
-        (("--default-cidr=10.16.0.0/16,10.17.0.0/16",), ("--default-cidr", "neither a CIDR nor one of each family")),
+        (("--default-cidr=10.16.0.0/16,10.17.0.0/16",), ("--default-cidr", "must be one CIDR or one per family")),
         (("--node-switch-cidr=10.16.128.0/17",), ("--default-cidr 10.16.0.0/16 overlaps --node-switch-cidr",)),
         (("--service-cluster-ip-range=10.96.0.0/12,FD00::/8", "--default-cidr=fd00::/112"), ("--service-cluster-ip",)),
         (("--default-cidr=169.254.7.0/24",), ("overlaps the special range 169.254.0.0/16",)),

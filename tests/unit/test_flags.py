@@ -52,7 +52,7 @@ def test_help_says_a_word_on_every_flag(capsys: pytest.CaptureFixture[str]) -> N
     active, without = words.split("flags without effect:")
     assert "--default-cidr TEXT CIDRs of the default subnet (default 10.16.0.0/16)" in active
     assert "--ovn-nb-addr TEXT OVN NB remotes, comma separated ($OVN_NB_ADDR)" in active
-    assert "seconds between two collections of garbage: there is no garbage to collect" in without
+    assert "seconds between garbage collections: stale rows are deleted immediately" in without
     assert all(f"--{flag.name} " in words for flag in controller_flags.FLAGS)
 
 

@@ -1,7 +1,8 @@
-"""AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy → ACLs (network-policy-api).
+"""Compiles AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy (network-policy-api) into ACLs.
 
-Those of the first tier decide before NetworkPolicies, unless they pass; those of the baseline where no NetworkPolicy
-selects the pod. A policy that cannot be enforced as it is written is not enforced at all, and its condition says why.
+Admin-tier policies are evaluated before NetworkPolicies, unless their action is Pass. Baseline policies apply where no
+NetworkPolicy selects the pod. A policy that cannot be enforced as written is not enforced at all, and its condition
+gives the reason.
 """
 
 from __future__ import annotations
@@ -62,19 +63,19 @@ _BASELINE: Final = 1800
 _ACTIONS: Final = {"Allow": "allow-related", "Accept": "allow-related", "Deny": "drop", "Pass": "pass"}
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 _AFTER_GROUPS: Final = 18485
-"""Without tiers, a policy that comes first must have a higher priority than security groups."""
+"""Without ACL tiers, an admin-tier ACL needs a higher priority than those of security groups."""
 
 
-# -- what a policy says
+# -- Selections and validation
 
 
 def baseline(policy: Policy) -> bool:
-    """Whether it applies only where no NetworkPolicy does."""
+    """Return whether a policy is in the baseline tier, which applies only where no NetworkPolicy does."""
     return isinstance(policy, BaselineAdminNetworkPolicy) or policy.spec.tier == "Baseline"
 
 
 def priority(policy: Policy, number: int) -> int:
-    """The priority of the ACLs of a policy's rule."""
+    """Return the ACL priority of a policy's rule."""
     if isinstance(policy, BaselineAdminNetworkPolicy):
         return _BASELINE - number
     return _FIRST - policy.spec.priority * (100 if isinstance(policy, AdminNetworkPolicy) else 25) - number
@@ -87,7 +88,7 @@ def _rules(policy: Policy) -> Iterator[tuple[Way, int, Rule]]:
 
 
 def _pods(peer: Peer, port: str = "") -> Selection | None:
-    """The pods that a subject or peer selects; None when it is about something else."""
+    """Return the pods that a subject or peer selects, or None if it does not select pods."""
     narrowed = Narrowed(port=port)
     if peer.namespaces is not None:
         return selection((), namespaces=terms(peer.namespaces), narrowed=narrowed)
@@ -98,7 +99,7 @@ def _pods(peer: Peer, port: str = "") -> Selection | None:
 
 
 def _names(rule: Rule) -> list[str]:
-    """`PROTOCOL/name` of the ports that a rule names: a name alone is one of any protocol."""
+    """Return a rule's named ports as `PROTOCOL/name`. A port name matches every protocol."""
     given = [port.named_port for port in rule.ports or () if port.named_port]
     given += [match.destination_named_port for match in rule.protocols or () if match.destination_named_port]
     return [f"{protocol}/{name}" for name in dict.fromkeys(given) for protocol in _PROTOCOLS]
@@ -139,7 +140,7 @@ def _peers(policy: Policy) -> Iterator[Selection]:
 
 
 def _fault(reader: Reader, policy: Policy) -> Fault | None:
-    """Why a policy cannot be enforced."""
+    """Return why a policy cannot be enforced, or None."""
     spec = policy.spec
     if _pods(spec.subject) is None:
         return Fault("spec.subject", "subject selects neither namespaces nor pods")
@@ -147,7 +148,7 @@ def _fault(reader: Reader, policy: Policy) -> Fault | None:
     if not isinstance(policy, BaselineAdminNetworkPolicy) and not 0 <= spec.priority <= most:
         return Fault("spec.priority", f"priority {spec.priority} must be 0 to {most}")
     if isinstance(policy, BaselineAdminNetworkPolicy) and policy.metadata.name != "default":
-        return Fault("metadata.name", "the baseline policy is the one that is called default")
+        return Fault("metadata.name", "the baseline policy must be named default")
     longest = 25 if isinstance(policy, ClusterNetworkPolicy) else 100
     if max(len(spec.ingress or ()), len(spec.egress or ())) > longest:
         return Fault("spec", f"more than {longest} rules for one direction")
@@ -155,8 +156,8 @@ def _fault(reader: Reader, policy: Policy) -> Fault | None:
         return Fault("spec.priority", f"priority {spec.priority} needs an OVN with ACL tiers")
     for way, number, rule in _rules(policy):
         name = f"{'ingress' if way is INGRESS else 'egress'}[{number}]"
-        if wrong := _rule_problem(reader, rule, rule.sources if way is INGRESS else rule.targets):
-            return Fault(f"spec.{name}", f"{name}: {wrong}")
+        if error := _rule_problem(reader, rule, rule.sources if way is INGRESS else rule.targets):
+            return Fault(f"spec.{name}", f"{name}: {error}")
     return None
 
 
@@ -176,11 +177,11 @@ def _rule_problem(reader: Reader, rule: Rule, peers: Iterable[Peer] | None) -> s
 
 
 def _unknown(policy: Policy) -> str:
-    """Which rule names a peer of a kind that is not known here, as a newer definition may have, or ""."""
+    """Return a message about the first peer of an unknown type, which a newer CRD may define, or ""."""
     for way, number, rule in _rules(policy):
         if Peer() in (*(rule.sources or ()), *(rule.targets or ())):
-            what = "nobody" if _ACTIONS[rule.action] == "allow-related" else "everybody, and denies"
-            return f"{'ingress' if way is INGRESS else 'egress'}[{number}]: a peer is not known here; it means {what}"
+            what = "no traffic" if _ACTIONS[rule.action] == "allow-related" else "all traffic and denies it"
+            return f"{'ingress' if way is INGRESS else 'egress'}[{number}]: unknown peer type; it matches {what}"
     return ""
 
 
@@ -200,12 +201,12 @@ def _unit(kind: type[Policy]) -> Unit:
             for place in reader.query(places, ""):
                 for way, number, rule in _rules(policy):
                     yield from _rule(reader, policy, place, way, number, rule)
-        wrong = fault.message if fault is not None else _unknown(policy)
+        error = fault.message if fault is not None else _unknown(policy)
         condition = MetaCondition(
             type="Ready",
-            status="False" if wrong else "True",
-            reason="InvalidPolicy" if wrong else "Enforced",
-            message=wrong or "all its rules are in OVN",
+            status="False" if error else "True",
+            reason="InvalidPolicy" if error else "Enforced",
+            message=error or "all its rules are in OVN",
             observed_generation=policy.metadata.generation,
         )
         yield Status(kind.__name__, name, PolicyStatus(conditions=(condition,)))
@@ -214,10 +215,10 @@ def _unit(kind: type[Policy]) -> Unit:
 
 
 def _ties(reader: Reader, kind: str, policy: Policy) -> Iterator[Item]:
-    """Policies of one priority are all enforced; which comes first is nobody's decision."""
+    """Warn about policies with equal priority. All are enforced, but their order is undefined."""
     others = [name for name in reader.by(f"{kind}-rank", _rank(policy)[0]) if name != policy.metadata.name]
     if others and not isinstance(policy, BaselineAdminNetworkPolicy):
-        text = f"{', '.join(others)} has the same priority {policy.spec.priority}: which one comes first is open"
+        text = f"{', '.join(others)} has the same priority {policy.spec.priority}: their order is undefined"
         yield Event(kind, policy.metadata.name, "Warning", "SamePriority", text)
 
 
@@ -226,7 +227,7 @@ def _rank(policy: Policy) -> tuple[str]:
 
 
 def _rule(reader: Reader, policy: Policy, place: Place, way: Way, number: int, rule: Rule) -> Iterator[Item]:
-    """What one rule wants at one place."""
+    """Yield the ACLs and sets of one rule in one VPC."""
     subject = _pods(policy.spec.subject)
     assert subject is not None
     if NOTHING in (subject.objects, subject.namespaces):
@@ -235,7 +236,7 @@ def _rule(reader: Reader, policy: Policy, place: Place, way: Way, number: int, r
     names, numbers = _names(rule), list(_ports(rule))
     group = set_of(subject, place.vpc)
     yield port_group(group, {"selects": subject.said})
-    if Peer() in peers and _ACTIONS[rule.action] != "allow-related":  # the definition wants it to fail closed
+    if Peer() in peers and _ACTIONS[rule.action] != "allow-related":  # The API requires failing closed.
         yield _row(reader, policy, way, number, msgspec.structs.replace(rule, action="Deny"), group, "ip")
         return
     items: list[Item] = []
@@ -288,7 +289,7 @@ def _remotes(
     port: str = "",
     number: int = 0,
 ) -> list[str]:
-    """Matches of the other end, one for each family; the sets that they name go to `items`."""
+    """Return one peer match per address family, and append the address sets that they use to `items`."""
     selections = [found for peer in peers if (found := _pods(peer, port)) is not None and found.objects != NOTHING]
     fixed = [cidr for peer in peers for cidr in _cidrs(reader, policy, peer, items)] if not port else []
     remotes = []
@@ -301,7 +302,7 @@ def _remotes(
 
 
 def _cidrs(reader: Reader, policy: Policy, peer: Peer, items: list[Item]) -> Iterator[str]:
-    """Addresses of peers that are no pods."""
+    """Yield the addresses of a peer's networks, nodes and domain names."""
     yield from (cidr for cidr in peer.networks or () if address.family(cidr) is not None)
     if peer.nodes is not None:
         yield from reader.query(_node_addresses, terms(peer.nodes))
@@ -315,7 +316,7 @@ def _cidrs(reader: Reader, policy: Policy, peer: Peer, items: list[Item]) -> Ite
 
 
 def _node_addresses(reader: Reader, wanted: Terms) -> tuple[str, ...]:
-    """Addresses of the nodes with some labels (memoised question)."""
+    """Return the addresses of the nodes that match a selector. Memoised query."""
     found: list[str] = []
     for name in reader.query(node_names):
         node, view = reader.get(Node, name), reader.query(node_view, name)
@@ -325,7 +326,7 @@ def _node_addresses(reader: Reader, wanted: Terms) -> tuple[str, ...]:
 
 
 def _resolver(policy: Policy, domain: str) -> tuple[str, Item]:
-    """The object that has a domain's addresses; it goes with the policy."""
+    """Return the name and item of a domain's DNSNameResolver. The policy owns it, so it is deleted with the policy."""
     own = policy.metadata.name
     name = f"anp-{own}-{hashlib.sha256(domain.encode()).hexdigest()[:8]}"
     # The garbage collector needs a version that the cluster serves.

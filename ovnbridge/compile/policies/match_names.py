@@ -1,7 +1,7 @@
 """Warns on a Subnet or Vpc whose match names an address set or port group that OVN cannot resolve.
 
-ovn-controller discards such a rule and says so only in its log. The row is written all the same, because the rule
-takes effect as soon as the set or group exists.
+ovn-controller discards such a rule and reports that only in its log. The row is still written, because the rule takes
+effect as soon as the set or group exists.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Ports and addresses of policy rules → the fewest OVN match terms that cover them.
+"""Converts the ports and addresses of policy rules into the fewest OVN match terms.
 
-Used by the modules of policies. `except` is taken out of its own block by arithmetic: what remains are plain CIDRs, for
-which OVN needs one flow each, where `!=` needs one for each bit, and two of them all combinations.
+An `except` list is subtracted from its block, which leaves plain CIDRs. OVN needs one flow per CIDR. A `!=` term would
+need one flow per bit, and several such terms multiply.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from ovnbridge.ipam.ranges import RangeSet
 from ovnbridge.model import address
 
 LONGEST_LIST: Final = 16
-"""Blocks that are written into a match; more are in an address set."""
+"""Maximum number of CIDRs in a match. A longer list becomes an address set."""
 
 
 class Way(NamedTuple):
-    """A direction in the words of OVN: the ACL's, the field of the policy's own port, that of the other end's address.
+    """A traffic direction in OVN terms: the ACL direction, the field of the pod's port, and that of the peer's address.
 
-    `options`: egress is judged behind load balancing, where packets to a Service are for a pod already, the first of a
-    connection and all others alike.
+    `options` makes egress ACLs apply after load balancing, so that every packet to a Service is matched by its
+    backend's address.
     """
 
     direction: str
@@ -38,7 +38,7 @@ EGRESS: Final = Way("from-lport", "inport", "dst", {"apply-after-lb": "true"})
 
 
 class Port(NamedTuple):
-    """Numbers `first` to `last` of a protocol, all of them when `first` is 0."""
+    """The ports `first` to `last` of a protocol, or all ports if `first` is 0."""
 
     protocol: str
     first: int = 0
@@ -46,7 +46,7 @@ class Port(NamedTuple):
 
 
 def port_matches(ports: Iterable[Port]) -> list[str]:
-    """One match for each protocol."""
+    """Return one match per protocol that covers these ports."""
     wanted: dict[str, RangeSet] = {}
     for protocol, first, last in ports:
         wanted.setdefault(protocol.lower(), RangeSet()).add_range(first, last if first else 65535)
@@ -73,7 +73,7 @@ class Block(Protocol):
 
 
 def block_cidrs(blocks: Iterable[Block], version: int) -> tuple[str, ...]:
-    """The addresses of all blocks as the fewest CIDRs. What is no CIDR selects nothing."""
+    """Return the fewest CIDRs that cover the blocks in one address family. A malformed block selects nothing."""
     every = RangeSet()
     for block in blocks:
         span = address.span(block.cidr) if address.family(block.cidr) == version else None
@@ -96,7 +96,7 @@ def _cidrs(low: int, high: int, version: int) -> list[str]:
 
 
 def remote_match(way: Way, version: int, sets: Iterable[str], cidrs: Sequence[str]) -> tuple[str, Row | None]:
-    """A match of the other end's address, and the address set that it needs besides `sets`, if any."""
+    """Return a match on the peer's address, and the address set that it needs for a long `cidrs` list, or None."""
     field, row = f"ip{version}.{way.remote}", None
     if any(cidr.endswith("/0") for cidr in cidrs):
         return f"ip{version}", None

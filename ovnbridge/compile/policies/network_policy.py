@@ -1,8 +1,8 @@
-"""NetworkPolicy → ACLs on the port groups of the pods that it selects.
+"""Compiles a NetworkPolicy into ACLs on the port group of the pods that it selects.
 
-A rule is one ACL for each protocol and address family, whatever the number of its ports and peers. Policies that select
-the same pods share their port group, and equal ACLs in it; only those that log have a group, and a name in the log, of
-their own. `network_policy_sets.py` puts the pods into groups and address sets.
+A rule becomes one ACL per protocol and address family, regardless of its number of ports and peers. Policies that
+select the same pods share a port group and any identical ACLs. A policy that logs gets its own group, so that its name
+appears in the log. `sets.py` adds the pods to the groups and address sets.
 """
 
 from __future__ import annotations
@@ -73,16 +73,16 @@ LOG_RATE: Final = annotation("acl_log_meter_rate")
 ENFORCEMENT: Final = annotation("network_policy_enforcement")
 NETWORKS: Final = annotation("network_policy_for")
 TRIAL: Final = annotation("dry_run")
-"""`true`: the policy logs what it would drop, and drops nothing. Ours."""
+"""If `true`, the policy only logs what it would drop. Kube-OVN does not have this annotation."""
 DEFAULT_RATE: Final = 100
-"""Log lines a second that an ACL may cause when the policy names no rate."""
+"""Log lines per second for each ACL of a policy that sets no rate."""
 
 
-# -- whom a policy speaks of
+# -- Selections
 
 
 def directions(policy: NetworkPolicy) -> tuple[tuple[Way, tuple[Rule, ...]], ...]:
-    """The directions that a policy is about, with their rules."""
+    """Return the directions that a policy applies to, with their rules."""
     spec = policy.spec
     types = spec.policy_types or (("Ingress", "Egress") if spec.egress else ("Ingress",))
     found: list[tuple[Way, tuple[Rule, ...]]] = []
@@ -94,16 +94,18 @@ def directions(policy: NetworkPolicy) -> tuple[tuple[Way, tuple[Rule, ...]], ...
 
 
 def target(policy: NetworkPolicy, port: str = "") -> Selection:
-    """The pods that a policy is about; with `port`, those that have a port of this name."""
-    notes, own = policy.metadata.all_annotations(), ""
-    if notes.get(LOG) == "true" or notes.get(TRIAL) == "true":
+    """Return the pods that a policy applies to. With `port`, select only pods that have that named port."""
+    annotations, own = policy.metadata.all_annotations(), ""
+    if annotations.get(LOG) == "true" or annotations.get(TRIAL) == "true":
         own = policy.metadata.key
     objects = terms(policy.spec.pod_selector) if policy.spec.pod_selector is not None else ()
-    return selection(objects, policy.metadata.namespace, narrowed=Narrowed(_networks(notes.get(NETWORKS)), port, own))
+    return selection(
+        objects, policy.metadata.namespace, narrowed=Narrowed(_networks(annotations.get(NETWORKS)), port, own)
+    )
 
 
 def _networks(text: str | None) -> tuple[str, ...]:
-    """The providers that `network_policy_for` names; when it names none that exists, a network that nobody has."""
+    """Return the providers in `network_policy_for`. If it has no valid entry, return a name that matches no network."""
     if text is None:
         return ()
     found = set()
@@ -117,7 +119,7 @@ def _networks(text: str | None) -> tuple[str, ...]:
 
 
 def _peer(policy: NetworkPolicy, peer: NetworkPolicyPeer, port: str = "") -> Selection | None:
-    """The pods that a peer names; None for an ipBlock."""
+    """Return the pods that a peer selects, or None for an ipBlock."""
     if peer.pod_selector is None and peer.namespace_selector is None:
         return None
     objects, narrowed = terms(peer.pod_selector) if peer.pod_selector is not None else (), Narrowed(port=port)
@@ -127,7 +129,7 @@ def _peer(policy: NetworkPolicy, peer: NetworkPolicyPeer, port: str = "") -> Sel
 
 
 def _name(port: NetworkPolicyPort) -> str:
-    """`PROTOCOL/name` of a named port, else ""."""
+    """Return `PROTOCOL/name` for a named port, otherwise ""."""
     return f"{port.protocol or 'TCP'}/{port.port}" if isinstance(port.port, str) else ""
 
 
@@ -154,9 +156,9 @@ def _peers(policy: NetworkPolicy) -> Iterator[Selection]:
 
 
 class _Policy(msgspec.Struct, frozen=True):
-    """A policy at one place, with what all its ACLs have in common.
+    """A policy in one VPC, with the settings that all its ACLs share.
 
-    `trial`: it drops nothing. `log`: columns of ACLs that log. `allows`: whether ACLs that allow do.
+    `trial` is dry-run mode. `log` holds the logging columns. `allows` means that allow ACLs log too.
     """
 
     policy: NetworkPolicy
@@ -169,7 +171,7 @@ class _Policy(msgspec.Struct, frozen=True):
     tier: int
 
     def row(self, way: Way, group: str, match: str, *, allow: bool) -> Item:
-        """One ACL."""
+        """Return one allow or drop ACL of the policy."""
         logs = bool(self.log) and (self.allows if allow else True)
         if self.trial:
             priority, action = TRIAL_ALLOW if allow else TRIAL_LOG, "allow-related"
@@ -198,32 +200,32 @@ def _policy(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _everywhere(reader: Reader, key: str) -> Iterator[_Policy]:
-    """A policy in each VPC where its namespace has pods."""
+    """Yield the policy once for each VPC in which its namespace has pods."""
     policy, opts = reader.get(NetworkPolicy, key), options(reader)
     if policy is None or not opts.enable_np:
         return
-    notes = policy.metadata.all_annotations()
-    trial, rate = notes.get(TRIAL) == "true", _rate(notes.get(LOG_RATE, ""))
+    annotations = policy.metadata.all_annotations()
+    trial, rate = annotations.get(TRIAL) == "true", _rate(annotations.get(LOG_RATE, ""))
     rate = min(rate, most_log_lines(reader, policy.metadata.namespace))
     log: dict[str, Value] = {}
-    if trial or notes.get(LOG) == "true":
+    if trial or annotations.get(LOG) == "true":
         name = acl_name(f"dry-run {key}" if trial else key)
         log = {"name": name, "log": True, "severity": "warning", "meter": f"policy-log-{rate}"}
     for place in reader.query(places, policy.metadata.namespace):
         yield _Policy(
             policy=policy,
             place=place,
-            lax=notes.get(ENFORCEMENT, opts.np_enforcement) == "lax",
+            lax=annotations.get(ENFORCEMENT, opts.np_enforcement) == "lax",
             trial=trial,
             log=log,
             rate=rate,
-            allows="allow" in notes.get(LOG_ACTIONS, "drop").split(",") and not trial,
+            allows="allow" in annotations.get(LOG_ACTIONS, "drop").split(",") and not trial,
             tier=tier(reader, LAST if trial else MIDDLE),
         )
 
 
 def deciding_rule(reader: Reader, key: str, row: Row) -> str:
-    """Which rule of a policy wants this ACL: `ingress[0]`, or that none lets the packet through."""
+    """Return the rule that produced an ACL, such as `ingress[0]`, or a message that no rule allows the packet."""
     for me in _everywhere(reader, key):
         for way, rules in directions(me.policy):
             for number, rule in enumerate(rules):
@@ -237,7 +239,7 @@ def _rate(text: str) -> int:
 
 
 def _at(reader: Reader, me: _Policy) -> Iterator[Item]:
-    """What a policy wants at one place."""
+    """Yield a policy's port group and ACLs in one VPC."""
     selected = target(me.policy)
     if selected.objects == NOTHING:
         return
@@ -261,7 +263,7 @@ def _group(selected: Selection, name: str) -> Item:
 
 
 def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[Item]:
-    """What one rule wants: its ACLs, and the sets that they name."""
+    """Yield the ACLs of one rule and the sets that they use."""
     selected = target(me.policy)
     group = set_of(selected, me.place.vpc)
     numbers = [port for port in rule.ports or () if not _name(port)]
@@ -295,7 +297,7 @@ def _all(*parts: str) -> str:
 
 
 def _remotes(me: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] | None) -> tuple[list[str], list[Item]]:
-    """Matches of the other end: one for each family, or "" for everybody; and the sets that they name."""
+    """Return the peer matches and the sets that they use. There is one match per family, or "" for any peer."""
     if not peers:
         return [""], []
     items: list[Item] = []
@@ -311,15 +313,15 @@ def _remotes(me: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] | None) -
 
 
 def _named_egress(reader: Reader, me: _Policy, rule: Rule, name: str) -> Iterator[Item]:
-    """A named port is the destination's: those pods that have it, by its number."""
+    """Yield the egress ACLs for a named port: for each number that the name has, allow the pods that define it."""
     protocol = name.partition("/")[0].lower()
     group = set_of(target(me.policy), me.place.vpc)
-    everybody = selection((), narrowed=Narrowed(port=name))
+    any_pod = selection((), narrowed=Narrowed(port=name))
     peers = [_peer(me.policy, peer, name) for peer in rule.peers or ()]
-    selections = [peer for peer in peers if peer is not None and peer.objects != NOTHING] if peers else [everybody]
+    selections = [peer for peer in peers if peer is not None and peer.objects != NOTHING] if peers else [any_pod]
     blocks = [peer.ip_block for peer in rule.peers or () if peer.ip_block is not None]
     items: list[Item] = []
-    for number in port_numbers(reader, everybody):
+    for number in port_numbers(reader, any_pod):
         port = f"{protocol}.dst == {number}"
         for version in me.place.families:
             match, _ = remote_match(EGRESS, version, peer_sets(selections, me.place.vpc, version, items, number), ())
@@ -328,26 +330,24 @@ def _named_egress(reader: Reader, me: _Policy, rule: Rule, name: str) -> Iterato
             if cidrs := block_cidrs(blocks, version):
                 within, row = remote_match(EGRESS, version, (), cidrs)
                 items += [row] if row is not None else []
-                pods, _ = remote_match(
-                    EGRESS, version, peer_sets([everybody], me.place.vpc, version, items, number), ()
-                )
+                pods, _ = remote_match(EGRESS, version, peer_sets([any_pod], me.place.vpc, version, items, number), ())
                 items.append(me.row(EGRESS, group, _all(within, pods, port), allow=True))
     yield from items
 
 
-# -- what is ours
+# -- Ownership
 
 _MARKS: Final = ("selects", "cidrs", "np", "anp", "banp", "cnp")
 
 
 def _set(row: ActualRow) -> bool:
-    """Groups and sets of policies, Kube-OVN's too; those of nodes and subnets say `np` as well."""
+    """Return whether a group or set belongs to a policy. Node and subnet groups also have `np`, and are excluded."""
     others = external_id(row, "node") or external_id(row, "subnet")
     return ours(row) and not others and any(external_id(row, mark) for mark in _MARKS)
 
 
 def _acl(row: ActualRow) -> bool:
-    """ACLs of port groups: all that have the mark are of policies, security groups and nodes."""
+    """Return whether an ACL is on a port group and has the vendor mark: a policy, security group or node ACL."""
     return ours(row) and row.parent is not None and row.parent[0] == "Port_Group"
 
 

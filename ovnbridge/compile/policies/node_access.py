@@ -1,12 +1,13 @@
-"""Traffic that NetworkPolicies, SecurityGroups and private subnets do not deny.
+"""Compiles the ACLs for traffic that NetworkPolicies, SecurityGroups and private subnets must not block.
 
-A pod and its node reach each other, and a pod reaches itself through a Service. Only a cluster-wide policy can keep
-pods from their node. These ACLs turn connection tracking on, so they exist only while some other ACL may drop packets.
+A pod and its node can reach each other, and a pod can reach itself through a Service. Only a cluster-wide policy can
+block traffic between pods and their node. These ACLs enable connection tracking, so they exist only while some other
+ACL could drop packets.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from ovnbridge.compile.nodes.node import node_view
@@ -31,7 +32,7 @@ SUBNETS_WITH_ACLS: Final = Index(
     "subnets-with-acls", "Subnet", lambda subnet: ("",) if subnet.spec.private or subnet.spec.acls else ()
 )
 _EXISTING: Final = "SubnetAcl"
-"""World table of the ACLs that subnets have asked for. They stay while an invalid edit holds a subnet's rows."""
+"""World table: the existing ACLs of subnets. They count while an invalid edit holds a subnet's rows."""
 
 
 def _existing(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:
@@ -43,7 +44,7 @@ EXISTING: Final = Fact("ACL", _EXISTING, _existing)
 
 
 def _has_acls(reader: Reader, name: str) -> bool:
-    """Whether a subnet is valid, and is private or has valid ACLs (memoised question)."""
+    """Return whether a subnet is valid, and is private or has valid ACLs. Memoised query."""
     subnet = reader.get(Subnet, name)
     if subnet is None or reader.query(subnet_view, name) is None:
         return False
@@ -51,34 +52,35 @@ def _has_acls(reader: Reader, name: str) -> bool:
 
 
 def any_acl(reader: Reader) -> bool:
-    """Whether a policy, a security group or a subnet asks for ACLs (memoised question)."""
+    """Return whether any policy, security group or subnet has ACLs. Memoised query."""
     if reader.query(any_policy) or reader.keys("SecurityGroup") or reader.keys(_EXISTING):
         return True
     return any(reader.query(_has_acls, name) for name in reader.by(SUBNETS_WITH_ACLS.name, ""))
 
 
 def node_access(reader: Reader, name: str) -> Iterator[Item]:
-    """The unit of a node."""
+    """Yield the ACLs that allow traffic between a node and its pods, and the pods' hairpin traffic."""
     node = reader.query(node_view, name)
     if node is None or not reader.query(any_acl):
         return
     group = node_group(name)
-    yield from _itself(reader, group)
+    yield from hairpin_acls(reader, Ref("Port_Group", group), reader.query(service_cidrs), "allow-related")
     for version, internal, join in zip((4, 6), address.split(node.internal), address.split(node.join)):
-        if not join:  # nothing of this family gets from the node to its pods
+        if not join:  # The node cannot reach its pods in this family.
             continue
         addresses = [one for one in node.addresses if address.family(one) == version]
         for way in (INGRESS, EGRESS):
             pods = "dst" if way is INGRESS else "src"
-            # Connections that the node forwards, as from a node port, have the join address as their source. The agent
-            # gives the node's own connections its InternalIP, if there is one of this family.
+            # Connections that the node forwards, such as NodePort traffic, have the join address as their source. The
+            # node's own connections have its InternalIP, if it has one in this family.
             exempt = addresses if way is INGRESS and internal else [*addresses, join]
             own = f"ip{version}.{way.remote} == {{{', '.join(exempt)}}}"
             match, action = f"{own} && ip{version}.{pods} == ${group}_ip{version}", "allow-related"
             if way is EGRESS and has_tiers(reader):
-                action = "pass"  # the baseline decides, which comes next; what security groups drop there does not
+                action = "pass"  # Skip NetworkPolicies, but let baseline policies apply.
                 if reader.keys("SecurityGroup"):
-                    # Each group has its own ACL: OVN cannot parse a group's name on a switch without its ports.
+                    # Bypass the drop of tier 1 security groups. Each group needs its own ACL, because OVN cannot
+                    # resolve a port group on a switch without its ports.
                     for members in (DENY_ALL, DENY_LAST):
                         rule = f"inport == @{members} && {match}"
                         yield _row(reader, members, way, GROUP_ALWAYS, rule, "allow-related", LAST)
@@ -98,13 +100,13 @@ def _row(reader: Reader, group: str, way: Way, priority: int, match: str, action
     )
 
 
-def _itself(reader: Reader, group: str) -> Iterator[Item]:
-    """Packets that load balancing turns back to their sender: OVN gives them the Service's address as their source. The
-    flag keeps out others who claim to have it."""
+def hairpin_acls(reader: Reader, parent: Ref, sources: Sequence[str], action: str) -> Iterator[Item]:
+    """Yield one ACL per address family that allows hairpin packets from these addresses or CIDRs.
+
+    Matching `flags.loopback` excludes other packets that claim such a source.
+    """
     for version in (4, 6):
-        services = [cidr for cidr in reader.query(service_cidrs) if address.family(cidr) == version]
-        if services:
-            match = f"flags.loopback == 1 && ip{version}.src == {{{', '.join(services)}}}"
-            place = tier(reader, MIDDLE)
-            parent = Ref("Port_Group", group)
-            yield acl(parent, "to-lport", NODE_ACCESS, match, "allow-related", tier=place, ids={"parent": group})
+        if own := [one for one in sources if address.family(one) == version]:
+            match = f"flags.loopback == 1 && ip{version}.src == {{{', '.join(own)}}}"
+            ids = {"parent": str(parent.key)}
+            yield acl(parent, "to-lport", NODE_ACCESS, match, action, tier=tier(reader, MIDDLE), ids=ids)

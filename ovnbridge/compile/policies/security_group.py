@@ -1,7 +1,7 @@
-"""SecurityGroup → a port group with its rules as ACLs, and the pods that name it.
+"""Compiles a SecurityGroup into a port group with ACLs, and adds the pods that name it.
 
-What no rule of a pod's groups lets through is dropped by a group that all these pods are in; DHCP passes always, and
-neighbour discovery and router advertisements are never asked about by OVN.
+All member pods are also in a shared group that drops whatever no rule allows. DHCP is always allowed. OVN does not
+apply ACLs to neighbour discovery and router advertisements.
 """
 
 from __future__ import annotations
@@ -41,18 +41,18 @@ from ovnbridge.model.resource import SECURITY_GROUP
 INVALID: Final = "InvalidSecurityGroup"
 MISSING: Final = "SecurityGroupNotFound"
 DENY_ALL: Final = "ovn.sg.kubeovn_deny_all"
-"""Ports of groups of tier 0: what is left is dropped in the first tier."""
+"""Port group of the members of any tier 0 security group. It drops unmatched traffic."""
 DENY_LAST: Final = "ovn.sg.kubeovn_deny_last"
-"""Ports that are in groups of tier 1 alone."""
+"""Port group of the ports that are only in tier 1 security groups."""
 
 
 def group_name(name: str) -> str:
-    """Port group of a security group."""
+    """Return the name of a security group's port group."""
     return set_name(f"ovn.sg.{name}")
 
 
 def associated(name: str, version: int) -> str:
-    """Address set of a security group's members."""
+    """Return the name of the address set of a security group's members."""
     return f"{group_name(name)}.associated.v{version}"
 
 
@@ -60,7 +60,7 @@ def associated(name: str, version: int) -> str:
 
 
 def members(reader: Reader, pod: str, port: Ref, names: str, addresses: Iterable[str]) -> Iterator[Item]:
-    """What a port wants that names security groups. `addresses`: elements `MAC address…`."""
+    """Yield a port's memberships in the security groups `names`. Each of `addresses` has the form `MAC address…`."""
     own = [word for element in addresses for word in element.split()[1:]]
     tiers = set()
     groups = {name: reader.get(SecurityGroup, name) for name in listed(names)}
@@ -89,7 +89,7 @@ def _group(reader: Reader, name: str) -> Iterator[Item]:
     yield port_group(group_name(name), {"type": "security_group", "sg": name})
     for version in (4, 6):
         yield address_set(associated(name, version), {"sg": name})
-    yield from _rest(reader)
+    yield from _shared_acls(reader)
     fault = _fault(reader, spec)
     if fault is not None:
         yield warning("SecurityGroup", name, INVALID, fault)
@@ -116,7 +116,7 @@ def _status(name: str, spec: SecurityGroupSpec, valid: bool) -> SecurityGroupSta
 def _rules(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[Item]:
     group, place = group_name(name), LAST if spec.tier else MIDDLE
     remotes = {rule.remote_security_group for rule in (*spec.ingress_rules, *spec.egress_rules)} - {""}
-    for remote in sorted(remotes):  # an ACL that names a set that is not there is left out by OVN
+    for remote in sorted(remotes):  # OVN ignores an ACL that refers to a missing set.
         for version in (4, 6):
             yield address_set(associated(remote, version), {"sg": remote})
     for way, rules in ((INGRESS, spec.ingress_rules), (EGRESS, spec.egress_rules)):
@@ -124,7 +124,7 @@ def _rules(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[Item]
         for rule in rules:
             action = {"allow": "allow-related", "pass": "pass"}.get(rule.policy, "drop")
             key = (GROUP_FIRST - rule.priority, _match(way, name, rule))
-            if found.get(key) != "drop":  # of two with one priority and match the one that drops counts
+            if found.get(key) != "drop":  # With equal priority and match, drop wins.
                 found[key] = action
         if spec.allow_same_group_traffic:
             for version in (4, 6):
@@ -166,8 +166,8 @@ def _match(way: Way, name: str, rule: SecurityGroupRule) -> str:
     return " && ".join(parts)
 
 
-def _rest(reader: Reader) -> Iterator[Item]:
-    """What is the same for all members of groups: DHCP passes, routers find each other, everything else is dropped."""
+def _shared_acls(reader: Reader) -> Iterator[Item]:
+    """Yield the groups and ACLs that all members share: allow DHCP and VRRP, and drop everything else."""
     for group, places in ((DENY_ALL, (MIDDLE, LAST) if has_tiers(reader) else (MIDDLE,)), (DENY_LAST, (LAST,))):
         yield port_group(group, {"type": "security_group", "sg": group.removeprefix("ovn.sg.")})
         for place in places:
@@ -182,7 +182,7 @@ def _rest(reader: Reader) -> Iterator[Item]:
 
 
 def _fault(reader: Reader, spec: SecurityGroupSpec) -> Fault | None:
-    """What is wrong with a group."""
+    """Return the first validation error of a security group, or None."""
     for kind, rules in (("ingressRules", spec.ingress_rules), ("egressRules", spec.egress_rules)):
         for number, rule in enumerate(rules):
             if problem := _rule_problem(rule, spec.tier, has_tiers(reader)):
@@ -209,11 +209,11 @@ def _rule_problem(rule: SecurityGroupRule, own_tier: int, tiers: bool) -> str:
         ranges = [(rule.port_range_min, rule.port_range_max)]
         ranges += [(rule.source_port_range_min, rule.source_port_range_max)] if rule.local_address else []
         if not all(1 <= first <= last <= 65535 for first, last in ranges):
-            return "ports must be 1 to 65535, the first one not above the last"
+            return "ports must be 1 to 65535, and the minimum must not exceed the maximum"
     if rule.policy not in ("", "allow", "drop", "deny", "pass"):
         return f"policy {rule.policy!r} must be allow, drop or pass"
     if rule.policy == "pass" and (own_tier or not tiers):
-        return "policy pass needs a tier behind this one" if own_tier else "policy pass needs an OVN with ACL tiers"
+        return "policy pass is not allowed in the last tier" if own_tier else "policy pass needs an OVN with ACL tiers"
     return ""
 
 

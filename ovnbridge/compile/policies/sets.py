@@ -1,8 +1,8 @@
-"""Pods → the port groups and address sets of policies: a pod puts itself where its labels belong.
+"""Adds each pod to the port groups and address sets of the policies that select it.
 
-Policies of all kinds say through `targets` and `peers` catalogues whom they select (`compile/selector.py`); those that
-select the same share one set. A set is for one VPC: in another one the same address may be another pod's. Peers of
-peered VPCs are in each other's sets.
+Policies of all kinds register their selections in the indexes `TARGETS` and `PEERS` (`compile/selector.py`). Equal
+selections share one set. Each set belongs to one VPC, because VPCs can reuse addresses. Pods of peered VPCs are added
+to each other's address sets.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ from ovnbridge.model.names import port_name
 from ovnbridge.model.ovn import Ref
 
 TARGETS: Final = "policy-targets"
-"""Catalogue: pods that policies are about; they are in port groups."""
+"""Index of the selections that policies apply to. Their pods are in port groups."""
 PEERS: Final = "policy-peers"
-"""Catalogue: pods that policies let in or out; they are in address sets."""
+"""Index of the selections that are peers in rules. Their pods are in address sets."""
 KINDS: Final = ("NetworkPolicy", "AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
 """Kinds whose policies select pods by their labels."""
 
 
 class Narrowed(NamedTuple):
-    """What else decides who is in a set.
+    """Criteria of a selection other than labels.
 
-    `networks`: providers of the networks that count, all when empty. `port`: `TCP/http`, for pods that have a port of
-    this name; there is a set for each of its numbers. `owner`: the policy that has the set for itself.
+    `networks` lists the providers to include, or is empty for all. `port`, such as `TCP/http`, selects pods with that
+    named port, with one set per port number. `owner` is a policy that does not share its set.
     """
 
     networks: tuple[str, ...] = ()
@@ -54,32 +54,32 @@ class Narrowed(NamedTuple):
 def selection(
     objects: Terms, namespace: str = "", namespaces: Terms = (), narrowed: Narrowed | None = None
 ) -> Selection:
-    """A selection in its one form."""
+    """Return a `Selection` in canonical form, so that equal selections compare equal."""
     return Selection(objects, namespace, namespaces, narrowed if narrowed and any(narrowed) else ())
 
 
 def narrowing(selected: Selection) -> Narrowed:
-    """What narrows a selection."""
+    """Return a selection's criteria other than labels."""
     return Narrowed(*selected.narrowed)  # type: ignore[arg-type]
 
 
-@lru_cache(maxsize=65536)  # each pod asks for the names of its sets
+@lru_cache(maxsize=65536)  # Every member pod needs the name.
 def set_of(selected: Selection, vpc: str, number: int = 0) -> str:
-    """Name of the port group of what is selected in a VPC, and beginning of those of the address sets.
+    """Return the name of a selection's port group in a VPC. It is also the prefix of its address sets.
 
-    `vpc` is "" for the default one. `number`: of the port that the selection is narrowed to.
+    `vpc` is "" for the default VPC. `number` is the port number for a selection by named port.
     """
     name = f"{selected.name}.{number}" if number else selected.name
     return f"{name}.{hashlib.blake2s(vpc.encode(), digest_size=6).hexdigest()}" if vpc else name
 
 
 def address_set_of(name: str, version: int) -> str:
-    """Name of the address set of one family."""
+    """Return the name of a selection's address set for one family."""
     return f"{name}.v{version}"
 
 
 def peer_sets(selections: Iterable[Selection], vpc: str, version: int, items: list[Item], number: int = 0) -> list[str]:
-    """Names of the address sets of selections; the rows go to `items`."""
+    """Return the names of the selections' address sets, and append their rows to `items`."""
     names = []
     for selected in dict.fromkeys(selections):
         names.append(address_set_of(set_of(selected, vpc, number), version))
@@ -87,18 +87,18 @@ def peer_sets(selections: Iterable[Selection], vpc: str, version: int, items: li
     return names
 
 
-# -- where pods are
+# -- VPCs and address families of pods
 
 
 class Place(NamedTuple):
-    """A VPC ("" for the default one), and the address families that pods have there."""
+    """A VPC ("" for the default one) and the address families that pods have in it."""
 
     vpc: str
     families: tuple[int, ...]
 
 
 def subnet_place(reader: Reader, name: str) -> Place:
-    """Where a subnet is, whether it is valid or not (memoised question)."""
+    """Return a subnet's VPC and address families, even if the subnet is invalid. Memoised query."""
     subnet = reader.get(Subnet, name)
     if subnet is None:
         return Place("", ())
@@ -107,9 +107,9 @@ def subnet_place(reader: Reader, name: str) -> Place:
 
 
 def places(reader: Reader, namespace: str) -> tuple[Place, ...]:
-    """Where the pods of a namespace, or (with "") all pods, have addresses (memoised question).
+    """Return the VPCs and families in which a namespace's pods have addresses. "" means all namespaces. Memoised query.
 
-    Also where the first one will be: its policies are there before it.
+    The namespace's default subnet is always included, so that its policies exist before its first pod.
     """
     found: dict[str, set[int]] = {}
     coming = reader.query(namespace_subnets, namespace)[:1] if namespace else ()
@@ -126,7 +126,7 @@ def _subnets(ip: IP) -> tuple[tuple[str, str], ...]:
 
 
 def _audiences(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """VPCs whose pods know those of this one by their addresses: itself and its neighbours (memoised question)."""
+    """Return the VPCs whose address sets include this VPC's pods: itself and its peers. Memoised query."""
     default = options(reader).cluster_router
     found = reader.get(Vpc, vpc or default)
     others = [peering.remote_vpc for peering in found.spec.vpc_peerings] if found is not None else []
@@ -137,7 +137,7 @@ def _audiences(reader: Reader, vpc: str) -> tuple[str, ...]:
 
 
 def named_ports(spec: PodSpec) -> dict[str, int]:
-    """`PROTOCOL/name` → number of a pod's ports; the first one of a name counts."""
+    """Return a pod's port numbers by `PROTOCOL/name`. If a name is repeated, the first one wins."""
     found: dict[str, int] = {}
     lasting = [c for c in spec.init_containers or () if c.restart_policy == "Always"]
     for container in (*(spec.containers or ()), *lasting):
@@ -152,7 +152,7 @@ def _port_numbers(pod: Pod) -> tuple[tuple[str, int], ...]:
     return () if spec.host_network else _template_ports(pod.metadata.namespace, spec.containers, spec.init_containers)
 
 
-@lru_cache(maxsize=1024)  # pods of one template follow each other in a list
+@lru_cache(maxsize=1024)  # Pods of one template are adjacent in a list.
 def _template_ports(
     namespace: str, containers: tuple[Container, ...] | None, init_containers: tuple[Container, ...] | None
 ) -> tuple[tuple[str, int], ...]:
@@ -161,7 +161,7 @@ def _template_ports(
 
 
 def port_numbers(reader: Reader, selected: Selection) -> tuple[int, ...]:
-    """The numbers that the port of a narrowed selection has among its pods, and maybe others."""
+    """Return the numbers of a selection's named port. Pods outside the selection can contribute extra numbers."""
     return tuple(reader.by("policy-ports", f"{selected.namespace};{narrowing(selected).port}"))
 
 
@@ -169,12 +169,12 @@ def port_numbers(reader: Reader, selected: Selection) -> tuple[int, ...]:
 
 
 def any_policy(reader: Reader) -> bool:
-    """Whether there is any policy that selects pods (memoised question)."""
+    """Return whether any policy that selects pods exists. Memoised query."""
     return any(reader.keys(kind) for kind in KINDS)
 
 
 def pod_sets(reader: Reader, key: str) -> list[Item]:
-    """The unit of a pod: its memberships."""
+    """Return a pod's memberships in the port groups and address sets of policies."""
     if not reader.query(any_policy):
         return []
     pod = reader.get(Pod, key)

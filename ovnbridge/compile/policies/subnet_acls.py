@@ -1,6 +1,6 @@
-"""ACLs of a subnet's switch: private subnets, the user's own, east-west traffic.
+"""Compiles the ACLs of a subnet's switch from `private`, `acls` and `allowEWTraffic`.
 
-Kube-OVN deletes and rebuilds them at every reconcile; here they are compared, so traffic never sees a gap.
+Only ACLs that differ are rewritten, so an update leaves no gap in enforcement.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from ovnbridge.model.ovn import Ref, Value
 
 ACLS_FAILED: Final = "SetLogicalSwitchAclsFailed"
 PRIVATE_DROP: Final = 1000
-"""Priority of the ACL that closes a private subnet."""
+"""Priority of a private subnet's default drop ACL."""
 _ACTIONS: Final = ("allow", "allow-related", "allow-stateless", "drop", "reject", "pass")
 _TIER: Final = 2
 
 
 def rows(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
-    """All ACLs of the switch; of two with the same direction, priority and match the first one counts."""
+    """Yield all ACLs of the switch. If two have the same direction, priority and match, the first one wins."""
     found: dict[tuple[str, int, str], Row] = {}
     tier = _TIER if has_column(reader, "ACL", "tier") else 0
     fault = acls_fault(reader, spec)
@@ -48,11 +48,11 @@ def rows(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
 
 
 def acls_fault(reader: Reader, spec: SubnetSpec) -> Fault | None:
-    """What is wrong with `spec.acls`."""
+    """Return the first validation error of `spec.acls`, or None."""
     tiers = has_column(reader, "ACL", "tier")
     for number, given in enumerate(spec.acls):
-        if wrong := _acl_problem(given, f"acls[{number}]", tiers=tiers):
-            return Fault(f"spec.acls[{number}]", wrong)
+        if error := _acl_problem(given, f"acls[{number}]", tiers=tiers):
+            return Fault(f"spec.acls[{number}]", error)
     return None
 
 
@@ -63,16 +63,16 @@ def _acl_problem(given: Acl, name: str, *, tiers: bool) -> str:
         return f"priority {given.priority} in {name} must be 0 to 32767"
     if given.action not in _ACTIONS:
         return f"action {given.action!r} in {name} must be one of {', '.join(_ACTIONS)}"
-    if given.action == "pass" and not tiers:  # to the next tier
+    if given.action == "pass" and not tiers:  # `pass` skips to the next tier.
         return f"action 'pass' in {name} needs a newer OVN"
     if not given.match.strip():
         return f"match in {name} is empty"
-    wrong = match.problem(given.match)
-    return f"match in {name}: {wrong}" if wrong else ""
+    error = match.problem(given.match)
+    return f"match in {name}: {error}" if error else ""
 
 
 _Entry = tuple[str, int, str, str, Mapping[str, str], Mapping[str, Value]]
-"""Direction, priority, match, action, further external_ids, and what is logged."""
+"""Direction, priority, match, action, additional external_ids, and logging columns."""
 
 
 def _private(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[_Entry]:

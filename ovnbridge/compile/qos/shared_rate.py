@@ -1,7 +1,7 @@
-"""Namespaces and Subnets whose pods share one rate: each node's part of it, as an annotation of the Node.
+"""Divides the total rate of a Namespace or Subnet among the nodes, and writes each share to a Node annotation.
 
-Ours: Kube-OVN limits single pods only. Agents say what their pods need (`model/shared_rate`). Nodes are concerned only
-where pods of a limited object have addresses, and nothing is asked where nothing is limited.
+Kube-OVN has no such limit. The agents report their pods' demand (`model/shared_rate.py`). Only nodes that run pods of a
+limited object get a share.
 """
 
 from __future__ import annotations
@@ -26,21 +26,25 @@ INVALID: Final = "TotalRateInvalid"
 _LIMITED: Final = "shared-rate"
 _PLACES: Final = "shared-rate-nodes"
 _MOST: Final = 1_000_000
-"""Mbit/s."""
+"""Maximum total rate in Mbit/s."""
 
 
 def _limited(kind: str) -> Catalogue:
-    """Objects of a kind that have such annotations."""
+    """Return an index of the objects of a kind that have a total rate annotation."""
 
     def mentions(value: Namespace | Subnet) -> tuple[tuple[str, str], ...]:
-        notes = value.metadata.all_annotations()
-        return (("", f"{kind}/{value.metadata.name}"),) if any(total_rate(way) in notes for way in DIRECTIONS) else ()
+        annotations = value.metadata.all_annotations()
+        return (
+            (("", f"{kind}/{value.metadata.name}"),)
+            if any(total_rate(way) in annotations for way in DIRECTIONS)
+            else ()
+        )
 
     return Catalogue(_LIMITED, kind, mentions)
 
 
 def _places(ip: IP) -> tuple[tuple[str, str], ...]:
-    """Where pods of its namespace and of its subnet are."""
+    """Index an IP object's node under its namespace and its subnet."""
     spec = ip.spec
     if not spec.namespace or not spec.node_name:
         return ()
@@ -48,7 +52,7 @@ def _places(ip: IP) -> tuple[tuple[str, str], ...]:
 
 
 def _rates(reader: Reader, group: str) -> dict[str, int | None]:
-    """Rate of each direction that a Namespace or Subnet limits, None where it cannot be read (memoised question)."""
+    """Return a Namespace's or Subnet's total rate by direction, with None for a malformed value. Memoised query."""
     kind, _, name = group.partition("/")
     value = reader.get(kind, name)
     found: dict[str, int | None] = {}
@@ -61,7 +65,7 @@ def _rates(reader: Reader, group: str) -> dict[str, int | None]:
 
 
 def _places_of(reader: Reader) -> Mapping[str, tuple[str, ...]]:
-    """Limited objects by node (memoised question)."""
+    """Return the limited objects by node. Memoised query."""
     found: dict[str, tuple[str, ...]] = {}
     for group in reader.by(_LIMITED, ""):
         for node in reader.by(_PLACES, group):
@@ -70,18 +74,18 @@ def _places_of(reader: Reader) -> Mapping[str, tuple[str, ...]]:
 
 
 def _limited_on(reader: Reader, node: str) -> tuple[str, ...]:
-    """Limited objects with pods on a node (memoised question)."""
+    """Return the limited objects that have pods on a node. Memoised query."""
     return reader.query(_places_of).get(node, ())
 
 
 def _demands(reader: Reader, name: str) -> Mapping[str, int]:
-    """What a node's pods need (memoised question)."""
+    """Return the demands that a node's agent reports. Memoised query."""
     node = reader.get(Node, name)
     return from_text(node.metadata.annotation(DEMANDS), int) if node is not None else {}
 
 
 def _divided(reader: Reader, group: str, way: str, total: int) -> Mapping[str, int]:
-    """Shares of a rate by node; a lost one keeps nothing from the others (memoised question)."""
+    """Return the shares of a total rate by node. Nodes that are not ready get none. Memoised query."""
     pool, nodes = f"{group}/{way}", [node for node in reader.by(_PLACES, group) if reader.query(node_ready, node)]
     return shared_rate.divide(total, {node: reader.query(_demands, node).get(pool, 0) for node in nodes})
 
@@ -91,7 +95,7 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
     if node is None or (not reader.any(_LIMITED, "") and SHARES not in node.metadata.all_annotations()):
         return
     if not reader.query(node_ready, name):
-        return  # its pods may well run: what they have stands
+        return  # Its pods may still be running, so leave its shares unchanged.
     before = node.metadata.annotation(SHARES)
     shares = {}
     for group in reader.query(_limited_on, name):
@@ -99,8 +103,8 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
             pool = f"{group}/{way}"
             if total is not None:
                 shares[pool] = Share(reader.query(_divided, group, way, total)[name], total)
-            elif stands := from_text(before, Share).get(pool):
-                shares[pool] = stands
+            elif previous := from_text(before, Share).get(pool):
+                shares[pool] = previous
     if shares or before:
         yield Annotations("Node", name, {SHARES: to_text(shares) if shares else None})
 
@@ -112,7 +116,7 @@ def _faults(reader: Reader, _: str) -> Iterator[Item]:
             annotation_fault(
                 total_rate(way),
                 f"annotation {total_rate(way)} must be a whole number of Mbit/s, at most {_MOST}; "
-                "until then the limit of before stays",
+                "the previous limit remains in effect",
             )
             for way, total in reader.query(_rates, group).items()
             if total is None

@@ -1,8 +1,8 @@
-"""Services of type LoadBalancer → an address of a pool, and the node that answers for it.
+"""Allocates an address for a LoadBalancer Service and selects the node that announces it.
 
-The pool is the subnet or IPPool that the Service's annotations name, else the one of the controller's flag
-`--service-address-pool`. The address goes into the Service's status; nodes without kube-proxy announce and serve it
-(`node/compile/service_address.py`). A Service with a `loadBalancerClass` that is not ours is somebody else's.
+The address comes from the Subnet or IPPool in the Service's annotations, or else from `--service-address-pool`. It is
+written to the Service's status. Nodes without kube-proxy announce and serve it (`node/compile/service_address.py`). A
+Service with another `loadBalancerClass` is ignored.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from ovnbridge.model.resource import ENDPOINT_SLICE, IP_POOL, NODE, SERVICE, SUB
 from ovnbridge.model.service import ANNOUNCED_BY
 
 CLASS: Final = "kubeovn.io/pool"
-"""`loadBalancerClass` of Services that get an address here; without a class they do when there is a pool."""
+"""The `loadBalancerClass` of this feature. A Service without a class is also served if a pool applies to it."""
 SUBNET_NOTE: Final = annotation("service_external_ip_from_subnet")
 POOL_NOTE: Final = annotation("ip_pool")
 
@@ -51,14 +51,14 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     owner = f"lb.{meta.name}.{meta.namespace}"
     lease = lease_of(reader, owner)
     if lease is None and service.status.load_balancer.ingress and not meta.annotation(ANNOUNCED_BY):
-        return  # somebody else gave it an address, such as MetalLB
-    wish = _wish(reader, service)
-    if isinstance(wish, Fault):
-        yield warning("Service", key, REFUSED, wish)
-        wish = AddressRequest(subnets=(lease.spec.subnet,), mode=Mode.KEEP) if lease is not None else None
-    if wish is None:
+        return  # Another controller, such as MetalLB, assigned the address.
+    request = _request(reader, service)
+    if isinstance(request, Fault):
+        yield warning("Service", key, REFUSED, request)
+        request = AddressRequest(subnets=(lease.spec.subnet,), mode=Mode.KEEP) if lease is not None else None
+    if request is None:
         return
-    held = claimed(reader, ("Service", key), owner, replace(wish, pod=owner, namespace=meta.namespace))
+    held = claimed(reader, ("Service", key), owner, replace(request, pod=owner, namespace=meta.namespace))
     yield from held.items
     if held.lease is None:
         return
@@ -68,33 +68,34 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     yield Annotations("Service", key, {ANNOUNCED_BY: _announcer(reader, service) or None})
 
 
-def _wish(reader: Reader, service: Service) -> AddressRequest | Fault | None:
-    """What a Service's address is to be like, or why it gets none; None when nobody asks for one."""
-    note, wanted = service.metadata.annotation, service.spec.load_balancer_ip or ""
+def _request(reader: Reader, service: Service) -> AddressRequest | Fault | None:
+    """Return a Service's address request, an error, or None if no pool applies and it has no class."""
+    key, wanted = service.metadata.annotation, service.spec.load_balancer_ip or ""
     if wanted and host_family(wanted) is None:
         return Fault("spec.loadBalancerIP", f"loadBalancerIP {wanted!r} is not an address")
     given = options(reader).service_address_pool
-    pool, subnet = note(POOL_NOTE) or "", note(SUBNET_NOTE) or ""
-    if not (pool or subnet):  # the flag may name either
+    pool, subnet = key(POOL_NOTE) or "", key(SUBNET_NOTE) or ""
+    if not (pool or subnet):  # The flag can name a Subnet or an IPPool.
         pool, subnet = ("", given) if reader.query(described, given) is not None else (given, "")
     if pool:
-        facts = reader.query(pool_facts, pool)
-        if facts is None:
+        config = reader.query(pool_facts, pool)
+        if config is None:
             return Fault("metadata.annotations", f"IPPool {pool!r} does not exist or is not valid", waits=True)
-        subnet = facts.subnet
+        subnet = config.subnet
     if subnet:
         fault = balancer_fault(reader, service, subnet, pool)
         return fault or AddressRequest(subnets=(subnet,), pool=pool, addresses=(wanted,) if wanted else ())
     if service.spec.load_balancer_class != CLASS:
         return None
-    message = f"there is no pool: name a subnet in the annotation {SUBNET_NOTE}, or an IPPool in {POOL_NOTE}"
+    message = f"no address pool: set a subnet in the annotation {SUBNET_NOTE}, or an IPPool in {POOL_NOTE}"
     return Fault("spec.loadBalancerClass", message, waits=True)
 
 
 def _announcer(reader: Reader, service: Service) -> str:
-    """The ready node that answers for the address: the same one for as long as it is ready, and others for others.
+    """Return the ready node that announces the address. Rendezvous hashing keeps the choice stable and spreads
+    Services.
 
-    With `externalTrafficPolicy: Local` it is one that has an endpoint, while there is any.
+    With `externalTrafficPolicy: Local`, nodes that have a ready endpoint are preferred.
     """
     ready = [name for name in reader.query(node_names) if reader.query(node_ready, name)]
     if service.spec.external_traffic_policy == "Local":
@@ -104,7 +105,7 @@ def _announcer(reader: Reader, service: Service) -> str:
 
 
 def _nodes_with_endpoints(reader: Reader, service: str) -> frozenset[str]:
-    """Nodes on which a Service has a ready endpoint (memoised question)."""
+    """Return the nodes on which a Service has a ready endpoint. Memoised query."""
     slices = (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
     endpoints = (endpoint for found in slices if found is not None for endpoint in found.endpoints or ())
     return frozenset(one.node_name for one in endpoints if one.node_name and one.conditions.ready is not False)

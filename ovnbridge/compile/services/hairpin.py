@@ -1,8 +1,8 @@
-"""ACLs that admit the connections which OVN's load balancers return to the pod that opened them (hairpin).
+"""Compiles the switch ACLs that allow hairpin connections, in which a pod reaches itself through a load balancer.
 
-OVN replaces the source of such a connection, so no policy recognises the pod. The source is the VIP, or the load
-balancer's `hairpin_snat_ip`. `flags.loopback` tells these packets from others with the same source.
-`network_policy_nodes` admits the cluster IPs in the default VPC; the switches get an ACL for the other sources here.
+OVN applies SNAT to such a connection, so policies cannot recognise the pod. The new source is the VIP or the load
+balancer's `hairpin_snat_ip`. `flags.loopback` distinguishes these packets from others with that source.
+`policies/node_access.py` allows the cluster IPs in the default VPC. This module allows all other sources.
 """
 
 from __future__ import annotations
@@ -11,13 +11,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.options import options, service_cidrs
-from ovnbridge.compile.policies.node_access import any_acl
-from ovnbridge.compile.policies.tiers import MIDDLE, NODE_ACCESS, tier
-from ovnbridge.compile.rows import acl
+from ovnbridge.compile.policies.node_access import any_acl, hairpin_acls
 from ovnbridge.compile.services import health_checks as lb_health
 from ovnbridge.compile.services.permissions import permitted_service
 from ovnbridge.compile.services.placement import vpc_of_service
-from ovnbridge.compile.services.service import further_load_balancers
+from ovnbridge.compile.services.service import extra_load_balancers
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.vpcs.load_balancers import HAIRPIN_SOURCES
 from ovnbridge.engine.feature import Feature
@@ -33,22 +31,18 @@ _SERVICES: Final = Index("namespace-services", "Service", lambda service: (servi
 
 
 def rows(reader: Reader, view: SubnetView) -> Iterator[Item]:
-    """The ACLs of a subnet's switch, while some other ACL may drop packets."""
+    """Yield the hairpin ACLs of a subnet's switch, if any other ACL could drop packets."""
     if not (view.enable_lb and options(reader).enable_lb and reader.query(any_acl)):
         return
-    name = view.name
-    for cidr, _ in view.pairs():
-        version = address.family(cidr)
-        if sources := [one for one in reader.query(_sources, view.vpc) if address.family(one) == version]:
-            match = f"flags.loopback == 1 && ip{version}.src == {{{', '.join(sources)}}}"
-            # Unlike allow-related, allow does not turn connection tracking on for the switch.
-            place, ids = tier(reader, MIDDLE), {"parent": name}
-            yield acl(Ref("Logical_Switch", name), "to-lport", NODE_ACCESS, match, "allow", tier=place, ids=ids)
+    families = {address.family(cidr) for cidr, _ in view.pairs()}
+    sources = [one for one in reader.query(_sources, view.vpc) if address.family(one) in families]
+    # Unlike allow-related, allow does not turn connection tracking on for the switch.
+    yield from hairpin_acls(reader, Ref("Logical_Switch", view.name), sources, "allow")
 
 
 def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """The sources that hairpin connections have in a VPC, and that no other ACL admits (memoised question)."""
-    found = set(HAIRPIN_SOURCES if reader.query(further_load_balancers, vpc) else ())
+    """Return the hairpin source addresses of a VPC that no other ACL allows. Memoised query."""
+    found = set(HAIRPIN_SOURCES if reader.query(extra_load_balancers, vpc) else ())
     if vpc != options(reader).cluster_router and vpc in reader.query(_vpcs_with_services):
         found.update(reader.query(service_cidrs))
     for key in reader.by(lb_health.INDEX.name, ""):
@@ -59,12 +53,12 @@ def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
 
 
 def _vpcs_with_services(reader: Reader) -> frozenset[str]:
-    """VPCs that have a Service (memoised question). It asks by namespace, so one more Service costs little."""
+    """Return the VPCs that have a Service. It queries per namespace, so adding a Service is cheap. Memoised query."""
     return frozenset(vpc for name in reader.by(_NAMESPACES.name, "") for vpc in reader.query(_vpcs_of, name))
 
 
 def _vpcs_of(reader: Reader, namespace: str) -> frozenset[str]:
-    """VPCs of a namespace's Services (memoised question)."""
+    """Return the VPCs of a namespace's Services. Memoised query."""
     return frozenset(vpc_of_service(reader, key) for key in reader.by(_SERVICES.name, namespace))
 
 

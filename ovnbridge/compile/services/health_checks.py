@@ -1,7 +1,7 @@
-"""Health checks of load-balancer rules: OVN asks the backends, and leaves out those that do not answer.
+"""Compiles OVN health checks for load balancer rules, so that OVN stops using backends that do not respond.
 
-The questions come from an address of the backend's subnet that nobody else has: a Vip with the subnet's name, made here
-when there is none. Only backends that are pods are asked, since OVN asks through their ports; others always count.
+The probes need a source address in the backend's subnet. That is the address of a Vip named after the subnet, which is
+created if missing. OVN probes through a pod's port, so backends that are not pods are always considered healthy.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ from ovnbridge.model.service import of_rule
 
 CHECKS: Final = "Load_Balancer_Health_Check"
 MARK: Final = "switch_lb_subnet"
-"""external_ids of a health check: the subnet that it asks from."""
+"""The external_ids key of a health check that names the subnet of its probes."""
 NOTE: Final = annotation("service_health_check")
 OURS: Final = "ovn.kubernetes.io/switch_lb_health_check"
-"""Label of a Vip that was made here."""
+"""Label of the Vips that this module creates."""
 _DECIDING: Final = ("Service", "EndpointSlice")
 _OPTIONS: Final = {"timeout": "20", "interval": "5", "success_count": "3", "failure_count": "3"}
 
 
 def wanted(service: Service) -> bool:
-    """Whether a rule's backends are asked."""
+    """Return whether health checks are enabled for a rule's Service."""
     return service.metadata.annotation(NOTE) != "false"
 
 
 def _vip(reader: Reader, name: str) -> Iterator[Item]:
-    """A Vip that was made here goes when no Service has a backend in its subnet to ask."""
+    """Delete a health check Vip when no Service has a backend to probe in its subnet."""
     vip = reader.get(Vip, name)
     if vip is None or vip.metadata.label(OURS) != "true" or any(unknown(reader, kind) for kind in _DECIDING):
         return
@@ -50,7 +50,7 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _subnets(reader: Reader, key: str) -> frozenset[str]:
-    """Subnets for which `checks` wants a Vip on behalf of a Service (memoised question)."""
+    """Return the subnets in which a Service needs a health check Vip. Memoised query."""
     service = permitted_service(reader, key)
     if service is None or not (of_rule(service) and wanted(service)):
         return frozenset()
@@ -58,7 +58,7 @@ def _subnets(reader: Reader, key: str) -> frozenset[str]:
 
 
 def _may_be_of_rule(service: Service) -> tuple[str, ...]:
-    """The name counts too: under strict tenancy a rule's Service has its addresses from the rule."""
+    """Index the Services of rules. Match by name too: under strict tenancy the annotations come from the rule."""
     return ("",) if of_rule(service) or service.metadata.name.startswith(("slr-", "rlr-")) else ()
 
 
@@ -67,15 +67,15 @@ UNIT: Final = Unit("lb-health-vip", "Vip", _vip)
 
 
 def own(row: ActualRow) -> bool:
-    """Health checks of rules; those of other load balancers have no mark."""
+    """Return whether a health check row belongs to a load balancer rule."""
     return bool(external_id(row, MARK))
 
 
 def checks(reader: Reader, service: Service, balancer: str, vips: Iterable[str]) -> Iterator[Item]:
-    """The health checks of these VIPs (`address:port`), and from where each pod is asked."""
+    """Yield the health checks of these VIPs (`address:port`) and the `ip_port_mappings` entry of each backend pod."""
     if not has_column(reader, "Load_Balancer", "health_check"):
         return
-    asking: set[str] = set()
+    sources: set[str] = set()
     for address, port, subnet in _pods(reader, service):
         vip = reader.get(Vip, subnet)
         if vip is None:
@@ -85,15 +85,15 @@ def checks(reader: Reader, service: Service, balancer: str, vips: Iterable[str])
             continue
         lease = vip_lease(vip)
         if lease is not None and lease.subnet == subnet and lease.v4:
-            asking.add(subnet)
+            sources.add(subnet)
             yield Member("Load_Balancer", balancer, "ip_port_mappings", address, entry=f"{port}:{lease.v4}")
-    for vip_port in vips if asking else ():
-        columns: dict[str, Value] = {"vip": vip_port, "options": _OPTIONS, "external_ids": {MARK: min(asking)}}
+    for vip_port in vips if sources else ():
+        columns: dict[str, Value] = {"vip": vip_port, "options": _OPTIONS, "external_ids": {MARK: min(sources)}}
         yield Row(CHECKS, (balancer, vip_port), columns, parent=Ref("Load_Balancer", balancer))
 
 
 def _pods(reader: Reader, service: Service) -> Iterator[tuple[str, str, str]]:
-    """Address, port and subnet of each backend that is a pod, IPv4 only."""
+    """Yield the address, port name and subnet of each IPv4 backend that is a pod."""
     meta = service.metadata
     for key in reader.by(SLICES_BY_SERVICE, meta.key):
         found = permitted_slice(reader, key)

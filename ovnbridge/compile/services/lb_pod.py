@@ -1,8 +1,8 @@
-"""Services of type LoadBalancer → a pod with a second interface, whose address there is the Service's.
+"""Implements a LoadBalancer Service with a forwarding pod (`--enable-lb-svc`).
 
-With `--enable-lb-svc`, for Services whose annotation names the attachment. The pod translates what arrives at that
-interface to the cluster IP. Its rules follow from the Service's spec alone and are its command: nobody runs anything in
-it, and whoever wants to know them reads the Deployment.
+The Service's annotation names an attachment, on which the pod gets a second interface. That interface's address becomes
+the Service's address, and the pod applies DNAT from it to the cluster IP. The iptables rules are part of the pod's
+command, so they are visible in the Deployment and the controller never executes commands in the pod.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _INDEX: Final = "service-pod"
 
 
 def served_by_pod(reader: Reader, service: Service) -> bool:
-    """Whether a Service's address is that of a pod."""
+    """Return whether a Service is implemented with a forwarding pod."""
     return (
         options(reader).enable_lb_svc
         and service.spec.type == "LoadBalancer"
@@ -63,7 +63,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     meta = service.metadata
     labels = {"app": f"{PREFIX}{meta.name}", "namespace": meta.namespace, "service": meta.name}
     wanted = service.spec.load_balancer_ip
-    notes = {
+    annotations = {
         NETWORKS: f"{namespace}/{name}",
         annotation("logical_switch", provider): view.name,
         **({annotation("ip_address", provider): wanted} if wanted else {}),
@@ -75,10 +75,10 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         "securityContext": {"privileged": True, "runAsUser": 0},
     }
     template: dict[str, Any] = {
-        "metadata": {"labels": labels, "annotations": notes},
+        "metadata": {"labels": labels, "annotations": annotations},
         "spec": {"containers": [container], "terminationGracePeriodSeconds": 0},
     }
-    # Two pods cannot have one address: the old one goes first.
+    # Two pods cannot share the address, so the old pod must terminate first.
     made = f"{meta.namespace}/{PREFIX}{meta.name}"
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template, "strategy": {"type": "Recreate"}}
     yield from workload(reader, Deployment, made, spec, owner=owner_reference(SERVICE, meta))
@@ -88,7 +88,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _addresses(reader: Reader, service: str, provider: str) -> list[str]:
-    """The running pod's lease on the attached network. Any user of the namespace can write the pod's annotations."""
+    """Return the running pod's addresses from its IP object. Users can edit its annotations."""
     for key in reader.by(_INDEX, service):
         pod = reader.get(Pod, key)
         if pod is not None and pod.status.phase == "Running" and not pod.metadata.deleting:
@@ -99,10 +99,10 @@ def _addresses(reader: Reader, service: str, provider: str) -> list[str]:
 
 
 def _rules(service: Service, view: SubnetView) -> Iterator[str]:
-    """Commands for the pod. They can run again, when its container starts anew.
+    """Yield the pod's setup commands. They are idempotent, because the container can restart.
 
-    Answers leave by the attached interface, also those to clients beyond its gateway: connections from there have a
-    mark, and marked packets a routing table of their own.
+    Connections from the attached interface are marked and use their own routing table. Replies thus leave through that
+    interface, even to clients beyond its gateway.
     """
     pairs = {family(cidr): (cidr, gateway) for cidr, gateway in view.pairs()}
     for ip in service.spec.cluster_ips or (service.spec.cluster_ip,):
@@ -133,8 +133,8 @@ def _rules(service: Service, view: SubnetView) -> Iterator[str]:
                 yield f"{tables} -t nat -A PREROUTING {match}{source} -j DNAT --to-destination {target}"
 
 
-def _left(reader: Reader, key: str) -> Iterator[Item]:
-    """A Deployment whose Service is gone, or is served otherwise by now, goes."""
+def _orphan(reader: Reader, key: str) -> Iterator[Item]:
+    """Delete a Deployment whose Service was deleted or no longer uses a forwarding pod."""
     namespace, _, name = key.partition("/")
     found = reader.get(Deployment, key)
     if found is None or not (is_owned(found.metadata) and name.startswith(PREFIX)) or unknown(reader, "Service"):
@@ -153,7 +153,7 @@ def _by_service(pod: Pod) -> tuple[str, ...]:
 FEATURE = Feature(
     name="service-pod",
     kinds=(Kind(SERVICE, Service), Kind(POD, Pod), Kind(SUBNET, Subnet), DEPLOYMENTS),
-    units=(Unit("service-pod", "Service", _service), Unit("service-pod-deployment", "Deployment", _left)),
+    units=(Unit("service-pod", "Service", _service), Unit("service-pod-deployment", "Deployment", _orphan)),
     indexes=(Index(_INDEX, "Pod", _by_service),),
     writes=(Write(SERVICE, status=True), Write(DEPLOYMENTS.resource, ("create", "patch", "delete"))),
 )

@@ -1,7 +1,7 @@
-"""What the Services and EndpointSlices of a namespace may choose under `--tenancy=strict`.
+"""Applies `--tenancy=strict` to Services and EndpointSlices.
 
-Units that make rows read `permitted_service` and `permitted_slice`, which leave out what the namespace may not choose.
-The rest of the Service works. The unit here tells the owner what is left out, and the webhook refuses it.
+Other units read `permitted_service` and `permitted_slice`, which omit whatever the namespace may not use. The rest of
+the Service keeps working. This module's unit emits an event for each omission, and the webhook rejects it.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _LEASES: Final = "ip-namespace"
 
 
 def permitted_service(reader: Reader, key: str) -> Service | None:
-    """Return a Service without the addresses and annotations that its namespace may not choose."""
+    """Return a Service without the addresses and annotations that its namespace may not use."""
     service = reader.get(Service, key)
     if service is None or not _restricted(reader, key):
         return service
@@ -68,8 +68,8 @@ def permitted_service(reader: Reader, key: str) -> Service | None:
     changes = _of_rule(reader, key) or {name: "" for name, _ in _annotation_problems(reader, service)}
     if not changes:
         return service
-    notes = {name: text for name, text in {**service.metadata.all_annotations(), **changes}.items() if text}
-    return replace(service, metadata=replace(service.metadata, annotations=notes))
+    annotations = {name: text for name, text in {**service.metadata.all_annotations(), **changes}.items() if text}
+    return replace(service, metadata=replace(service.metadata, annotations=annotations))
 
 
 def _restricted(reader: Reader, key: str) -> bool:
@@ -81,7 +81,7 @@ def _strict(reader: Reader) -> bool:
 
 
 def _rule(reader: Reader, key: str) -> SwitchLBRule | RouterLBRule | None:
-    """Return the load-balancer rule for which the controller makes this Service."""
+    """Return the load balancer rule that this Service was created for, or None."""
     namespace, _, name = key.partition("/")
     prefix, _, own = name.partition("-")
     rule: SwitchLBRule | RouterLBRule | None = None
@@ -93,7 +93,7 @@ def _rule(reader: Reader, key: str) -> SwitchLBRule | RouterLBRule | None:
 
 
 def _of_rule(reader: Reader, key: str) -> Mapping[str, str]:
-    """Return the annotations that a rule gives its Service, "" for an absent one. Empty for other Services."""
+    """Return the annotations that a rule defines for its Service, with "" for unset ones. Other Services have none."""
     rule = _rule(reader, key)
     if rule is None:
         return {}
@@ -107,43 +107,43 @@ def _of_rule(reader: Reader, key: str) -> Mapping[str, str]:
 
 
 def rule_addresses(reader: Reader) -> Mapping[str, tuple[str, ...]]:
-    """Return the addresses of all load-balancer rules, by the namespace of their Services (memoised question)."""
+    """Return the addresses of all load balancer rules, by the namespace of their Services. Memoised query."""
     found: dict[str, set[str]] = {}
     for prefix, rules in (("slr", reader.all(SwitchLBRule)), ("rlr", reader.all(RouterLBRule))):
         for rule in rules:
             namespace = rule.spec.namespace or "default"
-            notes = _of_rule(reader, f"{namespace}/{prefix}-{rule.metadata.name}")
-            texts = (part.strip() for name in _RULES for part in notes.get(name, "").split(","))
+            annotations = _of_rule(reader, f"{namespace}/{prefix}-{rule.metadata.name}")
+            texts = (part.strip() for name in _RULES for part in annotations.get(name, "").split(","))
             found.setdefault(namespace, set()).update(map(address.shortest, filter(address.host_family, texts)))
     return {namespace: tuple(sorted(hosts)) for namespace, hosts in found.items() if hosts}
 
 
 def _annotation_problems(reader: Reader, service: Service) -> Iterator[tuple[str, str]]:
-    """Yield each annotation that places the Service where its namespace may not, with the reason."""
-    notes, namespace = service.metadata.all_annotations(), service.metadata.namespace
+    """Yield each annotation that selects an address, VPC or subnet that the namespace may not use, with the reason."""
+    annotations, namespace = service.metadata.all_annotations(), service.metadata.namespace
     for name, kind in _RULES.items():
-        if notes.get(name):
+        if annotations.get(name):
             yield name, f"annotation {name} has no effect in namespace {namespace}: ask an administrator for a {kind}"
-    for name, vpc in ((_ROUTER, notes.get(_ROUTER)), (VPC_NOTE, named_vpc(service))):
+    for name, vpc in ((_ROUTER, annotations.get(_ROUTER)), (VPC_NOTE, named_vpc(service))):
         if vpc and vpc not in reader.query(namespace_vpcs, namespace):
             advice = "an administrator can list it in spec.namespaces of the Vpc"
             yield name, f"namespace {namespace} may not use vpc {vpc}: {advice}"
-    for provider in annotated_providers("logical_switch", notes):
+    for provider in annotated_providers("logical_switch", annotations):
         name = annotation("logical_switch", provider)
-        if notes[name] and (problem := reader.query(subnet_problem, namespace, notes[name])):
+        if annotations[name] and (problem := reader.query(subnet_problem, namespace, annotations[name])):
             yield name, problem
 
 
 def _service_faults(reader: Reader, service: Service) -> Iterator[Fault]:
     meta = service.metadata
     if _rule(reader, meta.key) is None:
-        yield from (annotation_fault(*wrong) for wrong in _annotation_problems(reader, service))
+        yield from (annotation_fault(*error) for error in _annotation_problems(reader, service))
     if meta.annotation(_BGP) == "true" and (problem := bgp_problem(reader, meta.namespace)):
         yield annotation_fault(_BGP, problem)
     grants = reader.query(granted, meta.namespace)
-    if refused := [ip for ip in service.spec.external_ips or () if not grants.may_take(ip)]:
+    if denied := [ip for ip in service.spec.external_ips or () if not grants.may_take(ip)]:
         advice = f"an administrator can list them in annotation {EXTERNAL_IPS} of the Namespace"
-        message = f"namespace {meta.namespace} may not use the externalIPs {', '.join(refused[:5])}: {advice}"
+        message = f"namespace {meta.namespace} may not use the externalIPs {', '.join(denied[:5])}: {advice}"
         yield Fault("spec.externalIPs", message)
 
 
@@ -153,16 +153,16 @@ def _service_faults(reader: Reader, service: Service) -> Iterator[Fault]:
 def permitted_slice(reader: Reader, key: str) -> EndpointSlice | None:
     """Return an EndpointSlice without the endpoints that lead to other namespaces."""
     found = reader.get(EndpointSlice, key)
-    refused = dict(reader.query(_refused_endpoints, key)) if found is not None and _restricted(reader, key) else {}
-    if found is None or not refused:
+    denied = dict(reader.query(_denied_endpoints, key)) if found is not None and _restricted(reader, key) else {}
+    if found is None or not denied:
         return found
     return replace(
-        found, endpoints=tuple(one for place, one in enumerate(found.endpoints or ()) if place not in refused)
+        found, endpoints=tuple(one for place, one in enumerate(found.endpoints or ()) if place not in denied)
     )
 
 
-def _refused_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
-    """Return the position of each refused endpoint of a slice, with the reason (memoised question)."""
+def _denied_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
+    """Return the index and reason of each denied endpoint in a slice. Memoised query."""
     found = reader.get(EndpointSlice, key)
     return tuple(_endpoint_problems(reader, found, stored=True)) if found is not None else ()
 
@@ -171,8 +171,8 @@ def _endpoint_problems(reader: Reader, found: EndpointSlice, *, stored: bool) ->
     namespace, services = found.metadata.namespace, service_of(found)
     if not services or services[0] == _API_SERVICE:
         return
-    # Kubernetes rewrites the slices with its label of a Service with a selector, so their addresses need no look-up.
-    # The webhook gets only the writes of others, and believes no label.
+    # Kubernetes rewrites the slices that have its label if the Service has a selector, so their addresses need no
+    # check. The webhook sees only writes by other clients, and does not trust the label.
     selected = stored and found.metadata.label(_MANAGED_BY) == _SLICE_CONTROLLER and reader.query(_selects, services[0])
     rule = _rule(reader, services[0])
     listed = set(map(address.shortest, rule.spec.endpoints)) if rule is not None else set()
@@ -199,7 +199,7 @@ def _target_problem(endpoint: Endpoint, namespace: str) -> str:
 
 
 def _address_problem(reader: Reader, namespace: str, host: str) -> str:
-    """Return why an endpoint may not have an address: a pod of another namespace has it, or can get it."""
+    """Return an error if a pod of another namespace has, or could get, this endpoint address. Otherwise return ""."""
     for vpc in reader.query(namespace_vpcs, namespace):
         for name in reader.query(subnets_of_vpc, vpc):
             view = reader.query(subnet_view, name)
@@ -214,7 +214,7 @@ def _address_problem(reader: Reader, namespace: str, host: str) -> str:
 
 
 def _leased(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
-    """Return subnet and address of each lease of a namespace (memoised question)."""
+    """Return the (subnet, address) pairs of a namespace's IP objects. Memoised query."""
     specs = (lease.spec for name in reader.by(_LEASES, namespace) if (lease := lease_of(reader, name)) is not None)
     return frozenset((spec.subnet, host) for spec in specs for host in (spec.v4_ip_address, spec.v6_ip_address))
 
@@ -224,7 +224,7 @@ def _endpoint_fault(name: str, place: int, problem: str) -> Fault:
     return Fault(f"endpoints[{place}]", f"EndpointSlice {name}: {problem}. {advice}")
 
 
-# -- telling the owner
+# -- Events and admission
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -233,14 +233,14 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         return
     faults = list(_service_faults(reader, service))
     for name in reader.by(SLICES_BY_SERVICE, key):
-        faults += [_endpoint_fault(name, *first) for first in reader.query(_refused_endpoints, name)[:1]]
+        faults += [_endpoint_fault(name, *first) for first in reader.query(_denied_endpoints, name)[:1]]
     if faults:
-        # A grant can end each of them. `_check_service` refuses those that a write adds.
+        # A later grant can resolve each error. `_check_service` rejects the errors that a write adds.
         yield warning("Service", key, NOT_PERMITTED, *(replace(fault, waits=True) for fault in faults))
 
 
 def _check_service(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Refuse what a write adds. kube-proxy serves the `externalIPs` of every stored Service."""
+    """Reject a write that adds a forbidden setting. kube-proxy would serve the `externalIPs` of any stored Service."""
     if isinstance(request.value, Service) and _restricted(reader, request.key):
         before = set(_service_faults(reader, request.old)) if isinstance(request.old, Service) else set()
         had = request.old.spec.external_ips if isinstance(request.old, Service) else None
@@ -253,7 +253,7 @@ def _check_service(reader: Reader, request: Request) -> Iterator[Denial]:
 
 
 def _check_slice(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Refuse the endpoints that a write adds. Nodes and kube-proxy serve every stored endpoint."""
+    """Reject a write that adds a forbidden endpoint. Nodes and kube-proxy would serve any stored endpoint."""
     new, old = request.value, request.old
     if isinstance(new, EndpointSlice) and _restricted(reader, request.key):
         before = {text for _, text in _endpoint_problems(reader, old, stored=False)} if old is not None else set()

@@ -1,7 +1,7 @@
-"""Service → the VPC whose pods reach it, and an endpoint → the port of its pod.
+"""Determines the VPC of a Service, and the switch port of an endpoint's pod.
 
-VPCs have separate address spaces, so an endpoint's address alone does not say in which VPC it is. The pods behind a
-Service decide, else its annotations, else its namespace.
+VPCs have separate address spaces, so an endpoint's address does not identify its VPC. A Service's VPC comes from its
+backend pods, then from its annotations, then from its namespace.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from ovnbridge.model.service import DERIVED_NOTE, VPC_NOTE, named_vpc, of_rule
 ROUTER_NOTE: Final = annotation("logical_router")
 SWITCH_NOTE: Final = annotation("logical_switch")
 _API_SERVER: Final = "default/kubernetes"
-_ASKED: Final = 8
-"""Endpoints of each slice whose pods are looked up. More than one, because a slice may still list deleted pods."""
+_SAMPLED_ENDPOINTS: Final = 8
+"""Number of endpoints per slice whose pods are looked up. One is not enough: a slice can list deleted pods."""
 
 
 class PodPort(NamedTuple):
-    """A pod's logical switch port, and where it is."""
+    """A pod's logical switch port, with its subnet and VPC."""
 
     name: str
     subnet: str
@@ -42,19 +42,19 @@ class PodPort(NamedTuple):
 
 
 class Placement(NamedTuple):
-    """A Service's VPC, "" when it gets entries in none. `fault`: an annotation that names something missing."""
+    """A Service's VPC, or "" if it is served in none. `fault` reports an annotation that names a missing object."""
 
     vpc: str
     fault: Fault | None = None
 
 
 def vpc_of_service(reader: Reader, key: str) -> str:
-    """The VPC of a Service, "" when it has none at present."""
+    """Return the VPC of a Service, or "" if it currently has none."""
     return reader.query(placement, key).vpc
 
 
 def reported(reader: Reader, service: Service) -> Iterator[Item]:
-    """The annotations that show a Service's VPC, or the warning that says why its own annotation has no effect."""
+    """Yield the annotations that record a Service's VPC, or a warning if the user's annotation has no effect."""
     key = service.metadata.key
     vpc, fault = reader.query(placement, key)
     if fault is not None:
@@ -66,49 +66,49 @@ def reported(reader: Reader, service: Service) -> Iterator[Item]:
 
 
 def placement(reader: Reader, key: str) -> Placement:
-    """Where a Service belongs (memoised question)."""
+    """Return the VPC placement of a Service. Memoised query."""
     service, default = permitted_service(reader, key), options(reader).cluster_router
     if service is None or key == _API_SERVER:
         return Placement(default)
     meta, given = service.metadata, of_rule(service)
-    # A cluster IP is unique in the cluster. A given address may be somebody else's in another VPC.
+    # Only a cluster IP is unique across VPCs, so a rule's address does not fall back to the default VPC.
     otherwise = "" if given else default
     if given and (router := meta.annotation(ROUTER_NOTE)):
         return _existing(reader, ROUTER_NOTE, router, otherwise)
-    endpoints = [one for found in _slices(reader, key) for one in (found.endpoints or ())[:_ASKED]]
+    endpoints = [one for found in _slices(reader, key) for one in (found.endpoints or ())[:_SAMPLED_ENDPOINTS]]
     for endpoint in endpoints:
         if port := endpoint_port(reader, meta.namespace, endpoint):
             return Placement(port.vpc)
     if (named := _annotated(reader, service, otherwise)) is not None:
         return named
     if any(one.target_ref is not None and one.target_ref.kind == "Pod" for one in endpoints):
-        return Placement(otherwise)  # its pods are gone, or on the host network
+        return Placement(otherwise)  # Its pods are deleted or use the host network.
     own = _namespace_vpc(reader, meta.namespace)
     around = {vpc for one in endpoints for vpc in _own_vpcs(reader, meta.namespace, one)} if given else set()
     return Placement(around.pop() if len(around) == 1 else own)
 
 
 def _annotated(reader: Reader, service: Service, otherwise: str) -> Placement | None:
-    """The VPC that a Service's annotations name."""
-    for note, vpc in ((VPC_NOTE, named_vpc(service)), (ROUTER_NOTE, service.metadata.annotation(ROUTER_NOTE))):
+    """Return the placement that a Service's annotations specify, or None."""
+    for key, vpc in ((VPC_NOTE, named_vpc(service)), (ROUTER_NOTE, service.metadata.annotation(ROUTER_NOTE))):
         if vpc:
-            return _existing(reader, note, vpc, otherwise)
+            return _existing(reader, key, vpc, otherwise)
     if not (subnet := service.metadata.annotation(SWITCH_NOTE)):
         return None
     view = reader.query(subnet_view, subnet)
     return Placement(view.vpc) if view is not None else _missing(SWITCH_NOTE, f"Subnet {subnet!r}", otherwise)
 
 
-def _existing(reader: Reader, note: str, vpc: str, otherwise: str) -> Placement:
+def _existing(reader: Reader, key: str, vpc: str, otherwise: str) -> Placement:
     if vpc == options(reader).cluster_router or reader.get(Vpc, vpc) is not None:
         return Placement(vpc)
-    return _missing(note, f"Vpc {vpc!r}", otherwise)
+    return _missing(key, f"Vpc {vpc!r}", otherwise)
 
 
-def _missing(note: str, what: str, otherwise: str) -> Placement:
+def _missing(key: str, what: str, otherwise: str) -> Placement:
     effect = f"the Service is in Vpc {otherwise}" if otherwise else "no pod reaches the Service"
-    message = f"annotation {note} names {what}, which does not exist, so {effect}: create it, or change the annotation"
-    return Placement(otherwise, Fault(f"metadata.annotations[{note}]", message, waits=True))
+    message = f"annotation {key} names {what}, which does not exist, so {effect}: create it, or change the annotation"
+    return Placement(otherwise, Fault(f"metadata.annotations[{key}]", message, waits=True))
 
 
 def _slices(reader: Reader, service: str) -> Iterator[EndpointSlice]:
@@ -117,14 +117,14 @@ def _slices(reader: Reader, service: str) -> Iterator[EndpointSlice]:
 
 
 def _namespace_vpc(reader: Reader, namespace: str) -> str:
-    """The custom VPC of the namespace's first subnet, else the VPC that the namespace is bound to."""
+    """Return the custom VPC of the namespace's first subnet, or else the VPC that the namespace is bound to."""
     views = (reader.query(subnet_view, name) for name in reader.query(namespace_subnets, namespace)[:1])
     custom = (view.vpc for view in views if view is not None and view.vpc != options(reader).cluster_router)
     return next(custom, "") or reader.query(vpc_of_namespace, namespace)
 
 
 def _own_vpcs(reader: Reader, namespace: str, endpoint: Endpoint) -> Iterator[str]:
-    """VPCs in which the pods of a rule's namespace share a subnet with an address that the rule lists."""
+    """Yield the VPCs in which the namespace uses a subnet that contains the endpoint's address."""
     for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace) if endpoint.addresses else ():
         view = reader.query(subnet_view, name)
         if view is not None and view.is_ovn and address.contains(view.cidr_block, endpoint.addresses[0]):
@@ -132,7 +132,7 @@ def _own_vpcs(reader: Reader, namespace: str, endpoint: Endpoint) -> Iterator[st
 
 
 def endpoint_port(reader: Reader, namespace: str, endpoint: Endpoint) -> PodPort | None:
-    """The port of the pod behind an endpoint of a slice in this namespace. None when it is no pod in OVN."""
+    """Return the switch port of an endpoint's pod, or None if the endpoint is not a pod on an OVN network."""
     target = endpoint.target_ref
     if target is None or target.kind != "Pod" or not endpoint.addresses:
         return None
@@ -140,10 +140,10 @@ def endpoint_port(reader: Reader, namespace: str, endpoint: Endpoint) -> PodPort
 
 
 def _pod_port(reader: Reader, namespace: str, name: str, host: str) -> PodPort | None:
-    """The pod's port that has this address, else that of its first network (memoised question)."""
+    """Return the pod's port that has this address, or else the port of its first network. Memoised query."""
     pod = reader.get(Pod, f"{namespace}/{name}")
     if pod is None:
-        owners = [port_name(name, namespace)]  # the lease of a StatefulSet's pod outlives it
+        owners = [port_name(name, namespace)]  # A StatefulSet pod's IP object outlives the pod.
     else:
         nets = () if pod.spec.host_network else pod_nets(reader, pod)[0]
         owners = [port_name(holder(reader, pod)[0], namespace, net.provider) for net in nets]

@@ -1,8 +1,7 @@
-"""RouterLBRule → the Service `rlr-<rule>`: a load balancer on an external address of a VPC's router.
+"""Compiles a RouterLBRule into the Service `rlr-<rule>`: a load balancer on an external address of a VPC's router.
 
-The Service's annotation names the address of the rule's OvnEip; `compile/services/service.py` balances it on the VPC's
-switches, as it does with all, and on a load balancer of the router's own, so that the world outside sees no other
-Service.
+An annotation of the Service holds the address of the rule's OvnEip. `service.py` adds it to the VPC's switch load
+balancers, and to a separate router load balancer, so that no other Service is reachable from outside.
 """
 
 from __future__ import annotations
@@ -37,29 +36,29 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     spec = rule.spec
     eip = reader.get(OvnEip, spec.ovn_eip)
     lease = eip_lease(eip) if eip is not None else None
-    wrong = (*lb_service.faults(spec), *_conflicts(reader, rule)) or tuple(_missing(reader, rule, eip))
-    if wrong or lease is None:
-        yield from lb_service.outcome(rule, "", wrong)
+    error = (*lb_service.faults(spec), *_conflicts(reader, rule)) or tuple(_missing(reader, rule, eip))
+    if error or lease is None:
+        yield from lb_service.outcome(rule, "", error)
         return
     vips = [vip for vip in (lease.v4, lease.v6) if vip]
-    notes = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
+    annotations = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
     key = f"{spec.namespace or 'default'}/{_PREFIX}{name}"
-    yield from lb_service.items(reader, key, spec, notes, [host_family(vip) or 4 for vip in vips])
+    yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
     yield from lb_service.outcome(rule, key)
 
 
 def _missing(reader: Reader, rule: RouterLBRule, eip: OvnEip | None) -> Iterator[Fault]:
-    """What must be there first."""
+    """Yield the rule's unmet dependencies."""
     spec = rule.spec
     if reader.get(Vpc, spec.vpc) is None:
         yield Fault("spec.vpc", f"there is no Vpc {spec.vpc!r}", waits=True)
     elif eip is None:
         yield Fault("spec.ovnEip", f"there is no OvnEip {spec.ovn_eip!r}", waits=True)
     elif eip.spec.type == "lsp":
-        message = f"OvnEip {spec.ovn_eip} is a node's gateway port: take one of type nat or lrp"
+        message = f"OvnEip {spec.ovn_eip} is a node's gateway port: use one of type nat or lrp"
         yield Fault("spec.ovnEip", message, waits=True)
     elif (lease := eip_lease(eip)) is None:
-        message = f"OvnEip {spec.ovn_eip} has no address yet: wait, or give it one in spec.v4Ip or spec.v6Ip"
+        message = f"OvnEip {spec.ovn_eip} has no address yet: wait, or set spec.v4Ip or spec.v6Ip"
         yield Fault("spec.ovnEip", message, waits=True)
     else:
         port = reader.get(OvnEip, f"{spec.vpc}-{lease.subnet}")
@@ -71,7 +70,7 @@ def _missing(reader: Reader, rule: RouterLBRule, eip: OvnEip | None) -> Iterator
 
 
 def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:
-    """Ports of its address that an older rule has."""
+    """Yield an error for each port that an older rule uses on the same OvnEip."""
     mine = {(port.port, port.protocol.upper() or "TCP") for port in rule.spec.ports}
     age = (rule.metadata.creation_timestamp, rule.metadata.name)
     for name in reader.by("router-lb-rule-eip", rule.spec.ovn_eip):
@@ -79,7 +78,7 @@ def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:
         if other is not None and (other.metadata.creation_timestamp, name) < age:
             for port in other.spec.ports:
                 if (port.port, port.protocol.upper() or "TCP") in mine:
-                    message = f"RouterLBRule {name} has port {port.port} of OvnEip {rule.spec.ovn_eip}"
+                    message = f"RouterLBRule {name} already uses port {port.port} of OvnEip {rule.spec.ovn_eip}"
                     yield Fault("spec.ports", message)
 
 

@@ -1,4 +1,4 @@
-"""The Services that load-balancer rules are made of, for `switch_lb_rule` and `router_lb_rule`."""
+"""Builds the Service, EndpointSlices and Endpoints that implement a SwitchLBRule or RouterLBRule."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from ovnbridge.model.resource import ENDPOINT_SLICE, ENDPOINTS, SERVICE
 MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
 MANAGER: Final = "kube-ovn-controller"
 ENDPOINTS_KIND: Final = Kind(ENDPOINTS, Endpoints, optional=True)
-"""All are watched: those that Kube-OVN made for its rules have no label to select them by."""
+"""All Endpoints are watched, because those that Kube-OVN created for rules have no label to select."""
 _HASH: Final = annotation("generate-hash")
 _SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
@@ -29,7 +29,7 @@ _HIGHEST_PORT: Final = 65535
 
 
 class RuleSpec(Protocol):
-    """What both kinds of rules say."""
+    """The spec fields that both kinds of rule share."""
 
     @property
     def selector(self) -> Sequence[str]: ...
@@ -42,15 +42,15 @@ class RuleSpec(Protocol):
 
 
 def faults(spec: RuleSpec) -> Iterator[Fault]:
-    """What is wrong with ports, selector or endpoints."""
+    """Yield the validation errors of a rule's ports, selector and endpoints."""
     if not spec.ports:
-        yield Fault("spec.ports", "it has no ports")
+        yield Fault("spec.ports", "at least one port is required")
     for number, port in enumerate(spec.ports):
         if not (0 < port.port <= _HIGHEST_PORT and 0 <= port.target_port <= _HIGHEST_PORT):
-            message = f"port {port.port} to target {port.target_port}: ports are 1 to {_HIGHEST_PORT}"
+            message = f"port {port.port} to target {port.target_port}: ports must be 1 to {_HIGHEST_PORT}"
             yield Fault(f"spec.ports[{number}]", message)
         if _protocol(port) not in _PROTOCOLS:
-            yield Fault(f"spec.ports[{number}]", f"protocol {port.protocol!r} is none of {', '.join(_PROTOCOLS)}")
+            yield Fault(f"spec.ports[{number}]", f"protocol {port.protocol!r} must be one of {', '.join(_PROTOCOLS)}")
     for label in spec.selector:
         if ":" not in label:
             yield Fault("spec.selector", f"selector {label!r} is not key:value")
@@ -60,7 +60,11 @@ def faults(spec: RuleSpec) -> Iterator[Fault]:
 
 
 def outcome(rule: SwitchLBRule | RouterLBRule, service: str, faults: Sequence[Fault] = ()) -> Iterator[Item]:
-    """What a rule says of itself. `service` serves it as it is now; "": it cannot be served, and what runs stays."""
+    """Yield a rule's status and warning event.
+
+    `service` is the key of its Service. It is "" if the rule is invalid, and the status then keeps describing the
+    existing Service.
+    """
     kind, name = type(rule).__name__, rule.metadata.name
     reason = "Reconciled"
     if faults:
@@ -81,7 +85,7 @@ def outcome(rule: SwitchLBRule | RouterLBRule, service: str, faults: Sequence[Fa
 def items(
     reader: Reader, key: str, spec: RuleSpec, notes: Mapping[str, str | None], families: Iterable[int]
 ) -> Iterator[Item]:
-    """The Service with these annotations, and the slices and Endpoints object of what the rule lists."""
+    """Yield a rule's Service with these annotations, and the EndpointSlices and Endpoints for its listed addresses."""
     namespace, _, name = key.partition("/")
     selector = dict(label.strip().split(":", 1) for label in spec.selector) if not spec.endpoints else {}
     fields: dict[str, Any] = {
@@ -124,7 +128,10 @@ def items(
 def leftover(
     reader: Reader, key: str, kind: type[SwitchLBRule] | type[RouterLBRule], prefix: str, note: str
 ) -> Iterator[Item]:
-    """A Service whose rule is gone, or has another namespace now, goes. `prefix` and `note` mark those of the kind."""
+    """Delete a Service whose rule was deleted or moved to another namespace.
+
+    The name `prefix` and the annotation `note` identify the Services of this kind of rule.
+    """
     service = reader.get(Service, key)
     name = service.metadata.name.removeprefix(prefix) if service is not None else ""
     if service is None or name == service.metadata.name or not service.metadata.annotation(note):
@@ -137,10 +144,10 @@ def leftover(
 
 
 def _slices(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
-    """One slice for each family. Its name says what is in it: another list is another slice, and the old one goes."""
+    """Yield one EndpointSlice per family. Its name contains a hash of its content, so a change replaces the slice."""
     service = reader.get(Service, key)
     if service is None:
-        return  # whose uid they are to have
+        return  # The owner reference needs the Service's UID.
     wanted = {}
     for family in (4, 6):
         if mine := [endpoint for endpoint in spec.endpoints if host_family(endpoint) == family]:
@@ -155,12 +162,12 @@ def _slices(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
 
 
 def _endpoints(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
-    """The Endpoints object for programs that read no slices. One with other content is deleted first."""
+    """Yield an Endpoints object for clients that do not read slices. An outdated one is deleted first."""
     service, present = reader.get(Service, key), reader.get(Endpoints, key)
     if service is None or unknown(reader, ENDPOINTS.kind):
         return
     found = present.metadata.annotation(_HASH) if present is not None else None
-    if not spec.endpoints or service.spec.selector:  # with a selector, the object is Kubernetes' to write
+    if not spec.endpoints or service.spec.selector:  # With a selector, Kubernetes manages the object.
         if found:
             yield Absent(ENDPOINTS.kind, key)
         return

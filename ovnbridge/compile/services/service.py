@@ -1,8 +1,7 @@
-"""Service → entries of its VPC's load balancers: how pods reach Services.
+"""Compiles a Service into VIP entries of its VPC's load balancers, through which pods reach it.
 
-The rows are `compile/vpcs/load_balancers.py`'s, one for each VPC, protocol and kind of affinity; switches refer to
-them. A Service yields one entry for each of its addresses and ports. How hosts and the world outside reach it, the
-nodes decide.
+`vpcs/load_balancers.py` defines the rows, and the switches refer to them. A Service has one entry per address and port.
+The node agent handles traffic from hosts and external clients.
 """
 
 from __future__ import annotations
@@ -70,7 +69,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
             family: ",".join(sorted(map(str, chosen(slices, family, port.name, port.protocol))))
             for family in sorted({*vips.values()})
         }
-        served = {vip: family for vip, family in vips.items() if serving[family]}  # the node refuses the others
+        served = {vip: family for vip, family in vips.items() if serving[family]}  # The node rejects the others.
         outer_row = next((balancer.name for balancer in outer if balancer.protocol == protocol), row)
         for vip, family in served.items():
             if vip not in by_node:
@@ -94,18 +93,18 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _placeholder(balancer: str) -> Member:
-    """A VIP that no packet has. OVN stops translating the open connections of a switch that has no VIP left."""
+    """Return an unused VIP entry. OVN stops NAT for the open connections of a switch that has no VIP left."""
     return Member("Load_Balancer", balancer, "vips", "127.0.0.1:9", entry="127.0.0.1:9")
 
 
 def _balanced(reader: Reader, key: str) -> Service | None:
-    """A Service that has entries in OVN."""
+    """Return the Service if it has addresses and a VPC, and so gets load balancer entries."""
     service = _addressed(reader, key)
     return service if service is not None and vpc_of_service(reader, key) else None
 
 
 def _addressed(reader: Reader, key: str) -> Service | None:
-    """A Service that has addresses for OVN to serve."""
+    """Return the Service if it has addresses that OVN should serve."""
     service = permitted_service(reader, key)
     if service is None or not options(reader).enable_lb or unknown(reader, "EndpointSlice"):
         return None
@@ -113,7 +112,7 @@ def _addressed(reader: Reader, key: str) -> Service | None:
 
 
 def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer]:
-    """The load balancers with backends by node that a Service is in (memoised question)."""
+    """Return the template load balancers, with per-node backends, that a Service uses. Memoised query."""
     service = _balanced(reader, key)
     vips = service_topology.vips(reader, service, _addresses(service)) if service is not None else {}
     if service is None or not vips:
@@ -125,7 +124,7 @@ def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer]:
 
 
 def _node_ports(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
-    """The load balancers with a Service's ports at nodes' addresses (memoised question)."""
+    """Return the load balancers for a Service's NodePorts on node addresses. Memoised query."""
     service, vpc = _balanced(reader, key), options(reader).cluster_router
     if service is None or not by_asked_node(service) or vpc_of_service(reader, key) != vpc:
         return frozenset()
@@ -135,7 +134,7 @@ def _node_ports(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
 
 
 def _timed(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
-    """The load balancers of a Service that remembers clients for a time of its own (memoised question)."""
+    """Return the load balancers of a Service with a non-default session affinity timeout. Memoised query."""
     service = _balanced(reader, key)
     if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_time(service):
         return frozenset()
@@ -145,7 +144,7 @@ def _timed(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
 
 
 def _outer(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
-    """The load balancers of a Service's `externalIPs` and LoadBalancer addresses (memoised question)."""
+    """Return the load balancers for a Service's `externalIPs` and LoadBalancer addresses. Memoised query."""
     service = _balanced(reader, key)
     if service is None or not _has_outer(service) or reader.query(_timed, key):
         return frozenset()
@@ -162,8 +161,8 @@ def _has_own_time(service: Service) -> bool:
     return affinity_seconds(service) not in (0, AFFINITY_SECONDS)
 
 
-def further_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
-    """Load balancers that the switches of a VPC's pods need besides its six (memoised question)."""
+def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
+    """Return the load balancers that a VPC's pod switches need in addition to the six standard ones. Memoised query."""
     by_node = (one for key in reader.by(TOPOLOGY_SERVICES, "") for one in reader.query(_by_node, key))
     timed = (one for key in reader.by("timed-services", "") for one in reader.query(_timed, key))
     outer = (one for key in reader.by("outer-services", "") for one in reader.query(_outer, key))
@@ -172,7 +171,7 @@ def further_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
 
 
 def node_load_balancers(reader: Reader) -> frozenset[str]:
-    """Load balancers that the nodes' switch needs, and those of pods that reach nodes (memoised question)."""
+    """Return the NodePort load balancers, for the join switch and the default VPC's pod switches. Memoised query."""
     return frozenset(
         one.name for key in reader.by(LOCAL_NODE_PORT_SERVICES, "") for one in reader.query(_node_ports, key)
     )
@@ -181,7 +180,7 @@ def node_load_balancers(reader: Reader) -> frozenset[str]:
 def _of_rule(
     reader: Reader, service: Service, row: str, router: vpc_lb.OtherBalancer, served: Mapping[str, str]
 ) -> Iterator[Item]:
-    """What the Services of load-balancer rules have besides: health checks, and a load balancer of the router."""
+    """Yield the additional items of a rule's Service: health checks, and for a RouterLBRule, a router load balancer."""
     balancers = [row]
     if served and service.metadata.annotation(ROUTER_VIP_NOTE) and reader.get(Vpc, router.vpc) is not None:
         yield router.row(reader)
@@ -190,22 +189,22 @@ def _of_rule(
             yield Member("Load_Balancer", router.name, "vips", vip, entry=backends)
         balancers.append(router.name)
     if lb_health.wanted(service):
-        asked = [vip for vip in served if not vip.startswith("[")]
+        probed = [vip for vip in served if not vip.startswith("[")]
         for one in balancers:
-            yield from lb_health.checks(reader, service, one, asked)
+            yield from lb_health.checks(reader, service, one, probed)
 
 
 def _slice_ports(reader: Reader, key: str) -> tuple[SlicePort, ...]:
-    """The ports of an EndpointSlice (memoised question): one changed endpoint of thousands has one slice read again."""
+    """Return the ports of an EndpointSlice. Memoised per slice, so that an endpoint change parses only one slice."""
     found = permitted_slice(reader, key)
     return slice_ports(found) if found is not None else ()
 
 
 def _addresses(service: Service) -> Iterator[str]:
-    """Addresses at which pods find a Service.
+    """Yield the addresses at which pods reach a Service.
 
-    Those outside the cluster are among them: a pod is not held to what `externalTrafficPolicy` says to clients outside.
-    An address with `loadBalancerSourceRanges` is left to the nodes, which look at who asks.
+    External addresses are included, because `externalTrafficPolicy` does not apply to pods. A LoadBalancer address with
+    `loadBalancerSourceRanges` is left to the nodes, which check the source.
     """
     if of_rule(service):
         yield from given_addresses(service)
@@ -218,12 +217,12 @@ def _addresses(service: Service) -> Iterator[str]:
 
 
 def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
-    """The VPC of a Service; the default one while it has none."""
+    """Return the VPC of a Service, or the default VPC if it has none."""
     return vpc_of_service(reader, service.metadata.key) or opts.cluster_router
 
 
 def subnets_around(reader: Reader, host: str) -> tuple[str, ...]:
-    """OVN's subnets in whose CIDR an address is (memoised question)."""
+    """Return the OVN subnets whose CIDR contains an address. Memoised query."""
     views = (reader.query(subnet_view, name) for name in reader.keys("Subnet"))
     return tuple(v.name for v in views if v is not None and v.is_ovn and address.contains(v.cidr_block, host))
 
@@ -240,3 +239,7 @@ FEATURE = Feature(
     ),
     writes=(Write(SERVICE, ("patch",)),),
 )
+
+
+# Former names, kept for other packages.
+further_load_balancers = extra_load_balancers

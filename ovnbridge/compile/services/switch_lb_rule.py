@@ -1,7 +1,7 @@
-"""SwitchLBRule → the Service that makes it work: a load balancer on an address inside a VPC.
+"""Compiles a SwitchLBRule into the Service `slr-<rule>`: a load balancer on an address inside a VPC.
 
-The Service `slr-<rule>` has no cluster IP; an annotation names its address, and `compile/services/service.py` balances
-it as any other. Kubernetes finds its endpoints by the rule's selector; those that the rule lists are a slice of ours.
+The Service is headless. An annotation holds its address, and `service.py` compiles it like any other Service.
+Kubernetes finds the endpoints for a selector. The controller writes an EndpointSlice for endpoints that the rule lists.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SWITCH_LB_RULE, VI
 from ovnbridge.model.service import SWITCH_VIP_NOTE
 
 PREFIX: Final = "slr-"
-"""Of the names of such Services."""
+"""Name prefix of the rules' Services."""
 _KIND: Final = "SwitchLBRule"
 _COPIED: Final = (ROUTER_NOTE, SWITCH_NOTE, lb_health.NOTE)
 
@@ -38,17 +38,17 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     if rule is None or rule.metadata.deleting:
         return
     spec = rule.spec
-    if wrong := tuple(_faults(rule)):
-        yield from lb_service.outcome(rule, "", wrong)
+    if error := tuple(_faults(rule)):
+        yield from lb_service.outcome(rule, "", error)
         return
-    notes = {SWITCH_VIP_NOTE: spec.vip, **{note: rule.metadata.annotation(note) or None for note in _COPIED}}
+    annotations = {SWITCH_VIP_NOTE: spec.vip, **{note: rule.metadata.annotation(note) or None for note in _COPIED}}
     key = f"{spec.namespace or 'default'}/{PREFIX}{name}"
-    yield from lb_service.items(reader, key, spec, notes, [host_family(vip) or 4 for vip in _vips(rule)])
+    yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in _vips(rule)])
     yield from lb_service.outcome(rule, key, (*_misplaced(reader, rule, key), *_unanswered(reader, rule, key)))
 
 
 def _misplaced(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
-    """An annotation that names nothing, or an endpoint that seems to be meant for another VPC than the rule's."""
+    """Yield an error for an annotation that names a missing object, or an endpoint that is only in another VPC."""
     vpc, fault = reader.query(placement, key)
     if fault is not None:
         yield fault
@@ -57,21 +57,21 @@ def _misplaced(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
     for endpoint in rule.spec.endpoints:
         if reader.query(subnets_around, endpoint) and not _subnets(reader, vpc, endpoint):
             message = (
-                f"the rule is in Vpc {vpc}, and endpoint {endpoint} is in no subnet of it: "
-                f"name the rule's Vpc in its annotation {ROUTER_NOTE}"
+                f"the rule is in Vpc {vpc}, and endpoint {endpoint} is in none of its subnets: "
+                f"set the rule's Vpc in its annotation {ROUTER_NOTE}"
             )
             yield Fault("spec.endpoints", message, waits=True)
             return
 
 
 def _subnets(reader: Reader, vpc: str, host: str) -> list[str]:
-    """A VPC's subnets in whose CIDR an address is."""
+    """Return a VPC's subnets whose CIDR contains an address."""
     views = (reader.query(subnet_view, name) for name in reader.query(subnets_around, host))
     return [view.name for view in views if view is not None and view.vpc == vpc]
 
 
 def _unanswered(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
-    """Addresses that pods of the same subnet look for on their switch, where nobody answers for them."""
+    """Yield an error for each VIP inside a subnet that has no `switch_lb_vip` Vip to answer ARP requests."""
     slices = (reader.get(EndpointSlice, name) for name in reader.by(SLICES_BY_SERVICE, key))
     vpc = vpc_of_service(reader, key) if any(found is not None and found.endpoints for found in slices) else ""
     for vip in _vips(rule):

@@ -1,10 +1,10 @@
-"""Services whose backends depend on where the client is: `internalTrafficPolicy: Local`, and `trafficDistribution`.
+"""Compiles Services whose backends depend on the client's node: `internalTrafficPolicy` and `trafficDistribution`.
 
-A switch is on all nodes, and a VIP has the same backends on each. Those of a template load balancer are a variable, and
-`Chassis_Template_Var` gives it a value for each node. `compile/services/service.py` asks here for such VIPs,
-`compile/switches/switch.py` for the load balancers that its switch needs besides the VPC's usual ones.
+A logical switch spans all nodes, so an ordinary VIP has the same backends everywhere. The backends of a template load
+balancer are a variable, and `Chassis_Template_Var` sets its value per node. `service.py` gets such VIPs from this
+module.
 
-With `externalTrafficPolicy: Local` the backends depend on the node that is asked: `node_ports`.
+With `externalTrafficPolicy: Local`, the backends depend on the destination node instead (`node_ports`).
 """
 
 from __future__ import annotations
@@ -33,32 +33,32 @@ from ovnbridge.model.service import FAMILIES, Backend, by_asked_node, cluster_ad
 
 VARIABLES: Final = "Chassis_Template_Var"
 _PRESENT: Final = "TemplateVariables"
-"""World table: True for each row of ours in that table. Key: chassis."""
+"""World table: True for each Chassis_Template_Var row with the vendor mark. Key: chassis."""
 ZONE: Final = "topology.kubernetes.io/zone"
 _MODE: Final = "service.kubernetes.io/topology-mode"
-"""Annotation by which Services asked for endpoints of their zone before `trafficDistribution`."""
+"""The annotation that requests same-zone endpoints, and that predates `trafficDistribution`."""
 _NOWHERE: Final = {4: "127.0.0.1:9", 6: "[::1]:9"}
-"""What no router forwards: without an endpoint on the node the packet is dropped, as by kube-proxy."""
+"""An unroutable backend. As with kube-proxy, traffic is dropped if the node has no endpoint."""
 
 
 class Near(NamedTuple):
-    """Backends by the client's node and zone; who has neither gets `others`."""
+    """Backends by the client's node and zone. A client that matches neither gets `others`."""
 
     nodes: Mapping[str, set[Backend]]
     zones: Mapping[str, set[Backend]]
     others: set[Backend]
 
     def of(self, node: str, zone: str) -> set[Backend]:
-        """The backends of a client."""
+        """Return the backends for a client on this node and in this zone."""
         return self.nodes.get(node) or self.zones.get(zone) or self.others
 
 
 def vips(reader: Reader, service: Service, addresses: Iterable[str]) -> dict[str, bool]:
-    """Those of a Service's addresses that have backends by node; True: endpoints of the client's node alone.
+    """Return the Service addresses that have per-node backends. True means only endpoints on the client's node.
 
-    The policy Local is about cluster IPs, not about addresses that clients outside use as well.
+    `internalTrafficPolicy: Local` applies to cluster IPs, not to external addresses.
     """
-    if not _asks(service) or not has_column(reader, VARIABLES, "variables"):
+    if not _wants_topology(service) or not has_column(reader, VARIABLES, "variables"):
         return {}
     mode = options(reader).service_topology
     if mode == TOPOLOGY_OFF:
@@ -68,7 +68,7 @@ def vips(reader: Reader, service: Service, addresses: Iterable[str]) -> dict[str
     return {vip: vip in local for vip in addresses if vip in local or spreads}
 
 
-def _asks(service: Service) -> bool:
+def _wants_topology(service: Service) -> bool:
     return service.spec.internal_traffic_policy == "Local" or _spreads(service)
 
 
@@ -79,7 +79,7 @@ def _spreads(service: Service) -> bool:
 def entries(
     reader: Reader, service: Service, port: ServicePort, vpc: str, found: Mapping[str, bool]
 ) -> Iterator[Member]:
-    """The entries of a port's VIPs, as `vips` says them, and the values of their variables on each node."""
+    """Yield a port's VIP entries for `found`, the result of `vips`, and the value of their variables on each node."""
     session, used = service.spec.session_affinity == "ClientIP", dict[tuple[int, bool], None]()
     for vip, local in found.items():
         version = 6 if ":" in vip else 4
@@ -97,9 +97,10 @@ def entries(
 
 
 def node_ports(reader: Reader, service: Service, port: ServicePort, balancer: str) -> Iterator[Member]:
-    """Entries by which a pod or node that asks another node's port keeps its address, as the policy Local promises.
+    """Yield NodePort entries that preserve the source address for `externalTrafficPolicy: Local`.
 
-    The other node would have to hide it: the backend answers through OVN, past the node that translated.
+    They apply to pods and nodes that connect to another node's port. Without them, that node would have to apply SNAT,
+    because the backend's replies go through OVN and bypass it.
     """
     if not port.node_port:
         return
@@ -113,13 +114,13 @@ def node_ports(reader: Reader, service: Service, port: ServicePort, balancer: st
 
 
 def _variable(service: Service, port: ServicePort, version: int, *, local: bool) -> str:
-    """Its name, which OVN wants to be a word."""
+    """Return the name of a template variable. It is a hash, because OVN requires an identifier."""
     about = f"{service.metadata.key} {port.name} {port.protocol} {version} {local}"
     return f"SERVICE_{hashlib.blake2s(about.encode(), digest_size=8).hexdigest()}"
 
 
 def _near(reader: Reader, service: Service, port: ServicePort, version: int, *, local: bool) -> Near:
-    """Endpoints by where they are or whom they are for, as kube-proxy chooses them."""
+    """Group the backends by node, or by their topology hints, as kube-proxy does."""
     ready, last = _endpoints(reader, service, port, version)
     if local:
         nodes = _places((backend, (endpoint.node_name or "",)) for backend, endpoint in ready)
@@ -134,7 +135,7 @@ def _near(reader: Reader, service: Service, port: ServicePort, version: int, *, 
 
 
 def _places(found: Iterable[tuple[Backend, Iterable[str]]]) -> Mapping[str, set[Backend]]:
-    """Backends by place; nothing when one of them has none."""
+    """Return the backends by node or zone. As soon as one backend has none, return an empty mapping."""
     places: dict[str, set[Backend]] = {}
     for backend, names in found:
         if not names:
@@ -148,7 +149,7 @@ _Found = list[tuple[Backend, Endpoint]]
 
 
 def _endpoints(reader: Reader, service: Service, port: ServicePort, version: int) -> tuple[_Found, _Found]:
-    """Those that are ready, and those that end and still answer."""
+    """Return the ready endpoints, and the terminating endpoints that are still serving."""
     ready: _Found = []
     last: _Found = []
     for key in reader.by(SLICES_BY_SERVICE, service.metadata.key):
@@ -166,22 +167,22 @@ def _endpoints(reader: Reader, service: Service, port: ServicePort, version: int
 
 
 def _zone(reader: Reader, node: str) -> str:
-    """A node's zone (memoised question)."""
+    """Return a node's zone. Memoised query."""
     found = reader.get(Node, node)
     return found.metadata.label(ZONE) if found is not None else ""
 
 
 def _variables(reader: Reader, name: str) -> Iterator[Item]:
-    """A node gets its row with the first Service that has backends by node."""
+    """Yield a node's Chassis_Template_Var row once any Service has per-node backends."""
     chassis = reader.query(chassis_of, name) if reader.any(TOPOLOGY_SERVICES, "") else ""
     if chassis and has_column(reader, VARIABLES, "variables") and options(reader).service_topology != TOPOLOGY_OFF:
         yield _row(chassis)
 
 
 def _kept(reader: Reader, chassis: str) -> Iterator[Item]:
-    """A row stays, empty if need be, for as long as its ovn-controller may run.
+    """Keep a Chassis_Template_Var row, even if it is empty, while its ovn-controller may be running.
 
-    ovn-controller remembers the variables of a deleted row, and aborts on an assertion when the row is inserted again.
+    ovn-controller retains the variables of a deleted row, and fails an assertion if the row is inserted again.
     """
     if reader.get(_PRESENT, chassis) is None:
         return
@@ -205,7 +206,7 @@ FEATURE = Feature(
     facts=(Fact(VARIABLES, _PRESENT, _present),),
     indexes=(
         Index("node-chassis", "Node", lambda node: (node.metadata.annotation(annotation("chassis")),)),
-        Index(TOPOLOGY_SERVICES, "Service", lambda service: ("",) if _asks(service) else ()),
+        Index(TOPOLOGY_SERVICES, "Service", lambda service: ("",) if _wants_topology(service) else ()),
         Index(LOCAL_NODE_PORT_SERVICES, "Service", lambda service: ("",) if by_asked_node(service) else ()),
     ),
     owns={VARIABLES: ours},

@@ -1,8 +1,8 @@
-"""VpcDns → a DNS server inside a VPC: a CoreDNS Deployment and the load balancer of its address.
+"""Compiles a VpcDns into a CoreDNS Deployment inside a VPC and a SwitchLBRule for its address.
 
-Its pods are in the VPC's subnet, and through a second network of the default VPC they reach the API server. What all
-servers have in common stands in the ConfigMap `vpc-dns-config` of the controller's namespace. Whether names are
-resolved, their nodes find out from inside the VPC (`node/probes/dns.py`).
+The pods are in the VPC's subnet, and reach the API server through a secondary network in the default VPC. Shared
+settings are in the ConfigMap `vpc-dns-config` in the controller's namespace. The node agents check from inside the VPC
+that names resolve (`node/probes/dns.py`).
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def _dns(reader: Reader, name: str) -> Iterator[Item]:
     opts = options(reader)
     found = reader.get(ConfigMap, f"{opts.namespace}/{CONFIG}")
     config = (found.data or {}) if found is not None else {}
-    problem = _obstacle(reader, dns, config)
+    problem = _blocker(reader, dns, config)
     active = not problem
     if active:
         key = f"{opts.namespace}/{PREFIX}{name}"
@@ -72,25 +72,25 @@ def _dns(reader: Reader, name: str) -> Iterator[Item]:
     yield Status(_KIND, name, VpcDnsStatus(conditions=(ready,), active=active))
 
 
-def _obstacle(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str:
-    """Why there is no server, or ""."""
+def _blocker(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str:
+    """Return why the DNS server cannot be created, or ""."""
     if config.get("enable-vpc-dns", "true") != "true" or host_family(config.get("coredns-vip", "")) is None:
         return f"ConfigMap {CONFIG} must contain enable-vpc-dns: true, and an address in coredns-vip"
     missing = [key for key in ("nad-name", "nad-provider") if not config.get(key)]
     if missing:
-        return f"ConfigMap {CONFIG} lacks {', '.join(missing)}: through that network the server reaches the API"
+        return f"ConfigMap {CONFIG} lacks {', '.join(missing)}: the server needs that network to reach the API"
     subnet = reader.query(subnet_view, dns.spec.subnet)
     if reader.get(Vpc, dns.spec.vpc) is None or subnet is None or subnet.vpc != dns.spec.vpc:
         return f"there is no Vpc {dns.spec.vpc!r} with a subnet {dns.spec.subnet!r}"
     age = (dns.metadata.creation_timestamp, dns.metadata.name)
     for other in (reader.get(VpcDns, key) for key in reader.by("vpc-dns-vpc", dns.spec.vpc)):
         if other is not None and (other.metadata.creation_timestamp, other.metadata.name) < age:
-            return f"VpcDns {other.metadata.name} serves Vpc {dns.spec.vpc}"
+            return f"VpcDns {other.metadata.name} already serves Vpc {dns.spec.vpc}"
     return ""
 
 
 def _ready(reader: Reader, service: str) -> set[str]:
-    """Keys of the servers' pods that are ready: CoreDNS says so once it has read the cluster's Services."""
+    """Return the keys of the ready DNS pods. CoreDNS becomes ready once it has listed the cluster's Services."""
     slices = (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
     endpoints = [one for found in slices if found for one in found.endpoints or () if one.conditions.ready is not False]
     return {f"{one.target_ref.namespace}/{one.target_ref.name}" for one in endpoints if one.target_ref}
@@ -111,7 +111,7 @@ def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Opti
     gateways = {host_family(gateway): gateway for gateway in split(default.gateway if default else "") if gateway}
     version = host_family(host)
     routes = [{"dst": f"{host}/{32 if version == 4 else 128}", "gw": gateways[version]}] if version in gateways else []
-    notes = {
+    annotations = {
         "k8s.v1.cni.cncf.io/networks": f"default/{config['nad-name']}",
         annotation("logical_switch"): dns.spec.subnet,
         NAME_SERVER: config["coredns-vip"],
@@ -143,31 +143,31 @@ def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Opti
         "containers": [container],
         "volumes": [{"name": "config", "configMap": {"name": dns.spec.corefile, "items": items}}],
     }
-    return {"metadata": {"labels": {"k8s-app": name}, "annotations": notes}, "spec": spec}
+    return {"metadata": {"labels": {"k8s-app": name}, "annotations": annotations}, "spec": spec}
 
 
-def _left_deployment(reader: Reader, key: str) -> Iterator[Item]:
-    """A Deployment whose VpcDns is gone, goes."""
+def _orphaned_deployment(reader: Reader, key: str) -> Iterator[Item]:
+    """Delete a Deployment whose VpcDns was deleted."""
     found = reader.get(Deployment, key)
-    if found is not None and found.metadata.label(LABEL) == "true" and _is_left(reader, found.metadata.name):
+    if found is not None and found.metadata.label(LABEL) == "true" and _is_orphaned(reader, found.metadata.name):
         yield Absent("Deployment", key)
 
 
-def _left_rule(reader: Reader, name: str) -> Iterator[Item]:
-    """Its load balancer as well."""
+def _orphaned_rule(reader: Reader, name: str) -> Iterator[Item]:
+    """Delete a SwitchLBRule whose VpcDns was deleted."""
     rule = reader.get(SwitchLBRule, name)
-    if rule is not None and rule.spec.selector == (f"k8s-app:{name}",) and _is_left(reader, name):
+    if rule is not None and rule.spec.selector == (f"k8s-app:{name}",) and _is_orphaned(reader, name):
         yield Absent("SwitchLBRule", name)
 
 
-def _is_left(reader: Reader, name: str) -> bool:
+def _is_orphaned(reader: Reader, name: str) -> bool:
     if not name.startswith(PREFIX) or unknown(reader, _KIND):
         return False
     return reader.get(VpcDns, name.removeprefix(PREFIX)) is None
 
 
 def _resolving(node: Node) -> tuple[str, ...]:
-    """Servers' pods there whose address answers them."""
+    """Return the node's DNS pods from which the DNS address resolves names, as its agent reports."""
     return tuple(filter(None, node.metadata.annotation(RESOLVING).split(",")))
 
 
@@ -188,8 +188,8 @@ FEATURE = Feature(
     ),
     units=(
         Unit("vpc-dns", _KIND, _dns),
-        Unit("vpc-dns-deployment", "Deployment", _left_deployment),
-        Unit("vpc-dns-rule", "SwitchLBRule", _left_rule),
+        Unit("vpc-dns-deployment", "Deployment", _orphaned_deployment),
+        Unit("vpc-dns-rule", "SwitchLBRule", _orphaned_rule),
     ),
     indexes=(Index("vpc-dns-vpc", _KIND, _by_vpc), Index("vpc-dns-resolving", "Node", _resolving)),
     writes=(Write(DEPLOYMENTS.resource, ("create", "patch", "delete")),),

@@ -1,7 +1,7 @@
-"""Conflicts of a subnet with other objects: overlapping CIDRs, node addresses, namespaces, route tables.
+"""Finds a subnet's conflicts with other objects: overlapping CIDRs, node addresses, namespaces and route tables.
 
-Of two subnets that cannot both be, the newer one is refused. Overlaps are looked up, not searched for: of two prefixes
-that share an address one contains the other, so a prefix is asked for at each of its supernets, and for what is in it.
+If two subnets conflict, the newer one is rejected. Two prefixes overlap only if one contains the other. Overlaps are
+therefore found in two indexes, by looking up a prefix's supernets and the prefixes inside it.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from ovnbridge.model.kube import Node
 
 
 def conflict(reader: Reader, name: str, spec: SubnetSpec) -> SubnetProblem | None:
-    """Why a subnet cannot be beside the other objects that there are; `spec` is its defaulted spec."""
+    """Return a subnet's first conflict with another object, or None. `spec` has its defaults applied."""
     fault = next(_conflicts(reader, name, spec, options(reader)), None)
     return SubnetProblem(INVALID, fault) if fault is not None else None
 
 
 def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     if not spec.cidr_block and (users := [*reader.by(ADDRESSED_IPS_BY_SUBNET, name), *reader.by(VIPS_BY_SUBNET, name)]):
-        message = f"cidrBlock cannot go while its addresses are in use by {', '.join(users[:3])}"
+        message = f"cidrBlock cannot be removed while its addresses are in use by {', '.join(users[:3])}"
         yield Fault("spec.cidrBlock", message)
     for other in _overlapping(reader, spec, opts):
         if other != name and _older(reader, other, name, opts):
@@ -38,12 +38,12 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
     if spec.vpc == opts.cluster_router and not spec.vlan:
         created = reader.query(_created, name)
         for age, node in reader.query(_nodes_in, spec.cidr_block):
-            if age < created:  # a node that comes later does no harm: its address is not given out
-                yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} holds the address {node}")
+            if age < created:  # A newer node is no conflict: dynamic allocation skips its address.
+                yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} contains the address {node}")
     if spec.external_egress_gateway:
         for other in reader.by("subnet-egress-table", str(spec.policy_routing_table_id)):
             if other != name and _older(reader, other, name, opts):
-                message = f"policyRoutingTableID {spec.policy_routing_table_id} is that of subnet {other}"
+                message = f"policyRoutingTableID {spec.policy_routing_table_id} is already used by subnet {other}"
                 yield Fault("spec.policyRoutingTableID", message)
     for namespace in spec.namespaces:
         yield from _namespace(reader, namespace, spec, opts)
@@ -61,7 +61,7 @@ def _namespace(reader: Reader, namespace: str, spec: SubnetSpec, opts: Options) 
 
 
 def _overlapping(reader: Reader, spec: SubnetSpec, opts: Options) -> list[str]:
-    """Subnets of the same VPC and the same vlan with an address in common, also with this one itself."""
+    """Return the subnets in the same VPC and Vlan that overlap with `spec`, including the subnet itself."""
     vpcs = {spec.vpc, ""} if spec.vpc == opts.cluster_router else {spec.vpc}
     found: set[str] = set()
     for vpc in vpcs:
@@ -74,7 +74,7 @@ def _overlapping(reader: Reader, spec: SubnetSpec, opts: Options) -> list[str]:
 
 
 def _older(reader: Reader, other: str, name: str, opts: Options) -> bool:
-    """Whether `other` is in force and goes before `name`: the cluster's own subnets, then by age, then by name."""
+    """Return whether `other` is valid and takes precedence over `name`: join, default, then by age and name."""
     theirs = reader.query(accepted_spec, other)
     mine = reader.query(accepted_spec, name)
     if not isinstance(theirs, SubnetSpec) or not isinstance(mine, SubnetSpec) or theirs.vpc != mine.vpc:
@@ -88,13 +88,13 @@ def _rank(reader: Reader, name: str, opts: Options) -> tuple[int, str, str]:
 
 
 def _created(reader: Reader, name: str) -> str:
-    """When a subnet was created (memoised question)."""
+    """Return a subnet's creation timestamp. Memoised query."""
     subnet = reader.query(described, name)
     return subnet.metadata.creation_timestamp if subnet is not None else ""
 
 
 def _nodes_in(reader: Reader, cidr_block: str) -> tuple[tuple[str, str], ...]:
-    """(creation, address and name) of the nodes with an internal address in a cidrBlock (memoised question)."""
+    """Return the creation time and a description of each node with an InternalIP in a CIDR. Memoised query."""
     known = reader.query(_node_addresses)
     found = []
     for net in address.networks(cidr_block):
@@ -107,7 +107,7 @@ def _nodes_in(reader: Reader, cidr_block: str) -> tuple[tuple[str, str], ...]:
 
 
 def _node_addresses(reader: Reader) -> tuple[tuple[int, int, str, str], ...]:
-    """(version, number, creation, node) of all internal addresses, sorted (memoised question)."""
+    """Return (IP version, address, creation timestamp, node) for every InternalIP, sorted. Memoised query."""
     found = []
     for name in reader.keys("Node"):
         node = reader.get(Node, name)
@@ -122,7 +122,7 @@ def _node_addresses(reader: Reader) -> tuple[tuple[int, int, str, str], ...]:
 
 
 def _prefixes(vpc: str, vlan: str, net: address.Network) -> list[str]:
-    """Index keys of a network's supernets, widest first, the last one being the network itself."""
+    """Return the index keys of a network's supernets, from /0 to the network itself."""
     value, bits = int(net.network_address), net.max_prefixlen
     where = f"{vpc}|{vlan}|{net.version}"
     return [f"{where}|{value >> (bits - length):x}/{length}" for length in range(net.prefixlen + 1)]

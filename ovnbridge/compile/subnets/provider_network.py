@@ -1,4 +1,4 @@
-"""ProviderNetwork → its status from the nodes' reports, and spec changes that node annotations request."""
+"""Computes a ProviderNetwork's status from its nodes, and moves requests in node annotations into its spec."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import NODE, POD, PROVIDER_NETWORK
 
 _AGENT: Final = "kube-ovn-cni"
-"""Label `app` of the pods that set up the nodes' bridges."""
+"""The `app` label of the node agent's pods."""
 _SUFFIX: Final = ".provider-network.kubernetes.io/"
-"""Between the network's name and what a label or annotation says of it."""
+"""The middle part of the label and annotation keys `<network>.provider-network.kubernetes.io/<name>`."""
 _INTERFACE: Final = re.compile(r"[^/\s]{1,15}")
 
 
 class _State(msgspec.Struct, frozen=True):
-    """What a node of the network says of its bridge; `ready` is None while it has no agent."""
+    """The reported state of a node's provider bridge. `ready` is None if the node has no agent."""
 
     node: str
     ready: bool | None
@@ -46,17 +46,17 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
     network = reader.get(ProviderNetwork, name)
     if network is None:
         return
-    yield from _consumed(reader, name, network.spec)
+    yield from _apply_node_annotations(reader, name, network.spec)
     views = (reader.query(vlan_view, vlan) for vlan in reader.by(VLANS_BY_NETWORK, name))
     vlans = [view.name for view in views if view is not None and not view.conflict]
     states = [state for node in reader.keys("Node") if (state := _state(reader, name, network.spec, node)) is not None]
-    heard = any(state.ready is not None for state in states) or (not states and _tended(reader, name))
+    heard = any(state.ready is not None for state in states) or (not states and _has_agent(reader, name))
     status = _of_nodes(network.status, states, heard=heard)
     yield Status("ProviderNetwork", name, msgspec.structs.replace(status, vlans=tuple(sorted(vlans))))
 
 
 def _state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: str) -> _State | None:
-    """None: the node is not part of the network."""
+    """Return the state of a node's provider bridge, or None if the node is not in the network."""
     labels = reader.query(_labels, node)
     if spec.node_selector is not None:
         if not matches(spec.node_selector, labels):
@@ -69,25 +69,25 @@ def _state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: str) -> _
         return _State(node, ready=False, message=problem)
     for key in reader.by("node-agent", node):
         agent = reader.get(Pod, key)
-        if agent is not None and agent.metadata.namespace == options(reader).namespace:  # anybody can set the label
+        if agent is not None and agent.metadata.namespace == options(reader).namespace:  # Any user can set the label.
             return _State(node, ready=False, message=agent.metadata.annotation(f"{name}{_SUFFIX}err_mesg"))
     return _State(node, ready=None, message=f"no {_AGENT} on the node")
 
 
 def _labels(reader: Reader, name: str) -> dict[str, str]:
-    """A node's labels (memoised question)."""
+    """Return a node's labels. Memoised query."""
     node = reader.get(Node, name)
     return dict(node.metadata.all_labels()) if node is not None else {}
 
 
 def _problem(reader: Reader, node: str, network: str) -> str:
-    """What a node's agent says that is wrong with its bridge (memoised question)."""
+    """Return the error that a node's agent reports for its provider bridge, or "". Memoised query."""
     value = reader.get(Node, node)
     return value.metadata.annotation(f"{network}{_SUFFIX}err_mesg") if value is not None else ""
 
 
-def _tended(reader: Reader, name: str) -> bool:
-    """Whether any node has an agent, or a label that one has left for this network."""
+def _has_agent(reader: Reader, name: str) -> bool:
+    """Return whether any node has an agent, or a label that an agent set for this network."""
     left = (f"{name}{_SUFFIX}ready", f"{name}{_SUFFIX}exclude")
     return any(
         reader.any("node-agent", node) or any(label in reader.query(_labels, node) for label in left)
@@ -96,9 +96,9 @@ def _tended(reader: Reader, name: str) -> bool:
 
 
 def _of_nodes(before: ProviderNetworkStatus, states: list[_State], *, heard: bool) -> ProviderNetworkStatus:
-    """The status by nodes: ready when no node of the network is not.
+    """Return the status for these node states. The network is ready if all its nodes are.
 
-    It stands while nothing has been heard: there are no agents, as in a dump.
+    If no agent has reported, as in a dump, the previous status is kept.
     """
     nodes = {state.node: state for state in states}
     if heard:
@@ -128,8 +128,8 @@ def _condition(state: _State) -> NodeNetworkCondition:
     )
 
 
-def _consumed(reader: Reader, name: str, spec: ProviderNetworkSpec) -> Iterator[Item]:
-    """What annotations of nodes ask for becomes part of the spec, and then they go."""
+def _apply_node_annotations(reader: Reader, name: str, spec: ProviderNetworkSpec) -> Iterator[Item]:
+    """Copy the requests in node annotations into the spec, and remove each annotation once the spec has it."""
     excluded, custom = [*spec.exclude_nodes], {c.interface: [*c.nodes] for c in spec.custom_interfaces}
     exclude, interface = f"{name}{_SUFFIX}exclude", f"{name}{_SUFFIX}interface"
     served: list[str] = []
@@ -160,7 +160,7 @@ def _consumed(reader: Reader, name: str, spec: ProviderNetworkSpec) -> Iterator[
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A provider network with Vlans stays."""
+    """Reject the deletion of a provider network that has Vlans."""
     users = reader.by(VLANS_BY_NETWORK, request.key)
     if request.operation == DELETE and users:
         yield Denial("", f"provider network {request.key} is in use by vlan {abridged(users)}", FORBIDDEN)

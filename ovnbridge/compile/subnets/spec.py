@@ -1,7 +1,6 @@
-"""Defaults and validation of a subnet's spec, without regard to other objects.
+"""Applies defaults to a Subnet's spec and validates it, without regard to other objects.
 
-Functions of (name, spec, options), so that the admission webhook and `doctor` say the same as the controller. What two
-objects have against each other is in `subnet_conflict`.
+The controller, the webhook and `doctor` share these functions. `conflicts.py` has the checks against other objects.
 """
 
 from __future__ import annotations
@@ -26,14 +25,14 @@ _PROTOCOLS: Final = ("", address.IPV4, address.IPV6, address.DUAL, address.MAC_O
 
 
 class SubnetProblem(msgspec.Struct, frozen=True):
-    """Why a subnet's spec cannot be accepted, or does not work at present; `reason` goes into its conditions."""
+    """Why a subnet is invalid or not ready. `reason` is the reason of its conditions."""
 
     reason: str
     fault: Fault
 
 
 def default_spec(name: str, spec: SubnetSpec, opts: Options) -> SubnetSpec:
-    """The spec as it is written back. Raises ValueError when cidrBlock or gateway cannot be parsed."""
+    """Return the spec with defaults applied. Raise ValueError if `cidrBlock` or `gateway` is malformed."""
     changes: dict[str, object] = {}
     if spec.cidr_block:
         cidr = address.normalise(_upgraded(name, spec.cidr_block, opts))
@@ -67,8 +66,10 @@ def default_spec(name: str, spec: SubnetSpec, opts: Options) -> SubnetSpec:
 
 
 def _upgraded(name: str, cidr_block: str, opts: Options) -> str:
-    """The cidrBlock of the join or default subnet with the CIDR of the family that it lacks, when the flag has both: a
-    cluster becomes dual-stack. Of the family that it has the object is right, not the flag."""
+    """Add the missing family to the join or default subnet's `cidrBlock` if its flag is dual-stack.
+
+    For the family that the subnet already has, the object takes precedence over the flag.
+    """
     flag = {opts.node_switch: opts.node_switch_cidr, opts.default_ls: opts.default_cidr}.get(name, "")
     if address.protocol(flag) != address.DUAL or address.protocol(cidr_block) not in (address.IPV4, address.IPV6):
         return cidr_block
@@ -76,13 +77,13 @@ def _upgraded(name: str, cidr_block: str, opts: Options) -> str:
 
 
 def described(reader: Reader, name: str) -> Subnet | None:
-    """A subnet without its status (memoised question): what we write there ourselves concerns no switch."""
+    """Return a Subnet without its status, so that status writes do not recompile its readers. Memoised query."""
     subnet = reader.get(Subnet, name)
     return msgspec.structs.replace(subnet, status=SubnetStatus()) if subnet is not None else None
 
 
 def accepted_spec(reader: Reader, name: str) -> SubnetSpec | SubnetProblem | None:
-    """A subnet's defaulted spec, or what is wrong with it by itself; None when there is none (memoised question)."""
+    """Return a subnet's spec with defaults, its validation error, or None if it does not exist. Memoised query."""
     subnet = reader.query(described, name)
     if subnet is None:
         return None
@@ -119,8 +120,8 @@ def _given_faults(name: str, spec: SubnetSpec) -> Iterator[Fault]:
         yield Fault("spec.logicalGateway", "logicalGateway and u2oInterconnection are mutually exclusive")
     if spec.u2o_features.overlay_only_routing and not (spec.u2o_interconnection and spec.vlan):
         yield Fault("spec.u2oFeatures", "u2oFeatures.overlayOnlyRouting needs u2oInterconnection and vlan")
-    if wrong := address.exclude_problem(spec.exclude_ips):
-        yield Fault("spec.excludeIps", wrong)
+    if error := address.exclude_problem(spec.exclude_ips):
+        yield Fault("spec.excludeIps", error)
 
 
 def _faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
@@ -130,7 +131,7 @@ def _faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     elif not spec.vlan:
         yield Fault("spec.cidrBlock", "cidrBlock is required")
     elif spec.gateway or spec.exclude_ips or spec.logical_gateway or spec.u2o_interconnection:
-        message = "a subnet without cidrBlock has no gateway, excludeIps, logicalGateway or u2oInterconnection"
+        message = "a subnet without cidrBlock must not set gateway, excludeIps, logicalGateway or u2oInterconnection"
         yield Fault("spec.cidrBlock", message)
     yield from _egress_gateway(spec)
     for vip in spec.vips:
@@ -154,7 +155,9 @@ def _network_faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
         if net.num_addresses == 1:
             yield Fault("spec.cidrBlock", f"cidrBlock {net} has no room for a gateway and pods")
     if not spec.protocol:
-        yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} must hold one CIDR, or one IPv4 and one IPv6 CIDR")
+        yield Fault(
+            "spec.cidrBlock", f"cidrBlock {spec.cidr_block} must contain one CIDR, or one IPv4 and one IPv6 CIDR"
+        )
         return
     special = address.special_range(spec.cidr_block)
     if special:
@@ -165,14 +168,14 @@ def _network_faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     yield from _border_gateways(spec)
     host = opts.kubernetes_service_host
     if spec.vpc == opts.cluster_router and address.host_family(host) and address.contains(spec.cidr_block, host):
-        yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} holds the address {host} of the Kubernetes API")
+        yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} contains the address {host} of the Kubernetes API")
 
 
 def _border_gateways(spec: SubnetSpec) -> Iterator[Fault]:
     for net in address.networks(spec.cidr_block):
         text = dict(zip((4, 6), address.split(spec.gateway)))[net.version]
         first, last = address.usable(net)
-        # The all-ones address of an IPv6 network is an address like others.
+        # IPv6 has no broadcast address, so the last address is usable.
         if not first <= address.number_of(text) <= last + (net.version == 6):
             yield Fault("spec.gateway", f"gateway {text} is the network or broadcast address of {net}")
 

@@ -1,7 +1,7 @@
-"""Subnets as other units see them, and the questions that several units ask about them.
+"""Provides `SubnetView`, the validated form of a Subnet, and the subnet queries that several units share.
 
-What is written for a subnet is in `compile/switches`. `spec` validates a subnet by itself, and `conflicts` against
-other objects.
+`compile/switches` compiles a subnet's rows. `spec.py` validates a subnet by itself, and `conflicts.py` against other
+objects.
 """
 
 from __future__ import annotations
@@ -47,10 +47,10 @@ _HOLDERS: Final = "subnet-holders"
 
 
 class SubnetView(msgspec.Struct, frozen=True, kw_only=True):
-    """A subnet after defaulting, as every other unit sees it.
+    """A valid subnet with defaults applied.
 
-    `u2o_ip` (`v4,v6`) and `u2o_mac` are the router's in an underlay subnet, "" while there are none. `network` and
-    `tag` are the provider network and VLAN id of an underlay subnet.
+    `u2o_ip` (`v4,v6`) and `u2o_mac` are the router's addresses in an underlay subnet, or "" until they are allocated.
+    `network` and `tag` are the provider network and VLAN ID of an underlay subnet.
     """
 
     name: str
@@ -80,7 +80,7 @@ class SubnetView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_ovn(self) -> bool:
-        """Whether OVN serves it (otherwise only its addresses are managed)."""
+        """Whether the subnet has an OVN switch. If not, it is IPAM-only."""
         return is_ovn(self.provider)
 
     @property
@@ -94,7 +94,7 @@ class SubnetView(msgspec.Struct, frozen=True, kw_only=True):
         return self.logical or bool(self.u2o_ip)
 
     def pairs(self) -> tuple[tuple[str, str], ...]:
-        """(CIDR, gateway) of each family."""
+        """Return the (CIDR, gateway) pair of each address family."""
         return _pairs(self.cidr_block, self.gateway)
 
 
@@ -108,15 +108,15 @@ _Checked: TypeAlias = "SubnetView | SubnetProblem | Waiting | None"
 
 
 def checked(reader: Reader, name: str) -> _Checked:
-    """The subnet as it takes effect, what is wrong with it, or what it waits for (memoised question)."""
+    """Return a subnet's view, its error, what it waits for, or None if it does not exist. Memoised query."""
     spec = reader.query(accepted_spec, name)
     if not isinstance(spec, SubnetSpec):
         return spec
-    obstacle: SubnetProblem | Waiting | None = None
+    blocker: SubnetProblem | Waiting | None = None
     if spec.vlan and is_ovn(spec.provider):
-        obstacle = reader.query(vlan_problem, spec.vlan)
-    obstacle = obstacle or subnet_conflict.conflict(reader, name, spec)
-    return obstacle or _view(reader, name, spec)
+        blocker = reader.query(vlan_problem, spec.vlan)
+    blocker = blocker or subnet_conflict.conflict(reader, name, spec)
+    return blocker or _view(reader, name, spec)
 
 
 def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
@@ -156,25 +156,26 @@ def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
 
 
 def subnet_view(reader: Reader, name: str) -> SubnetView | None:
-    """A valid subnet as other units see it, None when absent or invalid (memoised question)."""
+    """Return a subnet's view, or None if it is missing or invalid. Memoised query."""
     found = reader.query(checked, name)
     return found if isinstance(found, SubnetView) else None
 
 
 def clusters_own(name: str, opts: Options) -> bool:
-    """Whether the cluster cannot be without a subnet: the nodes' and the default one stay when they are deleted."""
+    """Return whether this is the join or the default subnet. Both keep working if a user deletes them."""
     return name in (opts.node_switch, opts.default_ls)
 
 
 def closing(reader: Reader, name: str) -> bool:
-    """Whether a subnet is being deleted, and takes nobody new (memoised question)."""
+    """Return whether a subnet is being deleted, and so allocates no new address. Memoised query."""
     subnet = reader.query(described, name)
     return subnet is not None and subnet.metadata.deleting and not clusters_own(name, options(reader))
 
 
 def leaving(reader: Reader, name: str) -> bool:
-    """Whether a subnet is being deleted and nobody has an address of it: nothing of it is wanted any more (memoised
-    question)."""
+    """Return whether a subnet is being deleted and has no address in use, so that its rows can be removed. Memoised
+    query.
+    """
     return reader.query(closing, name) and not reader.any(IPS_BY_SUBNET, name) and not reader.any(_HOLDERS, name)
 
 
@@ -192,21 +193,21 @@ def holders_of(reader: Reader, name: str) -> dict[str, list[str]]:
 
 
 def _names_of(reader: Reader, vpc: str) -> list[str]:
-    """Subnets whose spec says a VPC, or says none of the default VPC, sorted."""
+    """Return the sorted subnets whose `spec.vpc` is this VPC. An empty field means the default VPC."""
     names = reader.by("subnet-vpc", vpc)
     return sorted({*names, *reader.by("subnet-vpc", "")}) if vpc == options(reader).cluster_router else names
 
 
 def subnets_of_vpc(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Names of the subnets of a VPC, sorted (memoised question)."""
+    """Return the sorted names of a VPC's valid subnets. Memoised query."""
     names = _names_of(reader, vpc)
     return tuple(n for n in names if (v := reader.query(subnet_view, n)) is not None and v.vpc == vpc)
 
 
 def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Subnets of a VPC that cannot be compiled as they are, sorted (memoised question).
+    """Return the sorted names of a VPC's subnets that cannot be compiled. Memoised query.
 
-    Also those that name another VPC by now, and were this one's until then: the Vpc's status lists them.
+    This includes invalid subnets that now name another VPC, but are still in this Vpc's status.
     """
     names, found = _names_of(reader, vpc), reader.get(Vpc, vpc)
     if found is None:
@@ -215,7 +216,7 @@ def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
 
 
 def _broken(reader: Reader, name: str) -> bool:
-    """Whether a subnet has, or should have, a switch and cannot be compiled as it is (memoised question)."""
+    """Return whether an OVN subnet is invalid, is waiting, or names a missing VPC. Memoised query."""
     subnet, found = reader.query(described, name), reader.query(checked, name)
     if subnet is None or not is_ovn(subnet.spec.provider):
         return False
@@ -223,13 +224,13 @@ def _broken(reader: Reader, name: str) -> bool:
 
 
 def connects_underlay(reader: Reader, vpc: str) -> bool:
-    """Whether a VPC has a subnet with U2O; one that cannot be compiled at present is what it was (memoised)."""
+    """Return whether a VPC has a U2O subnet. An invalid subnet counts with its last compiled state. Memoised query."""
     names = {*_names_of(reader, vpc), *reader.query(broken_subnets, vpc)}
     return any(reader.query(_connected, name) for name in sorted(names))
 
 
 def _connected(reader: Reader, name: str) -> bool:
-    """Whether a subnet has U2O, or had it when it was last compiled (memoised question)."""
+    """Return whether a subnet uses U2O, or did when it was last compiled. Memoised query."""
     view, subnet = reader.query(subnet_view, name), reader.get(Subnet, name)
     if view is not None:
         return view.u2o and bool(view.vlan)
@@ -237,9 +238,10 @@ def _connected(reader: Reader, name: str) -> bool:
 
 
 def active_gateways(reader: Reader, name: str) -> tuple[str, ...]:
-    """Nodes that a centralized subnet's traffic leaves through now (memoised question).
+    """Return the active gateway nodes of a centralized subnet. Memoised query.
 
-    With ECMP all ready gateway nodes; otherwise the active one while it is listed and ready, else the first ready.
+    With ECMP, all ready gateway nodes are active. Otherwise the current one stays active while it is listed and ready,
+    and the first ready one replaces it.
     """
     view = reader.query(subnet_view, name)
     if view is None:
@@ -250,14 +252,14 @@ def active_gateways(reader: Reader, name: str) -> tuple[str, ...]:
 
 
 def has_gateways(view: SubnetView, opts: Options) -> bool:
-    """Whether a subnet's traffic leaves through nodes: subnets of the default VPC whose gateway is its router do, but
-    the nodes' own."""
+    """Return whether a subnet uses nodes for egress: a routed OVN subnet of the default VPC, other than join."""
     return view.is_ovn and view.logical and view.vpc == opts.cluster_router and view.name != opts.node_switch
 
 
 def gateway_nodes(reader: Reader, name: str) -> tuple[str, ...]:
-    """Nodes that a centralized subnet of the default VPC may leave through: those of `gatewayNode` in its order, then
-    those that `gatewayNodeSelectors` select (memoised question)."""
+    """Return a centralized subnet's gateway nodes: those in `gatewayNode`, then those selected by label. Memoised
+    query.
+    """
     view, subnet = reader.query(subnet_view, name), reader.query(described, name)
     if view is None or subnet is None or view.gateway_type != CENTRALIZED or not has_gateways(view, options(reader)):
         return ()
@@ -271,13 +273,13 @@ def gateway_nodes(reader: Reader, name: str) -> tuple[str, ...]:
 
 
 def current_gateway(reader: Reader, name: str) -> str:
-    """The gateway node that the subnet's status names (memoised question)."""
+    """Return the gateway node in a subnet's `status.activateGateway`. Memoised query."""
     subnet = reader.get(Subnet, name)
     return subnet.status.activate_gateway if subnet is not None else ""
 
 
 def node_ready(reader: Reader, name: str) -> bool:
-    """Ready=True and NetworkUnavailable not True (memoised question)."""
+    """Return whether a node is Ready and not NetworkUnavailable. Memoised query."""
     node = reader.get(Node, name)
     if node is None:
         return False
@@ -286,7 +288,7 @@ def node_ready(reader: Reader, name: str) -> bool:
 
 
 def _by_holder(ip: IP) -> tuple[str, ...]:
-    """A subnet's own addresses do not keep it from being deleted."""
+    """Index an IP object by subnet, except the subnet's own addresses, which must not block its deletion."""
     return () if ip.metadata.name.startswith((U2O_PREFIX, MCAST_PREFIX)) else (ip.spec.subnet,)
 
 

@@ -1,4 +1,4 @@
-"""Vlan → its status, and whether underlay subnets may use it yet."""
+"""Computes a Vlan's status, and whether underlay subnets can use it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ VLAN_FAILED: Final = "ValidateSubnetVlanFailed"
 
 
 class VlanView(msgspec.Struct, frozen=True):
-    """A Vlan with its old field names resolved; `conflict` names an older Vlan with the same tag, or is ""."""
+    """A Vlan with its deprecated fields resolved. `conflict` is an older Vlan with the same tag, or ""."""
 
     name: str
     tag: int
@@ -33,35 +33,35 @@ class VlanView(msgspec.Struct, frozen=True):
 
 
 class Waiting(msgspec.Struct, frozen=True):
-    """A subnet must wait for something that is about to come."""
+    """A subnet's unmet dependency that is expected to appear soon."""
 
     message: str
 
 
 def vlan_view(reader: Reader, name: str) -> VlanView | None:
-    """A Vlan, None when absent (memoised question)."""
+    """Return a Vlan's view, or None if it does not exist. Memoised query."""
     vlan = reader.get(Vlan, name)
     if vlan is None:
         return None
     tag, network = _tag(vlan), _network(vlan)
     rank = (vlan.metadata.creation_timestamp, name)
-    for other in reader.by("vlan-tag", _tag_key(vlan)) if tag else ():  # untagged ones share the network
+    for other in reader.by("vlan-tag", _tag_key(vlan)) if tag else ():  # Untagged Vlans can share a network.
         if other != name and (reader.query(_created, other), other) < rank:
             return VlanView(name, tag, network, other)
     return VlanView(name, tag, network, "")
 
 
 def vlan_problem(reader: Reader, name: str) -> SubnetProblem | Waiting | None:
-    """Why a subnet cannot use a Vlan, or must wait for it (memoised question)."""
+    """Return why a subnet cannot use a Vlan or must wait for it, or None. Memoised query."""
     view = reader.query(vlan_view, name)
     if view is None:
         return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", f"vlan {name} does not exist", waits=True))
     if not view.network:
-        return Waiting(f"vlan {name} gets the default provider network")  # by `_vlan`
+        return Waiting(f"vlan {name} gets the default provider network")  # `_vlan` writes that default.
     if view.conflict:
         message = f"vlan {name} has the id {view.tag} of vlan {view.conflict} on {view.network}"
         return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", message, waits=True))
-    # The network's status.vlans, which is where others see it, is written from the same facts.
+    # The network's `status.vlans` is computed from the same inputs, so it need not be read.
     if reader.get(ProviderNetwork, view.network) is None:
         return Waiting(f"provider network {view.network} does not exist yet")
     return None
@@ -80,7 +80,7 @@ def _tag_key(vlan: Vlan) -> str:
 
 
 def _created(reader: Reader, name: str) -> str:
-    """When a Vlan was created (memoised question)."""
+    """Return a Vlan's creation timestamp. Memoised query."""
     vlan = reader.get(Vlan, name)
     return vlan.metadata.creation_timestamp if vlan is not None else ""
 
@@ -95,21 +95,21 @@ def _vlan(reader: Reader, name: str) -> Iterator[Item]:
     elif not view.network:
         yield Spec("Vlan", name, {"provider": options(reader).default_provider_name})
     if view.conflict:
-        message = f"id {view.tag} on provider network {view.network} is that of vlan {view.conflict}"
+        message = f"id {view.tag} on provider network {view.network} is already used by vlan {view.conflict}"
         yield warning("Vlan", name, "VlanConflict", Fault("spec.id", message))
     subnets = tuple(sorted(reader.by("subnet-vlan", name)))
     yield Status("Vlan", name, msgspec.structs.replace(vlan.status, subnets=subnets, conflict=bool(view.conflict)))
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A Vlan with subnets stays. A Vlan needs a provider network and a valid tag."""
+    """Reject the deletion of a Vlan that has subnets, and a Vlan without a provider network or a valid tag."""
     users = reader.by("subnet-vlan", request.key)
     if request.operation == DELETE and users:
         yield Denial("", f"vlan {request.key} is in use by subnet {abridged(users)}", FORBIDDEN)
     new = request.value
     if request.operation != DELETE and isinstance(new, Vlan):
         if not (new.spec.provider or new.spec.provider_interface_name):
-            yield Denial("spec.provider", "a vlan is on a provider network")
+            yield Denial("spec.provider", "a provider network is required")
         if not 0 <= (new.spec.id or new.spec.vlan_id) <= 4095:
             yield Denial("spec.id", f"{new.spec.id or new.spec.vlan_id} is not between 0 and 4095")
 

@@ -1,6 +1,6 @@
-"""DHCP_Options rows: one per family of a subnet, and per port where a pod says its own.
+"""Compiles DHCP_Options rows: one per address family of a subnet, and one per port whose pod sets its own options.
 
-`port_rows` and `port_columns` are for the unit that compiles pods' ports.
+The pod unit calls `port_rows` and `port_columns`.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from ovnbridge.model.ovn import Key, Ref
 
 TABLE: Final = "DHCP_Options"
 SERVER_MAC: Final = "DHCPServerMac"
-"""World table: the MAC addresses that existing rows' servers answer with, by `dhcp_key`."""
+"""World table: the server MAC address of each existing DHCP_Options row. Key: `dhcp_key`."""
 _SUFFIXES: Final = {4: "dhcp-v4-options", 6: "dhcp-v6-options"}
 _OVERHEAD: Final = {"vxlan": 50, "stt": 72}
-"""Bytes of the tunnel's headers; 100 for geneve, which is also said for "vlan"."""
+"""Tunnel overhead in bytes. It is 100 for the other network types, geneve and vlan."""
 
 
 def parsed(text: str) -> dict[str, str]:
-    """`name=value,name=value`; a value in braces may hold commas, and `;` in dns_server stands for one.
+    """Parse `name=value,name=value`, ignoring entries without `=`.
 
-    What has no `=` is left out.
+    A value in braces can contain commas. In `dns_server`, `;` is converted to a comma.
     """
     options: dict[str, str] = {}
     for part in _split(text):
@@ -53,24 +53,24 @@ def _split(text: str) -> Iterator[str]:
 
 
 def mtu(view: SubnetView, opts: Options) -> int:
-    """MTU of a subnet's pods in bytes."""
+    """Return the MTU of a subnet's pods."""
     if view.mtu:
         return view.mtu
     return 1500 if view.vlan else 1500 - _OVERHEAD.get(opts.network_type, 100)
 
 
 def row_key(subnet: str, protocol: str, port: str = "") -> Key:
-    """Natural key of a row; `protocol` is IPv4 or IPv6."""
+    """Return the natural key of a DHCP_Options row. `protocol` is IPv4 or IPv6."""
     return (subnet, protocol, port)
 
 
 def dhcp_key(key: Any) -> str:
-    """World key of a DHCP_Options row, by its natural key."""
+    """Return the World key for the natural key of a DHCP_Options row."""
     return "/".join(map(str, key))
 
 
 def _server(uuid: str, key: Any, row: Mapping[str, Any]) -> tuple[str, str | None]:
-    """The MAC address that the server of an existing row answers with."""
+    """Return the World key and server MAC address of an existing row."""
     options = row.get("options") or {}
     return dhcp_key(key), options.get("server_mac") or options.get("server_id")
 
@@ -79,24 +79,24 @@ FACTS: Final = (Fact(TABLE, SERVER_MAC, _server),)
 
 
 def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Row]:
-    """The subnet's own rows."""
+    """Yield a subnet's DHCP_Options rows."""
     if spec.enable_dhcp:
         yield from _rows(reader, view, {4: spec.dhcp_v4_options, 6: spec.dhcp_v6_options}, "", opts)
 
 
 def own_options(wishes: Mapping[str, str]) -> dict[int, str]:
-    """The options that a pod wishes for one of its ports (`nets.wishes`), by family."""
+    """Return the DHCP options in a pod's annotations for one network, by IP version."""
     found = {version: wishes.get(suffix, "") for version, suffix in _SUFFIXES.items()}
     return {version: text for version, text in found.items() if 0 < len(text) <= LONGEST_OPTIONS}
 
 
 def port_rows(reader: Reader, view: SubnetView, port: str, own: Mapping[int, str], opts: Options) -> Iterator[Row]:
-    """Rows of a port with options of its own."""
+    """Return the DHCP_Options rows of a port that has its own options."""
     return _rows(reader, view, own, port, opts) if own else iter(())
 
 
 def port_columns(view: SubnetView, port: str, own: Mapping[int, str], v4: str, v6: str) -> dict[str, Ref | None]:
-    """`dhcpv4_options` and `dhcpv6_options` of a port with these addresses: its own row, else the subnet's."""
+    """Return a port's `dhcpv4_options` and `dhcpv6_options`: its own row if it has one, otherwise the subnet's."""
     columns: dict[str, Ref | None] = {"dhcpv4_options": None, "dhcpv6_options": None}
     if not own and not view.enable_dhcp:
         return columns
@@ -113,13 +113,13 @@ def port_columns(view: SubnetView, port: str, own: Mapping[int, str], v4: str, v
 
 
 def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str, opts: Options) -> Iterator[Row]:
-    router, _ = address.split(view.u2o_ip)  # the default way of an interconnected underlay's clients, as in Kube-OVN
+    router, _ = address.split(view.u2o_ip)  # As in Kube-OVN, the U2O address is the clients' default gateway.
     for cidr, gateway in view.pairs():
         version = address.family(cidr) or 4
         if version not in texts:
             continue
         key = row_key(view.name, f"IPv{version}", port)
-        # Clients remember whom they have their lease from.
+        # Keep the existing MAC address, because clients renew their lease with it.
         mac = reader.get(SERVER_MAC, dhcp_key(key)) or address.derived_mac("dhcp", view.name)
         if version == 4:
             defaults = {

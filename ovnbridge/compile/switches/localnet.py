@@ -1,4 +1,4 @@
-"""Localnet ports towards the physical network, and virtual ports for addresses that move between pods."""
+"""Compiles localnet ports to the physical network, and virtual ports for addresses that move between pods."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from ovnbridge.model.ovn import Value
 
 
 def port(view: SubnetView) -> Row:
-    """The localnet port of an underlay subnet."""
+    """Return the localnet port of an underlay subnet."""
     columns: dict[str, Value] = {
         "type": "localnet",
         "addresses": frozenset({"unknown"}),
@@ -43,7 +43,7 @@ def port(view: SubnetView) -> Row:
 
 
 def virtual_ports(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
-    """A port for each address in `spec.vips`, with the ports of the pods that may take it."""
+    """Yield a virtual port for each address in `spec.vips`, with the pods that may use it as its parents."""
     for vip in dict.fromkeys(spec.vips):
         name = vip_port_name(view.name, vip)
         parents = reader.query(_parents, view.name, vip)
@@ -52,8 +52,9 @@ def virtual_ports(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterato
 
 
 def _parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
-    """Ports in a subnet of the pods that may take an address, sorted (memoised question): it is in their annotation
-    `port_vips`, or a Vip has it that their annotation `aaps` names."""
+    """Return the sorted ports in a subnet whose pods list an address in `port_vips`, or its Vip in `aaps`. Memoised
+    query.
+    """
     found, view = set(), reader.query(subnet_view, subnet)
     for key in sorted({*reader.by("pod-port-vips", vip), *_paired(reader, subnet, vip)}):
         pod = reader.get(Pod, key)
@@ -73,7 +74,7 @@ def _parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
 
 
 def _paired(reader: Reader, subnet: str, wanted: str) -> Iterator[str]:
-    """Pods whose annotation `aaps` names a Vip of a subnet with an address."""
+    """Yield the pods whose `aaps` annotation names a Vip with this address."""
     for name in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{wanted}"):
         vip = vip_of(reader, name)
         if vip is not None:
@@ -81,10 +82,10 @@ def _paired(reader: Reader, subnet: str, wanted: str) -> Iterator[str]:
 
 
 def _port_vips(pod: Pod) -> Iterator[tuple[str, list[str]]]:
-    """(provider, addresses) of the annotations `<provider>.kubernetes.io/port_vips`; the primary provider is `ovn`."""
-    notes = pod.metadata.all_annotations()
-    for provider in annotated_providers("port_vips", notes):
-        given = listed(notes[annotation("port_vips", provider)])
+    """Yield the provider and addresses of each `<provider>.kubernetes.io/port_vips` annotation of a pod."""
+    annotations = pod.metadata.all_annotations()
+    for provider in annotated_providers("port_vips", annotations):
+        given = listed(annotations[annotation("port_vips", provider)])
         yield provider or OVN_PROVIDER, [address.shortest(text) for text in given]
 
 

@@ -1,4 +1,4 @@
-"""Multicast snooping: the switch's options, and the querier's port and address."""
+"""Compiles multicast snooping: the switch's options, and the querier's address and port."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from ovnbridge.model.names import mcast_owner
 
 
 def querier_lease(reader: Reader, subnet: str) -> IP | None:
-    """The IP object of a subnet's querier, None while there is none."""
+    """Return the IP object of a subnet's multicast querier, or None."""
     owner = mcast_owner(subnet)
     lease = own_lease(reader, owner, OWNER_NAMESPACE, owner)
     return lease if lease is not None and lease.spec.subnet == subnet else None
 
 
 def switch_config(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
-    """`other_config` of the switch: empty until the querier has its address."""
+    """Return the switch's `other_config`. It is empty until the querier has an address."""
     lease = querier_lease(reader, view.name) if spec.enable_multicast_snoop else None
     if lease is None:
         return {}
@@ -34,7 +34,7 @@ def switch_config(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Mapping
 
 
 def querier(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
-    """The querier's claim, and its port once it has an address."""
+    """Yield the querier's address claim, and its port once the address is allocated."""
     if not spec.enable_multicast_snoop or not view.cidr_block:
         return
     owner = mcast_owner(view.name)

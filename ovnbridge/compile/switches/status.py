@@ -1,6 +1,6 @@
-"""A subnet's conditions, counts, active gateway and what else its status says.
+"""Computes a Subnet's status: conditions, address counts, active gateway and the subnet's own addresses.
 
-A unit of its own, so that a used address does not recompute the switch.
+This is a separate unit, so that allocating an address does not recompile the switch.
 """
 
 from __future__ import annotations
@@ -51,26 +51,26 @@ from ovnbridge.model.names import LABEL_SUBNET, label_value, mcast_owner, u2o_ow
 from ovnbridge.model.resource import SUBNET
 
 DELETING: Final = "SubnetInUse"
-"""Reason of the conditions of a subnet that is being deleted while somebody has an address of it."""
+"""Condition reason of a subnet whose deletion waits for addresses in use."""
 _MOST_HOLDERS: Final = 10
 DHCP_ROWS: Final = "DHCPRow"
-"""World table of the UUIDs of existing DHCP_Options rows, which the NB edge fills; keys by `dhcp_key`."""
+"""World table: the UUID of each existing DHCP_Options row. Key: `dhcp_key`."""
 
 
 def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     subnet = reader.get(Subnet, name)
     if subnet is None or reader.query(leaving, name):
-        return  # a switch that is not wanted is never committed, so nothing may say Ready
+        return  # The switch is being removed, so the status must not report Ready.
     found, spec = reader.query(checked, name), reader.query(accepted_spec, name)
-    problem = _held(reader, name)
+    problem = _deletion_blocked(reader, name)
     if problem is None:
         if found is None or isinstance(found, Waiting):
-            return  # a subnet that waits for its vlan keeps the conditions that it has
-        problem = found if isinstance(found, SubnetProblem) else _obstacle(reader, name, found, spec)
+            return  # A subnet that waits for its Vlan keeps its conditions.
+        problem = found if isinstance(found, SubnetProblem) else _not_ready(reader, name, found, spec)
     if problem is None and isinstance(found, SubnetView) and not _is_counted(reader, found):
         return
     if subnet.metadata.deleting and clusters_own(name, options(reader)):
-        message = "the cluster cannot be without this subnet: it stays, and works as before"
+        message = "the cluster requires this subnet: it is not deleted and keeps working"
         yield Event("Subnet", name, "Warning", "DeletionRefused", message)
     reason = _reason(found, spec)
     conditions = with_condition(reader, subnet, _conditions(problem, reason, subnet))
@@ -92,31 +92,31 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _is_counted(reader: Reader, view: SubnetView) -> bool:
-    """Whether the counts are those of the subnet's present range. Clients read them as soon as it is Ready."""
-    facts = reader.get(COUNTED, view.name)
-    return facts is not None and (facts.cidr_block, facts.exclude_ips) == (view.cidr_block, view.exclude_ips)
+    """Return whether the address counts match the subnet's current range. Clients read them once it is Ready."""
+    config = reader.get(COUNTED, view.name)
+    return config is not None and (config.cidr_block, config.exclude_ips) == (view.cidr_block, view.exclude_ips)
 
 
-def _held(reader: Reader, name: str) -> SubnetProblem | None:
-    """Who keeps a subnet from being deleted; None for one that is not to go."""
+def _deletion_blocked(reader: Reader, name: str) -> SubnetProblem | None:
+    """Return the error that lists what blocks a subnet's deletion, or None if it is not being deleted."""
     if not reader.query(closing, name):
         return None
     usage = reader.get(SubnetUsage, name)
     if usage is None or usage.using > _MOST_HOLDERS:
-        # To name some of thousands would cost a look at all of them for each that goes.
-        told = f"more addresses than can be listed here: kubectl get ip,vip -l {LABEL_SUBNET}={label_value(name)}"
+        # Listing holders would scan all of them again each time one is deleted.
+        holders = f"more addresses than can be listed here: kubectl get ip,vip -l {LABEL_SUBNET}={label_value(name)}"
     else:
-        told = ", ".join(f"{kind} {key}" for kind, keys in holders_of(reader, name).items() for key in keys)
-    return _later(DELETING, "", f"the subnet is being deleted, allocates no new address, and waits for {told}")
+        holders = ", ".join(f"{kind} {key}" for kind, keys in holders_of(reader, name).items() for key in keys)
+    return _transient(DELETING, "", f"the subnet is being deleted, allocates no new address, and waits for {holders}")
 
 
-def _later(reason: str, field: str, message: str) -> SubnetProblem:
-    """What may end without a change of the subnet."""
+def _transient(reason: str, field: str, message: str) -> SubnetProblem:
+    """Return an error that can resolve without a change to the subnet."""
     return SubnetProblem(reason, Fault(field, message, waits=True))
 
 
 def _reason(found: object, spec: object) -> str:
-    """The reason of success. Users select conditions and events by these words."""
+    """Return the condition reason for success. These match Kube-OVN's, because users filter by them."""
     if isinstance(found, SubnetView) and not found.is_ovn:
         return "SetNonOvnSubnetSuccess"
     private = isinstance(spec, SubnetSpec) and spec.private
@@ -142,7 +142,7 @@ def _counted(reader: Reader, view: SubnetView, value: SubnetStatus) -> SubnetSta
 
 
 def _available(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
-    """A sum, not a list; whoever has addresses of one family takes away one of each."""
+    """Return the number of free addresses in one CIDR. A single-stack holder counts against both families."""
     if not cidr:
         return 0
     net = address.network(cidr)
@@ -154,12 +154,12 @@ def _gateway(reader: Reader, view: SubnetView, value: SubnetStatus) -> SubnetSta
     if view.enable_ecmp:
         return msgspec.structs.replace(value, activate_gateway="")
     nodes, active = reader.query(gateway_nodes, view.name), reader.query(active_gateways, view.name)
-    standing = value.activate_gateway if value.activate_gateway in nodes else ""
-    return msgspec.structs.replace(value, activate_gateway=active[0] if active else standing)
+    previous = value.activate_gateway if value.activate_gateway in nodes else ""
+    return msgspec.structs.replace(value, activate_gateway=active[0] if active else previous)
 
 
 def _owned_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, value: SubnetStatus) -> SubnetStatus:
-    """What the subnet itself has in OVN: the router's and the querier's addresses, DHCP rows."""
+    """Return the status with the U2O and querier addresses and the UUIDs of the DHCP_Options rows."""
     querier = querier_lease(reader, view.name) if spec.enable_multicast_snoop and view.is_ovn else None
     uuids = {
         version: reader.get(DHCP_ROWS, dhcp_key(row_key(view.name, f"IPv{version}"))) or ""
@@ -189,7 +189,7 @@ def _nat_rules(name: str, spec: SubnetSpec) -> tuple[NatOutgoingPolicyRuleStatus
 
 
 def rule_id(subnet: str, number: int, rule: NatOutgoingPolicyRule) -> str:
-    """First 12 hex digits of SHA-256(subnet name + index + JSON of the rule)."""
+    """Return a NAT rule's ID: the first 12 hex digits of SHA-256(subnet name + index + JSON of the rule)."""
     match = {"srcIPs": rule.match.src_ips, "dstIPs": rule.match.dst_ips}
     value = {"match": {side: text for side, text in match.items() if text}, "action": rule.action}
     text = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
@@ -198,7 +198,7 @@ def rule_id(subnet: str, number: int, rule: NatOutgoingPolicyRule) -> str:
 
 def _conditions(problem: SubnetProblem | None, reason: str, subnet: Subnet) -> tuple[Condition, ...]:
     if problem is not None:
-        # Only what is wrong with the subnet itself makes it invalid.
+        # Only an error in the subnet's own spec makes it invalid.
         validated = "False" if problem.reason == INVALID else "True"
         states = (("Validated", validated), ("Ready", "False"), ("Error", "True"))
         message, generation = problem.fault.message, max(1, subnet.metadata.generation)
@@ -213,30 +213,32 @@ def _conditions(problem: SubnetProblem | None, reason: str, subnet: Subnet) -> t
     )
 
 
-def _obstacle(reader: Reader, name: str, view: SubnetView, spec: object) -> SubnetProblem | None:
-    """Why a valid subnet does not work at present."""
+def _not_ready(reader: Reader, name: str, view: SubnetView, spec: object) -> SubnetProblem | None:
+    """Return why a valid subnet is not ready, or None."""
     if not view.is_ovn:
         return None
     if reader.get(Vpc, view.vpc) is None:
-        return _later(INVALID, "spec.vpc", f"vpc {view.vpc} does not exist")
-    if (refused := reader.get(ROW_PROBLEMS, problem_key("Subnet", name))) is not None:
-        return _later(REFUSED, "", refused)
+        return _transient(INVALID, "spec.vpc", f"vpc {view.vpc} does not exist")
+    if (denied := reader.get(ROW_PROBLEMS, problem_key("Subnet", name))) is not None:
+        return _transient(REFUSED, "", denied)
     if isinstance(spec, SubnetSpec) and (fault := acls_fault(reader, spec)) is not None:
         return SubnetProblem(ACLS_FAILED, fault)
     for wanted, owner in (
         (view.u2o, u2o_owner(view.vpc, name)),
         (isinstance(spec, SubnetSpec) and spec.enable_multicast_snoop, mcast_owner(name)),
     ):
-        refusal = reader.get(Refusal, owner) if wanted else None
-        if refusal is not None:
-            return _later("AcquireAddressFailed", "", f"{owner}: {refusal.reason}: {refusal.message}")
+        error = reader.get(Refusal, owner) if wanted else None
+        if error is not None:
+            return _transient("AcquireAddressFailed", "", f"{owner}: {error.reason}: {error.message}")
     if view.gateway_type != CENTRALIZED or not has_gateways(view, options(reader)):
         return None
     nodes = reader.query(gateway_nodes, name)
     if not nodes:
-        return _later("NoReadyGateway", "spec.gatewayNode", "neither gatewayNode nor gatewayNodeSelectors names a node")
+        return _transient(
+            "NoReadyGateway", "spec.gatewayNode", "neither gatewayNode nor gatewayNodeSelectors names a node"
+        )
     if not reader.query(active_gateways, name):
-        return _later("NoActiveGatewayFound", "spec.gatewayNode", f"no gateway node is ready: {', '.join(nodes)}")
+        return _transient("NoActiveGatewayFound", "spec.gatewayNode", f"no gateway node is ready: {', '.join(nodes)}")
     return None
 
 
@@ -244,6 +246,6 @@ FEATURE = Feature(
     name="subnet-status",
     kinds=(Kind(SUBNET, Subnet),),
     units=(Unit("subnet-status", "Subnet", _subnet_status),),
-    # Subnets' statuses name the UUIDs of their DHCP options.
+    # A subnet's status contains the UUIDs of its DHCP_Options rows.
     facts=(Fact("DHCP_Options", DHCP_ROWS, lambda uuid, key, row: (dhcp_key(key), uuid)),),
 )

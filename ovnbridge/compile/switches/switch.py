@@ -1,4 +1,4 @@
-"""Subnet → finalizer, defaults, address range, logical switch, its ports and the pair towards the router."""
+"""Compiles a Subnet into its finalizer, spec defaults, IPAM range, logical switch and router connection."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_
 from ovnbridge.compile.policies import subnet_acls as subnet_acl
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
 from ovnbridge.compile.services import hairpin as service_hairpin
-from ovnbridge.compile.services.service import further_load_balancers, node_load_balancers
+from ovnbridge.compile.services.service import extra_load_balancers, node_load_balancers
 from ovnbridge.compile.subnets import conflicts as subnet_conflict
 from ovnbridge.compile.subnets import view as subnets
 from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
@@ -57,13 +57,13 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     if isinstance(view, SubnetProblem):
         yield warning("Subnet", name, view.reason, view.fault)
     if isinstance(view, Waiting):
-        yield from _write_back(name, subnet, opts)  # the defaults come before the vlan gate
+        yield from _write_back(name, subnet, opts)  # Apply defaults even while the Vlan is not ready.
     spec = reader.query(accepted_spec, name)
     if not isinstance(view, SubnetView) or not isinstance(spec, SubnetSpec):
         return
     yield Finalizer("Subnet", name, FINALIZER)
-    facts = SubnetFacts(name, view.cidr_block, view.gateway, view.exclude_ips, reader.query(closing, name))
-    yield Pool(name, facts)
+    config = SubnetFacts(name, view.cidr_block, view.gateway, view.exclude_ips, reader.query(closing, name))
+    yield Pool(name, config)
     yield from _write_back(name, subnet, opts)
     if not view.is_ovn:
         return
@@ -96,16 +96,16 @@ def _write_back(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
         if changed:
             yield Spec("Subnet", name, changed)
     if wanted.gateway_type == DISTRIBUTED and subnet.spec.gateway_node and not wanted.gateway_node:
-        message = f"gatewayNode {subnet.spec.gateway_node} has no meaning for a distributed gateway"
+        message = f"gatewayNode {subnet.spec.gateway_node} has no effect on a distributed gateway"
         yield Event("Subnet", name, "Normal", "ChangeToDistributedGw", message)
 
 
 def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Row:
     lbs: tuple[str, ...] = (*reader.query(node_load_balancers),) if view.name == opts.node_switch else ()
     vpc = reader.get(Vpc, view.vpc)
-    # The VPC of another program's router has no load balancers, and the row would wait for them for ever.
+    # An external VPC has no load balancers, and the row would wait for them forever.
     if view.enable_lb and opts.enable_lb and not (vpc and vpc.metadata.label(EXTERNAL_VPC) == "true"):
-        lbs = (*opts.load_balancer_names(view.vpc), *reader.query(further_load_balancers, view.vpc))
+        lbs = (*opts.load_balancer_names(view.vpc), *reader.query(extra_load_balancers, view.vpc))
     return Row(
         "Logical_Switch",
         view.name,
@@ -119,7 +119,7 @@ def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
 
 
 def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Item]:
-    """The pair of ports between switch and router, and the router's leave to forward to the subnet."""
+    """Yield the ports that connect the switch and the router, and the policies that allow traffic to the subnet."""
     lrp, lsp = router_port_name(view.vpc, view.name), switch_router_port_name(view.name, view.vpc)
     yield router_port(
         lrp,
@@ -131,30 +131,30 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
             "peer": None,
             "ipv6_ra_configs": _advertisement(view, spec),
         },
-        # The name may have been an external port's; the default VPC's own is another feature's.
+        # Clear `gateway_chassis` in case an external port had this name. The default external switch keeps it.
         members=() if view.name == opts.external_gateway_switch else ("gateway_chassis",),
     )
     yield from router_nodes.rows(reader, view, lrp)
     yield uplink_port(lsp, view.name, lrp, reader.query(balanced, view.name))
     if not view.logical and view.vpc == opts.cluster_router:
-        return  # an underlay subnet of the default VPC is entered by its U2O policies
+        return  # The U2O policies handle traffic to an underlay subnet of the default VPC.
     for cidr, _ in view.pairs():
         match = f"ip{address.family(cidr)}.dst == {cidr}"
         yield router_policy(view.vpc, priorities.SUBNET, match, "allow", ids={"subnet": view.name})
 
 
 def _advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
-    """IPv6 router advertisements of the router port."""
+    """Return the router port's `ipv6_ra_configs`."""
     if not spec.enable_ipv6_ra or all(address.family(cidr) != 6 for cidr, _ in view.pairs()):
         return {}
     return dhcp.parsed(spec.ipv6_ra_configs or _RA_DEFAULTS)
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """A subnet in use keeps its gateway, and its deletion waits. No subnet changes its VPC."""
+    """Warn that a subnet's deletion waits for its addresses, and reject a VPC's name and forbidden updates."""
     if request.operation == DELETE:
         if clusters_own(request.key, options(reader)):
-            yield Denial("", f"the cluster cannot be without subnet {request.key}", FORBIDDEN)
+            yield Denial("", f"the cluster requires subnet {request.key}", FORBIDDEN)
             return
         for kind, used in subnets.holders_of(reader, request.key).items():
             yield Caution("", deletion.in_use(f"subnet {request.key}", kind.lower(), used))
@@ -163,24 +163,24 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     if not isinstance(new, Subnet):
         return
     if request.operation == CREATE and reader.get(Vpc, request.key) is not None:
-        yield Denial("metadata.name", f"vpc {request.key} has this name already", CONFLICT)
+        yield Denial("metadata.name", f"the name is already used by vpc {request.key}", CONFLICT)
     if isinstance(request.old, Subnet):
         yield from _changed(reader, request.key, request.old.spec, new.spec)
 
 
 def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Iterator[Denial]:
     if bool(old.cidr_block) != bool(new.cidr_block):
-        yield Denial("spec.cidrBlock", "a subnet with addresses and one without cannot become each other")
+        yield Denial("spec.cidrBlock", "cidrBlock cannot be added to or removed from an existing subnet")
     router = options(reader).cluster_router
     if new.vpc != old.vpc and not (old.vpc == "" and new.vpc == router):
-        yield Denial("spec.vpc", f"a subnet stays in its vpc; this one is in {old.vpc or router}")
+        yield Denial("spec.vpc", f"a subnet cannot change its vpc; this one is in {old.vpc or router}")
     used = reader.by(IPS_BY_SUBNET, name)
     if used and new.gateway != old.gateway and new.gateway != _defaulted(old):
         yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {abridged(used)}")
 
 
 def _defaulted(spec: SubnetSpec) -> str:
-    """The gateway that the controller itself writes into this spec."""
+    """Return the gateway that the controller's defaulting writes to this spec."""
     try:
         return address.default_gateway(spec.cidr_block, spec.gateway)
     except ValueError:
@@ -196,12 +196,12 @@ def _own_acl(row: ActualRow) -> bool:
 
 
 def _named_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
-    """A subnet's name is the scope of all its rows."""
+    """Return the subnet in a row's external_ids. A subnet's name is the hold scope of all its rows."""
     return (subnet_of(row),)
 
 
 def _linked_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
-    if row.columns.get("peer"):  # it leads to another VPC, which may have the name of a subnet
+    if row.columns.get("peer"):  # A peering port. The remote VPC may have a subnet's name.
         return ()
     return (name_of(row).removeprefix(router_port_name(external_id(row, "lr"), "")),)
 
@@ -211,7 +211,7 @@ FEATURE = Feature(
     kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
     units=(Unit("subnet", "Subnet", _subnet),),
     indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES),
-    # Load balancers' addresses answer with the MAC of their router's port, which may be older than we are.
+    # A `switch_lb_vip` uses its router port's MAC address, which Kube-OVN may have chosen.
     facts=(Fact("Logical_Router_Port", ROUTER_MAC, lambda uuid, key, row: (str(key), row.get("mac"))), *dhcp.FACTS),
     owns={"Logical_Switch": _own_switch, "ACL": _own_acl, "DHCP_Options": marked_with("ls")},
     scopes={

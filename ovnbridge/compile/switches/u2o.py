@@ -1,7 +1,6 @@
-"""Underlay subnets that are connected to their VPC's router: the router's address in the subnet, its policies and the
-address sets that they name.
+"""Connects an underlay subnet to its VPC's router (U2O): the router's address, its policies and their address sets.
 
-A unit of its own, so that a node that comes or goes does not recompute switches.
+This is a separate unit, so that adding or removing a node does not recompile switches.
 """
 
 from __future__ import annotations
@@ -52,26 +51,28 @@ def _u2o(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def own_address(reader: Reader, owner: str, subnet: str, addresses: str = "") -> Claimed:
-    """Claim one of a subnet's own addresses; `addresses`: a static one (`v4`, `v6` or both), or ""."""
-    wish = AddressRequest(
+    """Claim an address for the subnet's own use. `addresses` is a static `v4`, `v6` or `v4,v6`, or ""."""
+    request = AddressRequest(
         subnets=(subnet,),
         addresses=(addresses,) if addresses else (),
         mode=Mode.AMEND,
         pod=owner,
         namespace=OWNER_NAMESPACE,
     )
-    return claimed(reader, ("Subnet", subnet), owner, wish, part=owner)
+    return claimed(reader, ("Subnet", subnet), owner, request, part=owner)
 
 
 def ungrouped(view: SubnetView, opts: Options) -> bool:
-    """Whether pods reach Services through their node, since no load balancer is on the switch; they are then in the
-    group of their subnet and node."""
+    """Return whether a U2O subnet has no load balancers, so that its pods reach Services through their node.
+
+    Such pods are added to the port group of their subnet and node.
+    """
     lacks = not (view.enable_lb and opts.enable_lb)
     return lacks and bool(view.u2o_ip) and not view.logical and view.vpc == opts.cluster_router
 
 
 def _excluded(view: SubnetView, nodes: list[NodeView]) -> Iterator[Item]:
-    """Nodes' own addresses, which underlay pods reach through the physical network."""
+    """Yield the address sets of the node addresses, which underlay pods reach through the physical network."""
     for version in (4, 6):
         name = _exclude_set(view, version)
         found = frozenset(one for node in nodes for one in node.addresses if family(one) == version)

@@ -1,9 +1,8 @@
-"""The 25 custom resource kinds of `kubeovn.io/v1`: the single source of their types and of their CRD manifests.
+"""The 25 custom resource kinds of `kubeovn.io/v1`. Their CRD manifests are generated from these types.
 
-One module per group of kinds holds the types (`vpc`, `subnet`, `address`, …), `core` the Kubernetes types they
-embed, `base` the convention that ties a description and schema keywords to a field. `kinds` is the one table of
-names, columns and scopes; `schema` turns it into `manifests/crds/*.yaml`
-(`tools/generate_crds.py`); `codec` decodes objects the way Kubernetes does.
-
-The reflector in `kube/` feeds these types, `compile/` reads specs and yields statuses, the writer drains them.
+- `vpc`, `subnet`, `address` and so on define the kinds, and `core` the Kubernetes types that they embed.
+- `base` defines how a field declares its description and schema keywords.
+- `kinds` lists each kind's names, scope and printer columns.
+- `schema` generates `manifests/crds/*.yaml` (`tools/generate_crds.py`).
+- `codec` decodes objects as Kubernetes does.
 """

@@ -1,4 +1,4 @@
-"""IP, IPPool and Vip: the address ledger, named sets of addresses, and addresses reserved without a pod."""
+"""IP, IPPool and Vip: allocated addresses, named address ranges, and addresses reserved without a pod."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ class IPSpec(
     kw_only=True,
     rename=names(container_id="containerID"),
 ):
-    """A lease: who holds which addresses of which subnet.
+    """The allocated addresses, their subnet and their holder.
 
-    A cluster has one per pod interface, so what many of them share is kept once (`__post_init__`).
+    There is one per pod interface, so equal strings are shared to save memory.
     """
 
     pod_name: Annotated[str, doc("Pod (or virtual machine) that holds the addresses.")] = ""
@@ -47,7 +47,7 @@ class IPSpec(
         str, doc("Namespace of the holder; empty for a node, default for a subnet's own addresses.")
     ] = ""
     subnet: Annotated[str, doc("Subnet that the addresses belong to.")] = ""
-    attach_subnets: Annotated[tuple[str, ...], doc("Subnets of further addresses. Not used any more.")] = ()
+    attach_subnets: Annotated[tuple[str, ...], doc("Deprecated and unused: subnets of additional addresses.")] = ()
     node_name: Annotated[str, doc("Node that the holder runs on.")] = ""
     ip_address: Annotated[
         str, doc("All addresses, IPv4 first, separated by a comma. Read v4IpAddress and v6IpAddress instead.")
@@ -58,20 +58,20 @@ class IPSpec(
     v6_ip_address: Annotated[
         str, doc("IPv6 address; empty when there is none.", rules=(LOWER_CASE, V6_ADDRESS), maxLength=ADDRESS_LENGTH)
     ] = ""
-    attach_ips: Annotated[tuple[str, ...], doc("Further addresses. Not used any more.")] = ()
+    attach_ips: Annotated[tuple[str, ...], doc("Deprecated and unused: additional addresses.")] = ()
     mac_address: Annotated[str, doc("MAC address of the interface.")] = ""
-    attach_macs: Annotated[tuple[str, ...], doc("MAC addresses of further interfaces. Not used any more.")] = ()
-    container_id: Annotated[str, doc("Container of the interface. Not used any more.")] = ""
+    attach_macs: Annotated[tuple[str, ...], doc("Deprecated and unused: additional MAC addresses.")] = ()
+    container_id: Annotated[str, doc("Deprecated and unused: container of the interface.")] = ""
     pod_type: Annotated[
         str,
         doc(
-            "Kind of owner that keeps the addresses over restarts: StatefulSet, VirtualMachine, or empty.",
+            "Kind of owner that keeps the addresses across restarts: StatefulSet, VirtualMachine, or empty.",
             enum=["", "StatefulSet", "VirtualMachine"],
         ),
     ] = ""
 
     def __post_init__(self) -> None:
-        """Share equal strings: 100k leases name few subnets, nodes and namespaces."""
+        """Normalise the IPv6 address, and intern the strings that many IP objects share."""
         if self.v6_ip_address or ":" in self.ip_address:
             shorten(self, "ip_address", "v6_ip_address")
         for field in ("namespace", "subnet", "node_name", "pod_type"):
@@ -82,7 +82,7 @@ class IPSpec(
 
 
 class IP(Object, frozen=True, kw_only=True):
-    """One entry of the address ledger."""
+    """The record of one address allocation."""
 
     spec: IPSpec = IPSpec()
 
@@ -93,7 +93,7 @@ _POOLED: Final = typed(
 
 
 class IPPoolSpec(Value, frozen=True, kw_only=True):
-    """Which addresses of a subnet form the pool, and for whom."""
+    """The addresses of the pool and the namespaces that use it."""
 
     addresses: ClassVar[tuple[str, ...]] = ("ips",)
 
@@ -108,7 +108,7 @@ class IPPoolSpec(Value, frozen=True, kw_only=True):
         ),
     ] = ()
     enable_address_set: Annotated[
-        bool, doc("Keep an OVN address set with the pool's addresses, for use in ACLs.", defaulted=True)
+        bool, doc("Maintain an OVN address set with the pool's addresses, for use in ACLs.", defaulted=True)
     ] = False
 
 
@@ -125,20 +125,20 @@ _POOL_STATUS_NAMES = names(
 
 
 class IPPoolStatus(Status, frozen=True, kw_only=True, rename=_POOL_STATUS_NAMES):
-    """Use of the pool."""
+    """The usage of the pool."""
 
-    v4_available_ips: Annotated[BigInt, doc("Number of IPv4 addresses that can still be given out.")] = 0
-    v4_available_ip_range: Annotated[str, doc("IPv4 addresses and ranges (first-last) that can be given out.")] = ""
+    v4_available_ips: Annotated[BigInt, doc("Number of available IPv4 addresses.")] = 0
+    v4_available_ip_range: Annotated[str, doc("Available IPv4 addresses and ranges (first-last).")] = ""
     v4_using_ips: Annotated[BigInt, doc("Number of IPv4 addresses in use.")] = 0
     v4_using_ip_range: Annotated[str, doc("IPv4 addresses and ranges (first-last) in use.")] = ""
-    v6_available_ips: Annotated[BigInt, doc("Number of IPv6 addresses that can still be given out.")] = 0
-    v6_available_ip_range: Annotated[str, doc("IPv6 addresses and ranges (first-last) that can be given out.")] = ""
+    v6_available_ips: Annotated[BigInt, doc("Number of available IPv6 addresses.")] = 0
+    v6_available_ip_range: Annotated[str, doc("Available IPv6 addresses and ranges (first-last).")] = ""
     v6_using_ips: Annotated[BigInt, doc("Number of IPv6 addresses in use.")] = 0
     v6_using_ip_range: Annotated[str, doc("IPv6 addresses and ranges (first-last) in use.")] = ""
-    conditions: Annotated[Conditions, doc("State of the pool, one entry for each aspect.")] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the pool.")] = ()
 
     def __post_init__(self) -> None:
-        """Counts that came as floats or quoted become ints."""
+        """Convert counts that were decoded as floats or strings to int."""
         make_exact(self, "v4_available_ips", "v4_using_ips", "v6_available_ips", "v6_using_ips")
 
 
@@ -153,12 +153,12 @@ _VIP_NAMES = names(v4_ip="v4ip", v6_ip="v6ip")
 
 
 class VipSpec(Value, frozen=True, kw_only=True, rename=_VIP_NAMES):
-    """Which address to reserve."""
+    """The address to reserve."""
 
     addresses: ClassVar[tuple[str, ...]] = ("v6_ip",)
 
     namespace: Annotated[
-        str, doc("Namespace of the pods that may use the address; without one an address of no type has no port.")
+        str, doc("Namespace of the pods that may use the address. If this and type are empty, it has no port.")
     ] = ""
     subnet: Annotated[str, doc("Subnet that the address is taken from.", required=True)] = ""
     type: Annotated[
@@ -177,13 +177,13 @@ class VipSpec(Value, frozen=True, kw_only=True, rename=_VIP_NAMES):
     ] = ""
     mac_address: Annotated[str, doc("MAC address; allocated when empty.")] = ""
     selector: Annotated[tuple[str, ...], doc("Labels (key:value) of the pods that may use the address.")] = ()
-    attach_subnets: Annotated[tuple[str, ...], doc("Further subnets. Not used any more.")] = ()
+    attach_subnets: Annotated[tuple[str, ...], doc("Deprecated and unused: additional subnets.")] = ()
 
 
 class VipStatus(Status, frozen=True, kw_only=True, rename=_VIP_NAMES):
     """The reserved address."""
 
-    conditions: Annotated[Conditions, doc("State of the address, one entry for each aspect.")] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the address.")] = ()
     type: Annotated[str, doc("Use of the address, as in the spec.")] = ""
     v4_ip: Annotated[str, doc("IPv4 address reserved.")] = ""
     v6_ip: Annotated[str, doc("IPv6 address reserved.")] = ""
@@ -191,7 +191,7 @@ class VipStatus(Status, frozen=True, kw_only=True, rename=_VIP_NAMES):
     selector: Annotated[tuple[str, ...], doc("Labels of the pods that may use the address.")] = ()
 
     def __post_init__(self) -> None:
-        """Kube-OVN writes the address as its user did."""
+        """Normalise the IPv6 address, which Kube-OVN copies from the spec unchanged."""
         shorten(self, "v6_ip")
 
 

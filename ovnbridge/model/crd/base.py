@@ -1,15 +1,14 @@
-"""The convention that every CRD type follows: how a field gets its wire name, description and schema keywords.
+"""The base types of all CRDs, and the way a field declares its JSON name, description and schema keywords.
 
 A field is declared as
 
     gateway: Annotated[str, doc("Gateway address; …", pattern=LOWER_CASE)] = ""
 
-The annotation is the Kubernetes field; `doc` carries what the OpenAPI schema says beyond the type. Types are checked
-when an object is decoded; keywords (enum, limits, patterns, CEL) are the API server's business only, so that
-an object stored under an older schema can still be read, reported on and deleted.
+Types are checked when an object is decoded. Only the API server enforces the keywords (enum, limits, patterns, CEL), so
+that the controller can still read, report and delete an object stored under an older schema.
 
-Two bases: `Value` (specs and everything inside them) leaves defaults out when encoded. `Status` encodes
-whole, because a status is written as a merge patch and a field left out of one would keep its old value.
+`Value`, the base of specs, omits defaults when encoded. `Status` encodes every field, because a status is written as a
+merge patch, in which an omitted field would keep its old value.
 """
 
 from __future__ import annotations
@@ -22,18 +21,19 @@ import msgspec
 from ovnbridge.model.address import shortest
 from ovnbridge.model.meta import ObjectMeta
 
-# Keys of msgspec.Meta.extra: what a type alias says about the schema, and what the field says.
+# Keys in msgspec.Meta.extra for the schema keywords of a type alias and of a field.
 TYPE_KEYWORDS = "schema.type"
 FIELD_SCHEMA = "schema.field"
 
 
 class Rule(msgspec.Struct, frozen=True, gc=False):
-    """One CEL rule of `x-kubernetes-validations`; `field_path` names the field the message is about.
+    """One CEL rule of `x-kubernetes-validations`. `field_path` is the field that the message refers to.
 
-    It must have an answer for whatever the types allow, also where something required is missing: an object that was
-    stored under another schema is forgiven a refusal of what an update leaves as it was, but not an error. One at the
-    root is never forgiven.
-    `at_creation` asks a transition rule (one with `oldSelf`, which is an optional then) about new objects too.
+    A rule must evaluate without error for any value of the right type, even if a required field is missing. Validation
+    ratcheting lets an update keep an invalid unchanged value, but does not apply to evaluation errors or to rules at
+    the root.
+
+    `at_creation` makes a transition rule apply to new objects too. `oldSelf` is then an optional.
     """
 
     rule: str
@@ -42,7 +42,7 @@ class Rule(msgspec.Struct, frozen=True, gc=False):
     at_creation: bool = False
 
     def written(self) -> dict[str, Any]:
-        """The rule as it stands in a schema."""
+        """Return the rule as an entry of `x-kubernetes-validations`."""
         found: dict[str, Any] = {"rule": self.rule, "message": self.message}
         if self.field_path:
             found["fieldPath"] = self.field_path
@@ -52,7 +52,7 @@ class Rule(msgspec.Struct, frozen=True, gc=False):
 
 
 class FieldSchema(msgspec.Struct, frozen=True, kw_only=True):
-    """What the schema says about one field beyond its type.
+    """The schema of one field, apart from its type.
 
     `defaulted` puts the struct's default into the schema, so that the API server fills it in.
     """
@@ -64,10 +64,10 @@ class FieldSchema(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ObjectSchema(msgspec.Struct, frozen=True, kw_only=True):
-    """What the schema says about every use of one object type (class attribute `schema`).
+    """The schema settings of an object type, given as its class attribute `schema`.
 
-    `narrowed` (wire name → keywords) says more about fields that are inherited: what a spec demands of them and a
-    status, which repeats them, must not.
+    `narrowed` adds keywords to inherited fields, by JSON name. A spec can thus restrict a field that its status repeats
+    without restrictions.
     """
 
     required: tuple[str, ...] = ()
@@ -86,7 +86,7 @@ def doc(
     map_keys: tuple[str, ...] = (),
     **keywords: Any,
 ) -> msgspec.Meta:
-    """Describe a field. `keywords` are OpenAPI ones (enum, minimum, maxLength, pattern, …), verbatim."""
+    """Describe a field. `keywords` are OpenAPI keywords such as enum, minimum, maxLength and pattern."""
     if list_type:
         keywords["x-kubernetes-list-type"] = list_type
     if map_keys:
@@ -96,20 +96,20 @@ def doc(
 
 
 def typed(*rules: Rule, **keywords: Any) -> msgspec.Meta:
-    """Schema keywords and rules that belong to a type wherever it is used, also as a list item."""
+    """Declare schema keywords and rules that apply to a type wherever it is used, including as a list item."""
     if rules:
         keywords["x-kubernetes-validations"] = [rule.written() for rule in rules]
     return msgspec.Meta(extra={TYPE_KEYWORDS: keywords})
 
 
 def camel(name: str) -> str:
-    """`next_hop` → `nextHop`."""
+    """Convert a name such as `next_hop` to `nextHop`."""
     head, *tail = name.split("_")
     return head + "".join(word.capitalize() for word in tail)
 
 
 def names(**explicit: str) -> Callable[[str], str]:
-    """Wire names of a struct: the given ones, camelCase for the rest."""
+    """Return a msgspec `rename` function that uses these JSON names, and camelCase for the other fields."""
     return lambda field: explicit.get(field) or camel(field)
 
 
@@ -118,16 +118,15 @@ Int64 = Annotated[int, typed(format="int64")]
 Time = Annotated[str, typed(format="date-time")]
 
 MOST_COUNTED: Final = 2**53 - 1
-"""The highest count of free addresses that a status tells: more may not survive as a JSON number (RFC 8259, section 6),
-and kubectl shows it as 1.8e+19."""
+"""The largest address count in a status. A larger JSON number can lose precision, and kubectl prints it as a float."""
 
 if TYPE_CHECKING:
     BigInt = int
     IntOrString = int | str
     Quantity = int | str
 else:
-    # On the wire a count may also be a float (the API server keeps what exceeds 64 bits as a double) or quoted.
-    # The struct that holds one calls `exact` on it in __post_init__, so a reader always sees an int.
+    # A count can also be a string or a float, because the API server stores values beyond 64 bits as doubles. Structs
+    # call `exact` on it in __post_init__, so readers always get an int.
     BigInt = Annotated[int | float | str, typed(type="number")]
     IntOrString = Annotated[int | str, typed(**{"x-kubernetes-int-or-string": True})]
     Quantity = Annotated[
@@ -146,10 +145,10 @@ _INT64_END = 1 << 63
 
 
 def exact(value: float | str) -> int:
-    """A count as an int, equal to itself after a round trip through the API server.
+    """Return a count as an int that is unchanged by a round trip through the API server.
 
-    What does not fit 64 bits is a double there, so it is rounded to one here; otherwise the count of an IPv6
-    subnet would differ for ever from the one we wrote.
+    The server stores a value beyond 64 bits as a double, so it is rounded the same way here. Otherwise the count of an
+    IPv6 subnet would never equal the stored one.
     """
     try:
         number = int(value)
@@ -169,9 +168,9 @@ def make_exact(holder: msgspec.Struct, *fields: str) -> None:
 
 
 def shorten(holder: msgspec.Struct, *fields: str) -> None:
-    """Put the addresses in these fields of a struct under construction into their shortest form.
+    """Normalise the IPv6 addresses in these fields of a struct under construction.
 
-    Here is where they enter: everything behind compares texts. The object itself stays as its user wrote it.
+    All later code can then compare addresses as text. The object in Kubernetes is not modified.
     """
     for field in fields:
         value = getattr(holder, field)
@@ -181,28 +180,28 @@ def shorten(holder: msgspec.Struct, *fields: str) -> None:
 
 
 class Value(msgspec.Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True, rename=camel):
-    """Base of specs and of objects inside them; defaults are left out when encoded.
+    """Base of specs and of the objects inside them. Defaults are omitted when encoded.
 
-    `addresses` names the fields that hold IPv6 addresses: see `shorten`.
+    `addresses` lists the fields whose IPv6 addresses are normalised (`shorten`).
     """
 
     schema: ClassVar[ObjectSchema] = ObjectSchema()
     addresses: ClassVar[tuple[str, ...]] = ()
 
     def __post_init__(self) -> None:
-        """Bring addresses into the form in which they are compared."""
+        """Normalise IPv6 addresses, so that they can be compared as text."""
         if self.addresses:
             shorten(self, *self.addresses)
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True, gc=False, rename=camel):
-    """Base of statuses; encoded whole, so that a merge patch also resets what became empty."""
+    """Base of statuses. Every field is encoded, so that a merge patch also resets fields that became empty."""
 
     schema: ClassVar[ObjectSchema] = ObjectSchema()
 
 
 class Object(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Base of the kinds. `apiVersion` and `kind` are not kept: the type says them."""
+    """Base of the kinds. `apiVersion` and `kind` are not stored, because the type implies them."""
 
     schema: ClassVar[ObjectSchema] = ObjectSchema()
 
@@ -210,12 +209,12 @@ class Object(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Condition(Value, frozen=True, kw_only=True):
-    """One aspect of an object's state, as Kube-OVN writes it."""
+    """A status condition in Kube-OVN's format."""
 
-    type: Annotated[str, doc("Aspect described: Ready, Validated, Init, Error, or one specific to the kind.")] = ""
-    status: Annotated[str, doc("Whether the aspect holds: True, False or Unknown.")] = ""
-    reason: Annotated[str, doc("Why, as one CamelCase word for programs.")] = ""
-    message: Annotated[str, doc("Why, as a sentence for people.")] = ""
+    type: Annotated[str, doc("Condition type: Ready, Validated, Init, Error, or one specific to the kind.")] = ""
+    status: Annotated[str, doc("Status of the condition: True, False or Unknown.")] = ""
+    reason: Annotated[str, doc("Machine-readable reason, in CamelCase.")] = ""
+    message: Annotated[str, doc("Human-readable details.")] = ""
     observed_generation: Annotated[
         Int64, doc("metadata.generation of the spec that this condition was derived from.")
     ] = 0

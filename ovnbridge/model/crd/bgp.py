@@ -1,4 +1,4 @@
-"""BgpConf and EvpnConf: routing set-ups that egress gateways refer to by name."""
+"""BgpConf and EvpnConf: routing configurations that egress gateways refer to by name."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ovnbridge.model.crd.base import Int32, Object, Value, doc, names
 
 
 class BgpConfSpec(Value, frozen=True, kw_only=True, rename=names(local_asn="localASN", peer_asn="peerASN")):
-    """One BGP set-up."""
+    """The settings of the BGP sessions."""
 
     local_asn: Annotated[Int32, doc("Autonomous system number of the gateways.")] = 0
     peer_asn: Annotated[Int32, doc("Autonomous system number of the neighbours.")] = 0
@@ -17,27 +17,27 @@ class BgpConfSpec(Value, frozen=True, kw_only=True, rename=names(local_asn="loca
     )
     neighbours: Annotated[tuple[str, ...], doc("Addresses of the neighbours.")] = ()
     password: Annotated[str, doc("TCP MD5 password of the sessions; none when empty.")] = ""
-    hold_time: Annotated[str, doc("Silence after which a neighbour counts as down, a duration such as 90s.")] = ""
+    hold_time: Annotated[str, doc("BGP hold time, as a duration such as 90s.")] = ""
     keepalive_time: Annotated[str, doc("Interval between keepalives, a duration such as 30s.")] = ""
-    connect_time: Annotated[str, doc("Wait between connection attempts, a duration such as 10s.")] = ""
+    connect_time: Annotated[str, doc("Interval between connection attempts, a duration such as 10s.")] = ""
     ebgp_multi_hop: Annotated[bool, doc("Whether neighbours may be more than one hop away.")] = False
     graceful_restart: Annotated[bool, doc("Whether neighbours keep the routes while a gateway restarts.")] = False
 
 
 class BgpConf(Object, frozen=True, kw_only=True):
-    """A BGP set-up for egress gateways."""
+    """A BGP configuration for egress gateways."""
 
     spec: BgpConfSpec = BgpConfSpec()
 
 
 class EvpnConfSpec(Value, frozen=True, kw_only=True):
-    """One EVPN set-up."""
+    """The EVPN settings."""
 
     vni: Annotated[Int32, doc("VXLAN network identifier.")] = 0
     route_targets: Annotated[tuple[str, ...], doc("Route targets that are imported and exported.")] = ()
 
 
 class EvpnConf(Object, frozen=True, kw_only=True):
-    """An EVPN set-up for egress gateways."""
+    """An EVPN configuration for egress gateways."""
 
     spec: EvpnConfSpec = EvpnConfSpec()

@@ -1,8 +1,8 @@
-"""Building blocks of the CRDs' CEL rules: address expressions, and the limits that bound a rule's cost.
+"""Building blocks of the CRDs' CEL rules: address expressions, and the size limits that bound a rule's cost.
 
-The API server estimates what a rule costs on the largest object that the schema allows, and refuses a CRD with a rule
-that could be slow. So a text that rules look into has a greatest length, and a list whose items have rules a greatest
-size, both beyond anything that means something. The library of addresses is in Kubernetes since 1.31.
+The API server estimates a rule's cost for the largest object that the schema allows, and rejects a CRD whose rules
+could be slow. Strings and lists with rules therefore have a maximum size, set above any practical value. The IP and
+CIDR functions require Kubernetes 1.31.
 """
 
 from __future__ import annotations
@@ -13,56 +13,55 @@ from typing import Final
 from ovnbridge.model.crd.base import Rule
 
 ADDRESS_LENGTH: Final = 49
-"""Longest text of an address or CIDR: `ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255/128`."""
+"""Maximum length of an address or CIDR: `ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255/128`."""
 PAIR_LENGTH: Final = 2 * ADDRESS_LENGTH + 1
-"""Longest text of two of them, `v4,v6` or `first..last`."""
+"""Maximum length of `v4,v6` or `first..last`."""
 MANY: Final = 16384
-"""Most items of a list whose items have rules: half of what the API server would allow for the dearest of them."""
+"""Maximum size of a list whose items have rules: half of what the API server allows for the most expensive rule."""
 
 LOWER_CASE: Final = Rule("self == self.lowerAscii()", "must be in lower case")
 
 
-def said(field: str) -> str:
-    """Whether a text of this object is there and not empty."""
+def is_set(field: str) -> str:
+    """Return CEL that tests whether a string field is set and not empty."""
     return f"(has(self.{field}) && self.{field} != '')"
 
 
 def on(field: str) -> str:
-    """Whether a switch of this object is there and on."""
+    """Return CEL that tests whether a boolean field is set and true."""
     return f"(has(self.{field}) && self.{field})"
 
 
 def address_or_cidr(text: str) -> str:
-    """Whether an expression's text is an address or a CIDR."""
+    """Return CEL that tests whether an expression is an address or a CIDR."""
     return f"(isIP({text}) || isCIDR({text}))"
 
 
 def within(address: str, cidrs: str) -> str:
-    """Whether an expression's text is an address that one of the CIDRs in a comma separated text holds."""
+    """Return CEL that tests whether an expression is an address in one of the comma-separated `cidrs`."""
     return f"isIP({address}) && {cidrs}.split(',').exists(c, isCIDR(c) && cidr(c).containsIP({address}))"
 
 
 def holds(field: str, container: str) -> str:
-    """Whether each address in a comma separated text of this object is in the CIDRs of another one, if there are
-    both."""
+    """Return CEL that tests whether all addresses in `field` are in the CIDRs of `container`, if both are set."""
     each = within("a", f"self.{container}")
-    return f"!{said(field)} || !{said(container)} || self.{field}.split(',').all(a, {each})"
+    return f"!{is_set(field)} || !{is_set(container)} || self.{field}.split(',').all(a, {each})"
 
 
 def one_or_two(text: str, check: Callable[[str], str], separator: str = ",") -> str:
-    """Whether `check` holds for an expression's text, or for both parts of it (which costs less than `split`)."""
+    """Return CEL that applies `check` to an expression or to both of its parts. It costs less than `split`."""
     at = f"{text}.indexOf('{separator}')"
     first, second = f"{text}.substring(0, {at})", f"{text}.substring({at} + {len(separator)})"
     return f"({text}.contains('{separator}') ? {check(first)} && {check(second)} : {check(text)})"
 
 
 def is_address(text: str) -> str:
-    """Whether an expression's text is an address."""
+    """Return CEL that tests whether an expression is an address."""
     return f"isIP({text})"
 
 
 def is_cidr(text: str) -> str:
-    """Whether an expression's text is a CIDR."""
+    """Return CEL that tests whether an expression is a CIDR."""
     return f"isCIDR({text})"
 
 
@@ -72,4 +71,7 @@ ADDRESS_OR_CIDR: Final = Rule(address_or_cidr("self"), "must be a CIDR or an add
 V4_ADDRESS: Final = Rule("self == '' || (isIP(self) && ip(self).family() == 4)", "must be an IPv4 address")
 V6_ADDRESS: Final = Rule("self == '' || (isIP(self) && ip(self).family() == 6)", "must be an IPv6 address")
 RANGE: Final = one_or_two("self", is_address, "..")
-"""An address, or a range `first..last`."""
+"""CEL that tests whether `self` is an address or a range `first..last`."""
+
+# Former name, kept for other packages.
+said = is_set

@@ -1,10 +1,10 @@
 """Decodes objects as tolerantly as Kubernetes does.
 
-`Decoder` is what a reflector uses instead of msgspec's: one pass when the input is as the schema says, a second,
-slower one when it holds nulls. Whatever the input, the only error is msgspec.ValidationError.
+Reflectors use `Decoder` instead of msgspec's. It decodes in one pass, and falls back to a slower pass if the input
+contains nulls. It raises only msgspec.ValidationError.
 
-Kubernetes takes NUL characters in texts, and OVSDB servers end the connection at one. So they end here: each becomes
-U+FFFD, the sign for what cannot be represented.
+Kubernetes accepts NUL characters in strings, but an OVSDB server closes the connection when it receives one. Each NUL
+is therefore replaced with U+FFFD.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import msgspec
 T = TypeVar("T")
 
 UNREPRESENTABLE: Final = "\ufffd"
-"""What stands for a NUL character."""
+"""The replacement for a NUL character."""
 _NUL: Final = b"\\u0000"
 
 
@@ -28,11 +28,11 @@ class Decoder(Generic[T]):
         self._decoder = msgspec.json.Decoder(kind)
 
     def decode(self, data: bytes | str) -> T:
-        """The value; msgspec.ValidationError, with the path of the offending field, when there is none."""
+        """Return the decoded value. Raise msgspec.ValidationError, with the path of the bad field, if that fails."""
         try:
             try:
                 text = data.encode() if isinstance(data, str) else bytes(data)
-                if text.rfind(_NUL) >= 0:  # from the end: backslashes are rarer than zeros
+                if text.rfind(_NUL) >= 0:  # Search from the end: backslashes are rarer than zeros.
                     return convert(msgspec.json.decode(data), self._kind)
                 return self._decoder.decode(data)
             except msgspec.ValidationError:
@@ -44,7 +44,7 @@ class Decoder(Generic[T]):
 
 
 def convert(data: Any, kind: type[T]) -> T:
-    """Like `Decoder.decode`, for JSON that is already decoded into dicts and lists."""
+    """Convert JSON that is already parsed into dicts and lists, with the rules of `Decoder.decode`."""
     try:
         return msgspec.convert(_clean(data), kind)
     except RecursionError:
@@ -52,7 +52,7 @@ def convert(data: Any, kind: type[T]) -> T:
 
 
 def _clean(value: Any) -> Any:
-    """Without nulls, and without NUL characters."""
+    """Remove null fields and replace NUL characters, recursively."""
     if isinstance(value, str):
         return value.replace("\0", UNREPRESENTABLE)
     if isinstance(value, dict):

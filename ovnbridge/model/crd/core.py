@@ -12,7 +12,7 @@ ATOMIC_MAP = ObjectSchema(keywords={"x-kubernetes-map-type": "atomic"})
 class LabelSelectorRequirement(Value, frozen=True, kw_only=True):
     """One expression of a label selector."""
 
-    key: Annotated[str, doc("Label that the expression is about.", required=True)] = ""
+    key: Annotated[str, doc("Label that the expression applies to.", required=True)] = ""
     operator: Annotated[str, doc("How the label is compared: In, NotIn, Exists or DoesNotExist.", required=True)] = ""
     values: Annotated[
         tuple[str, ...],
@@ -21,7 +21,7 @@ class LabelSelectorRequirement(Value, frozen=True, kw_only=True):
 
 
 class LabelSelector(Value, frozen=True, kw_only=True):
-    """Selects objects by label; all given terms must hold, an empty selector selects everything."""
+    """Selects objects by label. All terms must match, and an empty selector selects everything."""
 
     schema: ClassVar[ObjectSchema] = ATOMIC_MAP
 
@@ -35,7 +35,7 @@ class LabelSelector(Value, frozen=True, kw_only=True):
 class NodeSelectorRequirement(Value, frozen=True, kw_only=True):
     """One expression of a node selector."""
 
-    key: Annotated[str, doc("Node label or field that the expression is about.", required=True)] = ""
+    key: Annotated[str, doc("Node label or field that the expression applies to.", required=True)] = ""
     operator: Annotated[str, doc("How it is compared: In, NotIn, Exists, DoesNotExist, Gt or Lt.", required=True)] = ""
     values: Annotated[
         tuple[str, ...],
@@ -47,7 +47,7 @@ class NodeSelectorRequirement(Value, frozen=True, kw_only=True):
 
 
 class NodeSelectorTerm(Value, frozen=True, kw_only=True):
-    """Selects nodes; all requirements must hold, an empty term selects none."""
+    """Selects nodes. All requirements must match, and an empty term selects none."""
 
     schema: ClassVar[ObjectSchema] = ATOMIC_MAP
 
@@ -78,7 +78,7 @@ class PreferredSchedulingTerm(Value, frozen=True, kw_only=True):
 
 
 class NodeAffinity(Value, frozen=True, kw_only=True):
-    """Which nodes a pod may or should run on."""
+    """The nodes that a pod must or should run on."""
 
     required_during_scheduling_ignored_during_execution: Annotated[
         NodeSelector | None, doc("Nodes that the scheduler may choose from; a running pod is not moved.")
@@ -92,7 +92,7 @@ class NodeAffinity(Value, frozen=True, kw_only=True):
 class PodAffinityTerm(Value, frozen=True, kw_only=True):
     """A set of pods and the topology domain in which a pod is placed with, or apart from, them."""
 
-    label_selector: Annotated[LabelSelector | None, doc("Pods that the term is about; none when absent.")] = None
+    label_selector: Annotated[LabelSelector | None, doc("Pods that the term applies to; none when absent.")] = None
     namespaces: Annotated[
         tuple[str, ...],
         doc("Namespaces of those pods; the pod's own when this and namespaceSelector are absent.", list_type="atomic"),
@@ -100,9 +100,7 @@ class PodAffinityTerm(Value, frozen=True, kw_only=True):
     namespace_selector: Annotated[
         LabelSelector | None, doc("Namespaces of those pods by label, in addition to namespaces.")
     ] = None
-    topology_key: Annotated[str, doc("Node label whose equal values make two nodes the same place.", required=True)] = (
-        ""
-    )
+    topology_key: Annotated[str, doc("Node label that defines the topology domain.", required=True)] = ""
     match_label_keys: Annotated[
         tuple[str, ...],
         doc("Labels of the incoming pod whose values the selected pods must share.", list_type="atomic"),
@@ -117,11 +115,13 @@ class WeightedPodAffinityTerm(Value, frozen=True, kw_only=True):
     """A weighted preference for being with, or apart from, other pods."""
 
     weight: Annotated[Int32, doc("Weight of the preference, 1 to 100.", required=True)] = 0
-    pod_affinity_term: Annotated[PodAffinityTerm, doc("Pods and topology meant.", required=True)] = PodAffinityTerm()
+    pod_affinity_term: Annotated[PodAffinityTerm, doc("Pods and topology of the preference.", required=True)] = (
+        PodAffinityTerm()
+    )
 
 
 class PodAffinity(Value, frozen=True, kw_only=True):
-    """Which pods a pod must or should be placed with."""
+    """The pods that a pod must or should be placed with."""
 
     required_during_scheduling_ignored_during_execution: Annotated[
         tuple[PodAffinityTerm, ...],
@@ -134,7 +134,7 @@ class PodAffinity(Value, frozen=True, kw_only=True):
 
 
 class PodAntiAffinity(PodAffinity, frozen=True, kw_only=True):
-    """Which pods a pod must or should be placed apart from."""
+    """The pods that a pod must or should be placed apart from."""
 
 
 class Affinity(Value, frozen=True, kw_only=True):
@@ -159,7 +159,7 @@ class Toleration(Value, frozen=True, kw_only=True):
         str, doc("Taint effect: NoSchedule, PreferNoSchedule or NoExecute; empty tolerates every effect.")
     ] = ""
     toleration_seconds: Annotated[
-        Int64 | None, doc("Seconds that a NoExecute taint is tolerated; for ever when absent.")
+        Int64 | None, doc("Seconds that a NoExecute taint is tolerated; forever when absent.")
     ] = None
 
 
@@ -173,9 +173,10 @@ class ResourceClaim(Value, frozen=True, kw_only=True):
 class ResourceRequirements(Value, frozen=True, kw_only=True):
     """Compute resources of a container."""
 
-    limits: Annotated[dict[str, Quantity], doc("Most that the container may use, by resource name.")] = {}
+    limits: Annotated[dict[str, Quantity], doc("Maximum that the container may use, by resource name.")] = {}
     requests: Annotated[
-        dict[str, Quantity], doc("Least that is reserved for the container, by resource name; the limits when absent.")
+        dict[str, Quantity],
+        doc("Minimum that is reserved for the container, by resource name; the limits when absent."),
     ] = {}
     claims: Annotated[
         tuple[ResourceClaim, ...],
@@ -189,7 +190,7 @@ class MetaCondition(Value, frozen=True, kw_only=True):
     type: Annotated[
         str,
         doc(
-            "Aspect described, CamelCase or domain/CamelCase.",
+            "Condition type, in CamelCase or domain/CamelCase.",
             required=True,
             maxLength=316,
             pattern=(
@@ -198,7 +199,7 @@ class MetaCondition(Value, frozen=True, kw_only=True):
             ),
         ),
     ] = ""
-    status: Annotated[str, doc("Whether the aspect holds.", required=True, enum=["True", "False", "Unknown"])] = ""
+    status: Annotated[str, doc("Status of the condition.", required=True, enum=["True", "False", "Unknown"])] = ""
     observed_generation: Annotated[
         Int64, doc("metadata.generation that the condition was derived from.", minimum=0)
     ] = 0
@@ -206,14 +207,14 @@ class MetaCondition(Value, frozen=True, kw_only=True):
     reason: Annotated[
         str,
         doc(
-            "Why, as one CamelCase word for programs.",
+            "Machine-readable reason, in CamelCase.",
             required=True,
             minLength=1,
             maxLength=1024,
             pattern="^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$",
         ),
     ] = ""
-    message: Annotated[str, doc("Why, as a sentence for people.", required=True, maxLength=32768)] = ""
+    message: Annotated[str, doc("Human-readable details.", required=True, maxLength=32768)] = ""
 
 
 class Workload(Status, frozen=True, kw_only=True):

@@ -9,10 +9,10 @@ from ovnbridge.model.crd.core import MetaCondition
 
 
 class VpcDnsSpec(Value, frozen=True, kw_only=True):
-    """Where a DNS server runs, and how it is configured."""
+    """The placement and configuration of the DNS server."""
 
     replicas: Annotated[Int32, doc("Number of server pods, 1 to 3.", minimum=1, maximum=3)] = 0
-    vpc: Annotated[str, doc("Vpc that is served; it has one active server.")] = ""
+    vpc: Annotated[str, doc("Vpc to serve. Only one VpcDns per Vpc is active.")] = ""
     subnet: Annotated[str, doc("Subnet of the VPC that the server pods are attached to.")] = ""
     corefile: Annotated[
         str, doc("ConfigMap with the CoreDNS configuration, in the controller's namespace.", defaulted=True)
@@ -22,7 +22,7 @@ class VpcDnsSpec(Value, frozen=True, kw_only=True):
 class VpcDnsStatus(Status, frozen=True, kw_only=True):
     """State of the DNS server."""
 
-    conditions: Annotated[Conditions, doc("State of the server, one entry for each aspect.")] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the server.")] = ()
     active: Annotated[bool, doc("Whether this object's server serves the VPC.")] = False
 
 
@@ -37,12 +37,12 @@ _DNS_NAME = {"maxLength": 254, "pattern": r"^(\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-
 
 
 class DNSNameResolverSpec(Value, frozen=True, kw_only=True):
-    """Which name to resolve."""
+    """The name to resolve."""
 
     name: Annotated[
         str,
         doc(
-            "DNS name with its final dot; a leading *. means every name below.",
+            "DNS name with its final dot; a leading *. matches subdomains.",
             required=True,
             rules=(Rule("self == oldSelf", "spec.name is immutable"),),
             **_DNS_NAME,
@@ -51,7 +51,7 @@ class DNSNameResolverSpec(Value, frozen=True, kw_only=True):
 
 
 class ResolvedAddress(Value, frozen=True, kw_only=True):
-    """One address that a name has."""
+    """One address of a resolved name."""
 
     addresses: ClassVar[tuple[str, ...]] = ("ip",)
 
@@ -70,15 +70,15 @@ class ResolvedName(Value, frozen=True, kw_only=True):
         tuple[ResolvedAddress, ...],
         doc("Addresses of the name.", required=True, list_type="map", map_keys=("ip",)),
     ] = ()
-    resolution_failures: Annotated[Int32, doc("Failed look-ups in a row.")] = 0
+    resolution_failures: Annotated[Int32, doc("Number of consecutive failed lookups.")] = 0
     conditions: Annotated[
         tuple[MetaCondition, ...],
-        doc("State of the resolution, one entry for each aspect.", list_type="map", map_keys=("type",)),
+        doc("Conditions of the lookup.", list_type="map", map_keys=("type",)),
     ] = ()
 
 
 class DNSNameResolverStatus(Status, frozen=True, kw_only=True):
-    """Names and addresses found; filled by the CoreDNS plug-in."""
+    """The resolved names and addresses, written by the CoreDNS plugin."""
 
     resolved_names: Annotated[
         tuple[ResolvedName, ...],
@@ -87,7 +87,7 @@ class DNSNameResolverStatus(Status, frozen=True, kw_only=True):
 
 
 class DNSNameResolver(Object, frozen=True, kw_only=True):
-    """A DNS name that policies refer to, and the addresses that it has now."""
+    """A DNS name that policies refer to, and its current addresses."""
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(required=("spec",))
 

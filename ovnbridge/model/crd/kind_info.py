@@ -1,4 +1,4 @@
-"""What the kind table (`kinds`) says about one kind."""
+"""The types of the entries in the table of kinds (`kinds.py`)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from ovnbridge.model.resource import Resource
 
 
 class Column(msgspec.Struct, frozen=True, gc=False):
-    """One column that kubectl prints; those with a priority only with `-o wide`."""
+    """One printer column of kubectl. A column with a priority appears only with `-o wide`."""
 
     name: str
     path: str
@@ -26,9 +26,9 @@ class Scale(msgspec.Struct, frozen=True, gc=False):
 
 
 class KindInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything about a kind that is not in its fields.
+    """The properties of a kind other than its fields.
 
-    `status_subresource` is False for kinds whose status, if any, is written with the object itself (Vip).
+    `status_subresource` is False if the status, if any, is written with the object itself, as for Vip.
     """
 
     resource: Resource

@@ -32,8 +32,8 @@ class SwitchLBRuleSpec(Value, frozen=True, kw_only=True):
 class LBRuleStatus(Status, frozen=True, kw_only=True):
     """State of the load balancer."""
 
-    conditions: Annotated[Conditions, doc("State of the rule, one entry for each aspect.")] = ()
-    ports: Annotated[str, doc("Ports in force, as kubectl shows those of a Service.")] = ""
+    conditions: Annotated[Conditions, doc("Conditions of the rule.")] = ()
+    ports: Annotated[str, doc("Ports in effect, as PORT/PROTOCOL.")] = ""
     service: Annotated[str, doc("Generated Service, as namespace/name.")] = ""
 
 
@@ -49,7 +49,7 @@ class RouterLBRuleSpec(Value, frozen=True, kw_only=True):
 
     addresses: ClassVar[tuple[str, ...]] = ("endpoints",)
 
-    ovn_eip: Annotated[str, doc("OvnEip whose address is the load balancer's.")] = ""
+    ovn_eip: Annotated[str, doc("OvnEip that provides the load balancer's address.")] = ""
     vpc: Annotated[str, doc("Vpc whose router has the load balancer.")] = ""
     namespace: Annotated[str, doc("Namespace of the endpoints and of the generated Service.")] = ""
     selector: Annotated[tuple[str, ...], doc("Labels (key:value) of the pods that are endpoints.")] = ()

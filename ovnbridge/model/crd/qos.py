@@ -19,14 +19,14 @@ class BandwidthLimit(Value, frozen=True, kw_only=True):
     ] = ""
     rate_max: Annotated[str, doc("Highest rate in Mbit/s, a decimal number.")] = ""
     burst_max: Annotated[str, doc("Largest burst in MiB, a decimal number.")] = ""
-    priority: Annotated[int, doc("Rank among the rules, unique within the policy; the lowest is asked first.")] = 0
+    priority: Annotated[int, doc("Priority, unique within the policy. The lowest is evaluated first.")] = 0
     direction: Annotated[str, doc("Direction that is limited, seen from the cluster: ingress or egress.")] = ""
-    match_type: Annotated[str, doc("What traffic is selected by: ip, or empty for all traffic.")] = ""
+    match_type: Annotated[str, doc("Match type: ip, or empty for all traffic.")] = ""
     match_value: Annotated[str, doc("Traffic selected by matchType ip: src <cidr> or dst <cidr>.")] = ""
 
 
 class BandwidthLimitRule(BandwidthLimit, frozen=True, kw_only=True):
-    """A bandwidth limit that the user wants."""
+    """A bandwidth limit in a policy's spec."""
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(
         narrowed={
@@ -42,7 +42,7 @@ class BandwidthLimitRule(BandwidthLimit, frozen=True, kw_only=True):
                 "!(has(self.matchType) && self.matchType == 'ip')"
                 " || (has(self.matchValue) && self.matchValue.matches('^(src|dst) ')"
                 " && isCIDR(self.matchValue.substring(4)))",
-                "matchType ip needs matchValue: src or dst, a blank, and a CIDR",
+                "matchType ip needs matchValue: src or dst, a space, and a CIDR",
                 ".matchValue",
             ),
         ),
@@ -50,7 +50,7 @@ class BandwidthLimitRule(BandwidthLimit, frozen=True, kw_only=True):
 
 
 class QoSPolicySpec(Value, frozen=True, kw_only=True):
-    """Which limits, and what they can be bound to."""
+    """The bandwidth limits, and the kind of object that they can be bound to."""
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(
         rules=(
@@ -85,17 +85,17 @@ class QoSPolicySpec(Value, frozen=True, kw_only=True):
     ] = ()
     shared: Annotated[bool, doc("Whether several objects may use the policy; must not change.")] = False
     binding_type: Annotated[
-        str, doc("What uses the policy: EIP or NATGW; must not change.", enum=["", "EIP", "NATGW"])
+        str, doc("Kind of object that uses the policy: EIP or NATGW; must not change.", enum=["", "EIP", "NATGW"])
     ] = ""
 
 
 class QoSPolicyStatus(Status, frozen=True, kw_only=True):
-    """The policy in force."""
+    """The observed state of the policy."""
 
-    bandwidth_limit_rules: Annotated[tuple[BandwidthLimit, ...], doc("Bandwidth limits in force.")] = ()
+    bandwidth_limit_rules: Annotated[tuple[BandwidthLimit, ...], doc("Bandwidth limits in effect.")] = ()
     shared: Annotated[bool, doc("Whether several objects may use the policy.")] = False
-    binding_type: Annotated[str, doc("What uses the policy: EIP or NATGW.")] = ""
-    conditions: Annotated[Conditions, doc("State of the policy, one entry for each aspect.")] = ()
+    binding_type: Annotated[str, doc("Kind of object that uses the policy: EIP or NATGW.")] = ""
+    conditions: Annotated[Conditions, doc("Conditions of the policy.")] = ()
 
 
 class QoSPolicy(Object, frozen=True, kw_only=True):

@@ -1,7 +1,6 @@
-"""From types to CustomResourceDefinition manifests: the reading side of the convention in `base`.
+"""Generates CustomResourceDefinition manifests from the types, following the conventions in `base`.
 
-Pure text generation: `kinds` feeds it, `tools/generate_crds.py` writes what it returns to `manifests/crds/`, and the
-lab and the tests apply the same objects. Equal types give equal bytes.
+`tools/generate_crds.py` writes the result to `manifests/crds/`. The output is deterministic.
 """
 
 from __future__ import annotations
@@ -32,19 +31,19 @@ _TYPE_META: Json = {
 
 
 def manifests() -> dict[str, str]:
-    """File name → YAML text, for every kind."""
+    """Return the YAML manifest of every kind, by file name."""
     return {f"{info.resource.plural}.yaml": dump(definition(info)) for info in KINDS.values()}
 
 
 def dump(crd: Json) -> str:
-    """A definition as YAML, keys sorted as Kubernetes' own generator sorts them."""
+    """Return a CRD as YAML, with sorted keys as in Kubernetes' own generator."""
     return _HEADER + yaml.dump(
         crd, Dumper=_Dumper, sort_keys=True, default_flow_style=False, allow_unicode=True, width=120
     )
 
 
 def definition(info: KindInfo) -> Json:
-    """The CustomResourceDefinition of one kind."""
+    """Return the CustomResourceDefinition of one kind."""
     resource = info.resource
     version: Json = {
         "name": resource.version,
@@ -81,7 +80,7 @@ def definition(info: KindInfo) -> Json:
 
 
 def object_schema(kind: type[msgspec.Struct]) -> Json:
-    """The openAPIV3Schema of a kind's root type."""
+    """Return the openAPIV3Schema of a kind's root type."""
     root = inspect.type_info(kind)
     assert isinstance(root, inspect.StructType)
     schema = _struct(root)
@@ -130,8 +129,8 @@ def _struct(info: inspect.StructType) -> Json:
 
 def _field(field: inspect.Field) -> Json:
     schema = _type(field.type)
-    said = _field_schema(field.type)
-    if said.defaulted:
+    declared = _field_schema(field.type)
+    if declared.defaulted:
         schema["default"] = field.default
     return schema
 
@@ -169,15 +168,15 @@ def _annotated(kind: inspect.Metadata) -> Json:
     schema = _type(kind.type)
     extra = kind.extra or {}
     schema |= extra.get(TYPE_KEYWORDS, {})
-    said = _field_schema(kind)
-    schema |= said.keywords
-    _add_rules(schema, said.rules)
+    declared = _field_schema(kind)
+    schema |= declared.keywords
+    _add_rules(schema, declared.rules)
     schema |= kind.extra_json_schema or {}
     return schema
 
 
 def _union(kind: inspect.UnionType) -> Json:
-    """`X | None` is X (absent and null mean the same); several scalars get their schema from the alias."""
+    """Return the schema of X for `X | None`. A union of several scalars gets its schema from its type alias."""
     members = [member for member in kind.types if not isinstance(member, inspect.NoneType)]
     return _type(members[0]) if len(members) == 1 else {}
 
@@ -193,7 +192,7 @@ def _sentence(docstring: str | None) -> str:
 
 
 class _Dumper(yaml.SafeDumper):
-    """Block style with list items indented under their key, no aliases."""
+    """A block-style YAML dumper that indents list items under their key and emits no aliases."""
 
     def ignore_aliases(self, data: Any) -> bool:
         return True
@@ -203,6 +202,6 @@ class _Dumper(yaml.SafeDumper):
 
 
 def differences(written: Mapping[str, str]) -> list[str]:
-    """Names of files in `written` (name → text) that are missing, stale or not ours."""
+    """Return the names of the manifests that are missing, stale or unexpected in `written` (text by name)."""
     expected = manifests()
     return sorted(name for name in expected.keys() | written.keys() if expected.get(name) != written.get(name))

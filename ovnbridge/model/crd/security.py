@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Annotated, ClassVar
 
 from ovnbridge.model.crd.base import Object, ObjectSchema, Rule, Status, Value, doc
-from ovnbridge.model.crd.cel import ADDRESS_LENGTH, MANY, address_or_cidr, said
+from ovnbridge.model.crd.cel import ADDRESS_LENGTH, MANY, address_or_cidr, is_set
 
 _TRANSPORT = "(has(self.protocol) && self.protocol in ['tcp', 'udp'])"
 _PORT = {"minimum": 0, "maximum": 65535}
 
 
 def _ports(first: str, last: str) -> str:
-    """Whether two fields are the ends of a range of ports."""
+    """Return CEL that tests whether two fields form a valid port range."""
     return f"has(self.{first}) && has(self.{last}) && 1 <= self.{first} && self.{first} <= self.{last}"
 
 
@@ -30,24 +30,24 @@ class SecurityGroupRule(Value, frozen=True, kw_only=True):
                 ".remoteAddress",
             ),
             Rule(
-                f"!(has(self.remoteType) && self.remoteType == 'securityGroup') || {said('remoteSecurityGroup')}",
+                f"!(has(self.remoteType) && self.remoteType == 'securityGroup') || {is_set('remoteSecurityGroup')}",
                 "remoteType securityGroup needs remoteSecurityGroup",
                 ".remoteSecurityGroup",
             ),
             Rule(
                 f"!{_TRANSPORT} || ({_ports('portRangeMin', 'portRangeMax')})",
-                "protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, the first not above the last",
+                "protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max",
                 ".portRangeMin",
             ),
             Rule(
-                f"!{said('localAddress')} || {address_or_cidr('self.localAddress')}",
+                f"!{is_set('localAddress')} || {address_or_cidr('self.localAddress')}",
                 "localAddress must be an address or a CIDR",
                 ".localAddress",
             ),
             Rule(
-                f"!{said('localAddress')} || !{_TRANSPORT} || ({_ports('sourcePortRangeMin', 'sourcePortRangeMax')})",
-                "localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1 to 65535, the"
-                " first not above the last",
+                f"!{is_set('localAddress')} || !{_TRANSPORT} || ({_ports('sourcePortRangeMin', 'sourcePortRangeMax')})",
+                "localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1 to 65535,"
+                " with min <= max",
                 ".sourcePortRangeMin",
             ),
         )
@@ -55,19 +55,19 @@ class SecurityGroupRule(Value, frozen=True, kw_only=True):
 
     ip_version: Annotated[
         str,
-        doc("Address family that the rule is about: ipv4 or ipv6.", required=True, enum=["ipv4", "ipv6"]),
+        doc("Address family that the rule applies to: ipv4 or ipv6.", required=True, enum=["ipv4", "ipv6"]),
     ] = ""
     protocol: Annotated[
         str,
         doc(
-            "Protocol that the rule is about: all (when empty), icmp, tcp or udp.",
+            "Protocol that the rule applies to: all (when empty), icmp, tcp or udp.",
             enum=["", "all", "icmp", "tcp", "udp"],
         ),
     ] = ""
     priority: Annotated[
         int,
         doc(
-            "Rank among the rules, 1 to 16384; the lowest matching one applies.",
+            "Priority from 1 to 16384. The matching rule with the lowest value applies.",
             required=True,
             minimum=1,
             maximum=16384,
@@ -76,40 +76,40 @@ class SecurityGroupRule(Value, frozen=True, kw_only=True):
     remote_type: Annotated[
         str,
         doc(
-            "What the other end is given as: address or securityGroup.",
+            "Type of the peer: address or securityGroup.",
             required=True,
             enum=["address", "securityGroup"],
         ),
     ] = ""
     remote_address: Annotated[
-        str, doc("Address or CIDR of the other end, for remoteType address.", maxLength=ADDRESS_LENGTH)
+        str, doc("Address or CIDR of the peer, for remoteType address.", maxLength=ADDRESS_LENGTH)
     ] = ""
-    remote_security_group: Annotated[str, doc("SecurityGroup of the other end, for remoteType securityGroup.")] = ""
+    remote_security_group: Annotated[str, doc("SecurityGroup of the peer, for remoteType securityGroup.")] = ""
     port_range_min: Annotated[int, doc("First destination port, for tcp and udp.", **_PORT)] = 0
     port_range_max: Annotated[int, doc("Last destination port, for tcp and udp.", **_PORT)] = 0
     local_address: Annotated[
-        str, doc("Address or CIDR of the pod's own end; any when empty.", maxLength=ADDRESS_LENGTH)
+        str, doc("Address or CIDR of the member pod; any when empty.", maxLength=ADDRESS_LENGTH)
     ] = ""
     source_port_range_min: Annotated[int, doc("First source port, for tcp and udp with localAddress.", **_PORT)] = 0
     source_port_range_max: Annotated[int, doc("Last source port, for tcp and udp with localAddress.", **_PORT)] = 0
     policy: Annotated[
         str,
         doc(
-            "What is done with matching traffic: allow, drop (or deny, or empty), or pass (decide in the next tier).",
+            "Action for matching traffic: allow, drop (or deny, or empty), or pass (continue in the next tier).",
             enum=["", "allow", "drop", "deny", "pass"],
         ),
     ] = ""
 
 
 class SecurityGroupSpec(Value, frozen=True, kw_only=True):
-    """Which traffic the members of the group may have."""
+    """The traffic that the group's members may send and receive."""
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(
         rules=tuple(
             Rule(
                 "!(has(self.tier) && self.tier == 1)"
                 f" || !has(self.{rules}) || !self.{rules}.exists(r, has(r.policy) && r.policy == 'pass')",
-                "policy pass is not possible in tier 1, after which nothing decides",
+                "policy pass is not possible in tier 1, which is the last tier",
                 f".{rules}",
             )
             for rules in ("ingressRules", "egressRules")
@@ -127,14 +127,14 @@ class SecurityGroupSpec(Value, frozen=True, kw_only=True):
 
 
 class SecurityGroupStatus(Status, frozen=True, kw_only=True):
-    """The group as it is in OVN."""
+    """The observed state of the group."""
 
     port_group: Annotated[str, doc("Name of the OVN port group.")] = ""
     allow_same_group_traffic: Annotated[bool, doc("Whether traffic between the members is allowed.")] = False
-    ingress_md5: Annotated[str, doc("Fingerprint of the ingress rules in force.")] = ""
-    egress_md5: Annotated[str, doc("Fingerprint of the egress rules in force.")] = ""
-    ingress_last_sync_success: Annotated[bool, doc("Whether the current ingress rules are in force.")] = False
-    egress_last_sync_success: Annotated[bool, doc("Whether the current egress rules are in force.")] = False
+    ingress_md5: Annotated[str, doc("MD5 hash of the ingress rules in effect.")] = ""
+    egress_md5: Annotated[str, doc("MD5 hash of the egress rules in effect.")] = ""
+    ingress_last_sync_success: Annotated[bool, doc("Whether the current ingress rules are in effect.")] = False
+    egress_last_sync_success: Annotated[bool, doc("Whether the current egress rules are in effect.")] = False
 
 
 class SecurityGroup(Object, frozen=True, kw_only=True):

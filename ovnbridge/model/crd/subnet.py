@@ -1,4 +1,4 @@
-"""Subnet: an address range, which is one OVN logical switch (or, with a foreign provider, address management only)."""
+"""Subnet: an address range that is an OVN logical switch, or with a non-OVN provider, is IPAM-only."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from ovnbridge.model.crd.core import LabelSelector
 
 
 class Acl(Value, frozen=True, kw_only=True):
-    """One ACL that the user puts on the logical switch."""
+    """A user-defined ACL of the logical switch."""
 
     direction: Annotated[
         str,
@@ -33,14 +33,14 @@ class Acl(Value, frozen=True, kw_only=True):
         ),
     ] = ""
     priority: Annotated[
-        int, doc("Rank among the ACLs, 0 to 32767; the highest matching one applies.", minimum=0, maximum=32767)
+        int, doc("Priority from 0 to 32767. The matching ACL with the highest value applies.", minimum=0, maximum=32767)
     ] = 0
     match: Annotated[str, doc("OVN match expression that selects the traffic.", required=True, minLength=1)] = ""
     action: Annotated[
         str,
         doc(
-            "What is done with the traffic: allow, allow-related (also the replies), allow-stateless, drop, reject "
-            "(drop, and say so to the sender) or pass (decide in the next tier).",
+            "Action for matching traffic: allow, allow-related (also the replies), allow-stateless, drop, reject "
+            "(drop and notify the sender) or pass (continue in the next tier).",
             required=True,
             enum=["allow", "allow-related", "allow-stateless", "drop", "reject", "pass"],
         ),
@@ -48,7 +48,7 @@ class Acl(Value, frozen=True, kw_only=True):
 
 
 class NatOutgoingMatch(Value, frozen=True, kw_only=True, rename=names(src_ips="srcIPs", dst_ips="dstIPs")):
-    """Traffic that a NAT rule is about; a missing side matches everything."""
+    """The traffic that a NAT rule applies to. An empty side matches everything."""
 
     addresses: ClassVar[tuple[str, ...]] = ("src_ips", "dst_ips")
 
@@ -59,18 +59,18 @@ class NatOutgoingMatch(Value, frozen=True, kw_only=True, rename=names(src_ips="s
 class NatOutgoing(Value, frozen=True, kw_only=True):
     """An exception to natOutgoing; the first matching rule applies."""
 
-    match: Annotated[NatOutgoingMatch, doc("Traffic that the rule is about.")] = NatOutgoingMatch()
-    action: Annotated[str, doc("nat translates the source to the node's address, forward leaves it.")] = ""
+    match: Annotated[NatOutgoingMatch, doc("Traffic that the rule applies to.")] = NatOutgoingMatch()
+    action: Annotated[str, doc("nat applies SNAT to the node's address; forward keeps the source.")] = ""
 
 
 class NatOutgoingPolicyRule(NatOutgoing, frozen=True, kw_only=True):
-    """An exception to natOutgoing that the user wants."""
+    """A `natOutgoing` exception in the spec."""
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(narrowed={"action": {"enum": ["", "nat", "forward"]}})
 
 
 class NatOutgoingPolicyRuleStatus(NatOutgoing, frozen=True, kw_only=True, rename=names(rule_id="ruleID")):
-    """A NAT rule in force."""
+    """A NAT rule that is in effect."""
 
     rule_id: Annotated[str, doc("Identifier of the rule, which names its address sets on the nodes.")] = ""
 
@@ -98,7 +98,7 @@ class SubnetSpec(
         enable_external_lb_address="enableExternalLBAddress",
     ),
 ):
-    """What a subnet should be."""
+    """The desired state of a subnet."""
 
     addresses: ClassVar[tuple[str, ...]] = (
         "cidr_block",
@@ -115,8 +115,8 @@ class SubnetSpec(
     default: Annotated[
         bool,
         doc(
-            "Whether pods for which nothing else is said get their address here; at most one subnet of a VPC, and in "
-            "the default VPC the controller's default subnet.",
+            "Whether this is the subnet for pods that select no other. A VPC has at most one. In the default VPC, it "
+            "is the subnet of --default-ls.",
             defaulted=True,
         ),
     ] = False
@@ -130,16 +130,16 @@ class SubnetSpec(
     ] = ""
     namespaces: Annotated[
         tuple[str, ...],
-        doc("Namespaces whose pods get their address here; those of a custom VPC must be among its namespaces."),
+        doc("Namespaces whose pods use this subnet. In a custom VPC, the Vpc must also list them."),
     ] = ()
     namespace_selectors: Annotated[
-        tuple[LabelSelector, ...], doc("Namespaces, by label, whose pods get their address here.")
+        tuple[LabelSelector, ...], doc("Namespaces, by label, whose pods use this subnet.")
     ] = ()
     cidr_block: Annotated[
         str,
         doc(
-            "Prefix of the subnet, or an IPv4 and an IPv6 one separated by a comma; host bits are cut off. Only a "
-            "subnet with vlan may have none, and manages no addresses then.",
+            "CIDR of the subnet, or an IPv4 and an IPv6 CIDR separated by a comma. Host bits are cleared. A subnet "
+            "with vlan may omit it, and then manages no addresses.",
             rules=subnet_rules.CIDR_BLOCK,
             maxLength=PAIR_LENGTH,
         ),
@@ -155,40 +155,39 @@ class SubnetSpec(
     exclude_ips: Annotated[
         tuple[Annotated[str, subnet_rules.EXCLUDED], ...],
         doc(
-            "Addresses and ranges (first..last) that a pod gets only if it asks for them; the gateway is added.",
+            "Addresses and ranges (first..last) excluded from dynamic allocation. The gateway is added.",
             maxItems=MANY,
         ),
     ] = ()
     provider: Annotated[
         str,
         doc(
-            "Network that the subnet serves: ovn (when empty), <attachment>.<namespace>.ovn for a further OVN "
-            "interface, or <attachment>.<namespace> for address management of another plug-in."
+            "Network that the subnet serves: ovn (when empty), <attachment>.<namespace>.ovn for a secondary OVN "
+            "interface, or <attachment>.<namespace> for IPAM of another CNI plugin."
         ),
     ] = ""
     gateway_type: Annotated[
         str,
         doc(
-            "Where traffic leaves the cluster: distributed (each pod's own node, when empty) or centralized "
-            "(gatewayNode).",
+            "Egress mode: distributed (through each pod's own node, the default) or centralized (gatewayNode).",
             enum=["", "distributed", "centralized"],
         ),
     ] = ""
     gateway_node: Annotated[
         str,
         doc(
-            "Nodes that a centralized subnet's traffic leaves through, separated by commas, the first ready one unless "
-            "enableEcmp is on; node:address also says the source address there."
+            "Egress nodes of a centralized subnet, separated by commas. One ready node is active at a time, unless "
+            "enableEcmp is set. node:address also sets the SNAT address on that node."
         ),
     ] = ""
     gateway_node_selectors: Annotated[
         tuple[LabelSelector, ...], doc("Gateway nodes by label, instead of gatewayNode or after its nodes.")
     ] = ()
     nat_outgoing: Annotated[
-        bool, doc("Translate the source of traffic that leaves the cluster to the node's address.", defaulted=True)
+        bool, doc("Apply SNAT to the node's address for traffic that leaves the cluster.", defaulted=True)
     ] = False
     nat_outgoing_policy_rules: Annotated[
-        tuple[NatOutgoingPolicyRule, ...], doc("Exceptions to natOutgoing, first match first.")
+        tuple[NatOutgoingPolicyRule, ...], doc("Exceptions to natOutgoing. The first match applies.")
     ] = ()
     external_egress_gateway: Annotated[
         str,
@@ -204,19 +203,19 @@ class SubnetSpec(
     ] = 0
     policy_routing_table_id: Annotated[
         Int32,
-        doc("Route table on the nodes for externalEgressGateway; no other subnet with one may have it.", minimum=0),
+        doc("Route table on the nodes for externalEgressGateway. It must be unique among subnets.", minimum=0),
     ] = 0
     mtu: Annotated[
         Int32,
         doc(
-            "MTU of pod interfaces in bytes, at least 1280 for IPv6; that of the node's interface, less the tunnel's "
-            "headers (geneve 100, vxlan 50, stt 72) for overlay, when 0.",
+            "MTU of pod interfaces, at least 1280 for IPv6. If 0, it is the MTU of the node's interface, minus the "
+            "tunnel overhead for an overlay (geneve 100, vxlan 50, stt 72).",
             minimum=0,
         ),
     ] = 0
-    private: Annotated[
-        bool, doc("Refuse traffic from other subnets, except allowSubnets and nodes.", defaulted=True)
-    ] = False
+    private: Annotated[bool, doc("Drop traffic from other subnets, except allowSubnets and nodes.", defaulted=True)] = (
+        False
+    )
     allow_subnets: Annotated[
         tuple[Annotated[str, subnet_rules.ALLOWED], ...],
         doc("CIDRs that may exchange traffic with a private subnet.", maxItems=MANY),
@@ -257,7 +256,9 @@ class SubnetSpec(
             "address_mode=dhcpv6_stateful, max_interval=30, min_interval=5, send_periodic=true."
         ),
     ] = ""
-    acls: Annotated[tuple[Acl, ...], doc("ACLs on the logical switch, in tier 2, besides those of private.")] = ()
+    acls: Annotated[
+        tuple[Acl, ...], doc("ACLs on the logical switch, in tier 2, in addition to those of private.")
+    ] = ()
     allow_ew_traffic: Annotated[
         bool,
         doc(
@@ -266,7 +267,7 @@ class SubnetSpec(
         ),
     ] = False
     u2o_interconnection: Annotated[
-        bool, doc("Connect an underlay subnet to the VPC's router; without meaning when there is no vlan.")
+        bool, doc("Connect an underlay subnet to the VPC's router; ignored without vlan.")
     ] = False
     u2o_interconnection_ip: Annotated[
         str,
@@ -278,10 +279,7 @@ class SubnetSpec(
     u2o_features: Annotated[U2oFeatures, doc("Details of the underlay interconnection.")] = U2oFeatures()
     enable_lb: Annotated[
         bool | None,
-        doc(
-            "Whether the VPC's load balancers, so Services, are on the switch; the controller's --enable-lb when "
-            "absent."
-        ),
+        doc("Whether the switch has the VPC's load balancers, which implement Services. Defaults to --enable-lb."),
     ] = None
     enable_ecmp: Annotated[
         bool, doc("Use all gateway nodes of a centralized subnet at once instead of one at a time.")
@@ -316,33 +314,31 @@ _STATUS_NAMES = names(
 
 
 class SubnetStatus(Status, frozen=True, kw_only=True, rename=_STATUS_NAMES):
-    """What a subnet is."""
+    """The observed state of a subnet."""
 
-    conditions: Annotated[Conditions, doc("State of the subnet, one entry for each aspect.")] = ()
-    v4_available_ips: Annotated[BigInt, doc("Number of IPv4 addresses that can still be given out.")] = 0
-    v4_available_ip_range: Annotated[str, doc("IPv4 addresses and ranges (first-last) that can be given out.")] = ""
+    conditions: Annotated[Conditions, doc("Conditions of the subnet.")] = ()
+    v4_available_ips: Annotated[BigInt, doc("Number of available IPv4 addresses.")] = 0
+    v4_available_ip_range: Annotated[str, doc("Available IPv4 addresses and ranges (first-last).")] = ""
     v4_using_ips: Annotated[BigInt, doc("Number of IPv4 addresses in use.")] = 0
     v4_using_ip_range: Annotated[str, doc("IPv4 addresses and ranges (first-last) in use.")] = ""
-    v6_available_ips: Annotated[BigInt, doc("Number of IPv6 addresses that can still be given out.")] = 0
-    v6_available_ip_range: Annotated[str, doc("IPv6 addresses and ranges (first-last) that can be given out.")] = ""
+    v6_available_ips: Annotated[BigInt, doc("Number of available IPv6 addresses.")] = 0
+    v6_available_ip_range: Annotated[str, doc("Available IPv6 addresses and ranges (first-last).")] = ""
     v6_using_ips: Annotated[BigInt, doc("Number of IPv6 addresses in use.")] = 0
     v6_using_ip_range: Annotated[str, doc("IPv6 addresses and ranges (first-last) in use.")] = ""
-    activate_gateway: Annotated[
-        str, doc("Node that a centralized subnet's traffic leaves through now; not kept with enableEcmp.")
-    ] = ""
+    activate_gateway: Annotated[str, doc("Active egress node of a centralized subnet. Empty with enableEcmp.")] = ""
     dhcp_v4_options_uuid: Annotated[str, doc("UUID of the subnet's DHCPv4 options in OVN.")] = ""
     dhcp_v6_options_uuid: Annotated[str, doc("UUID of the subnet's DHCPv6 options in OVN.")] = ""
     u2o_interconnection_ip: Annotated[str, doc("Address of the router in the underlay subnet.")] = ""
     u2o_interconnection_mac: Annotated[str, doc("MAC address of the router in the underlay subnet.")] = ""
     u2o_interconnection_vpc: Annotated[str, doc("Vpc that the underlay subnet is connected to.")] = ""
     nat_outgoing_policy_rules: Annotated[
-        tuple[NatOutgoingPolicyRuleStatus, ...], doc("NAT rules in force, in order.")
+        tuple[NatOutgoingPolicyRuleStatus, ...], doc("NAT rules in effect, in order.")
     ] = ()
     mcast_querier_ip: Annotated[str, doc("Source address of the multicast querier.")] = ""
     mcast_querier_mac: Annotated[str, doc("Source MAC address of the multicast querier.")] = ""
 
     def __post_init__(self) -> None:
-        """Counts that came as floats or quoted become ints."""
+        """Convert counts that were decoded as floats or strings to int."""
         make_exact(self, "v4_available_ips", "v4_using_ips", "v6_available_ips", "v6_using_ips")
 
 

@@ -1,8 +1,8 @@
-"""What the API server checks of a Subnet: the rules that need no other object and fit the cost limit of CEL.
+"""The CEL rules of a Subnet: the checks that need no other object and fit the API server's cost limit.
 
-The controller checks all rules (`compile/subnets/spec.py`), also of objects that were stored before. Left to it are
-the broadcast address, that vips are in cidrBlock, and what the lists in natOutgoingPolicyRules hold: a rule about them
-would cost more than the API server admits.
+The controller applies all checks (`compile/subnets/spec.py`), including to objects stored earlier. Only the controller
+checks the broadcast address, that `vips` are in `cidrBlock`, and the lists in `natOutgoingPolicyRules`, because these
+exceed the cost limit.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from ovnbridge.model.crd.cel import (
     holds,
     is_address,
     is_cidr,
+    is_set,
     on,
     one_or_two,
-    said,
 )
 
 ALLOWED: Final = typed(LOWER_CASE, CIDR, maxLength=ADDRESS_LENGTH)
@@ -57,32 +57,32 @@ EGRESS_GATEWAY: Final = (
 )
 SPEC: Final = (
     Rule(
-        f"{said('cidrBlock')} || {said('vlan')}",
+        f"{is_set('cidrBlock')} || {is_set('vlan')}",
         "cidrBlock is required, except for a subnet with vlan that manages no addresses",
         ".cidrBlock",
     ),
     Rule(
-        f"!({said('vlan')} && !{said('cidrBlock')})"
-        f" || (!{said('gateway')} && (!has(self.excludeIps) || size(self.excludeIps) == 0))",
+        f"!({is_set('vlan')} && !{is_set('cidrBlock')})"
+        f" || (!{is_set('gateway')} && (!has(self.excludeIps) || size(self.excludeIps) == 0))",
         "a subnet with vlan and without cidrBlock manages no addresses: gateway and excludeIps must be empty",
         ".cidrBlock",
     ),
     Rule(holds("gateway", "cidrBlock"), "gateway must be an address in cidrBlock, one per family", ".gateway"),
     Rule(
-        # The last address is the broadcast address of an IPv4 network; there is no arithmetic to find it.
-        f"!{said('gateway')} || !{said('cidrBlock')} || !self.cidrBlock.split(',').exists(c, isCIDR(c)"
+        # CEL has no address arithmetic to find the IPv4 broadcast address, so only the network address is checked.
+        f"!{is_set('gateway')} || !{is_set('cidrBlock')} || !self.cidrBlock.split(',').exists(c, isCIDR(c)"
         " && cidr(c).prefixLength() < (c.contains(':') ? 127 : 31)"
         " && self.gateway.split(',').exists(g, isIP(g) && ip(g) == cidr(c).masked().ip()))",
         "gateway must not be the network address of cidrBlock",
         ".gateway",
     ),
     Rule(
-        f"!{on('natOutgoing')} || !{said('externalEgressGateway')}",
+        f"!{on('natOutgoing')} || !{is_set('externalEgressGateway')}",
         "natOutgoing and externalEgressGateway are mutually exclusive",
         ".externalEgressGateway",
     ),
     Rule(
-        f"!{said('externalEgressGateway')} || !{said('cidrBlock')} || self.externalEgressGateway.split(',').all(e,"
+        f"!{is_set('externalEgressGateway')} || !{is_set('cidrBlock')} || self.externalEgressGateway.split(',').all(e,"
         " self.cidrBlock.split(',').exists(c, c.contains(':') == e.contains(':')))",
         "externalEgressGateway must be of a family of cidrBlock",
         ".externalEgressGateway",
@@ -94,7 +94,7 @@ SPEC: Final = (
     ),
     Rule(
         "!(has(self.u2oFeatures) && has(self.u2oFeatures.overlayOnlyRouting) && self.u2oFeatures.overlayOnlyRouting)"
-        f" || ({on('u2oInterconnection')} && {said('vlan')})",
+        f" || ({on('u2oInterconnection')} && {is_set('vlan')})",
         "u2oFeatures.overlayOnlyRouting needs u2oInterconnection and vlan",
         ".u2oFeatures",
     ),
@@ -104,14 +104,14 @@ SPEC: Final = (
         ".u2oInterconnectionIP",
     ),
     Rule(
-        f"!{on('u2oInterconnection')} || !{said('u2oInterconnectionIP')} || !{said('gateway')}"
+        f"!{on('u2oInterconnection')} || !{is_set('u2oInterconnectionIP')} || !{is_set('gateway')}"
         " || !self.u2oInterconnectionIP.split(',').exists(u, isIP(u)"
         " && self.gateway.split(',').exists(g, isIP(g) && ip(g) == ip(u)))",
         "u2oInterconnectionIP must not be the gateway",
         ".u2oInterconnectionIP",
     ),
     Rule(
-        f"!(has(self.mtu) && self.mtu > 0 && self.mtu < 1280 && {said('cidrBlock')} && self.cidrBlock.contains(':'))",
+        f"!(has(self.mtu) && self.mtu > 0 && self.mtu < 1280 && {is_set('cidrBlock')} && self.cidrBlock.contains(':'))",
         "mtu must be at least 1280 when the subnet has an IPv6 CIDR",
         ".mtu",
     ),
@@ -124,5 +124,8 @@ NAME: Final = Rule(
     ".spec.vpc",
     at_creation=True,
 )
-"""At the root, where the name is, and so asked about every update: it is about subnets that choose their VPC, or what
-has become such a subnet could neither get a status nor lose its finalizer."""
+"""This rule needs the name, so it is at the root and runs on every update.
+
+It passes if `spec.vpc` is unchanged. Otherwise an existing subnet with its VPC's name could not get a status or have
+its finalizer removed.
+"""

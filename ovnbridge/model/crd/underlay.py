@@ -12,24 +12,24 @@ _INTERFACE = {"maxLength": 15, "pattern": r"^[^/\s]+$"}
 
 
 class VlanSpec(Value, frozen=True, kw_only=True):
-    """Which VLAN of which physical network."""
+    """The VLAN ID and its physical network."""
 
     id: Annotated[int, doc("VLAN tag; 0 means untagged.", minimum=0, maximum=4095)] = 0
     provider: Annotated[
         str, doc("ProviderNetwork that carries the VLAN; the controller's default one when empty.", required=True)
     ] = ""
-    vlan_id: Annotated[int, doc("Old name of id.", minimum=0, maximum=4095)] = 0
-    provider_interface_name: Annotated[str, doc("Old name of provider.")] = ""
+    vlan_id: Annotated[int, doc("Deprecated: use id.", minimum=0, maximum=4095)] = 0
+    provider_interface_name: Annotated[str, doc("Deprecated: use provider.")] = ""
 
 
 class VlanStatus(Status, frozen=True, kw_only=True):
-    """Use of the VLAN."""
+    """The observed state of the VLAN."""
 
     subnets: Annotated[tuple[str, ...], doc("Subnets that the VLAN carries.")] = ()
     conflict: Annotated[
         bool, doc("Whether another Vlan has the same tag on the same network; this one is not used.")
     ] = False
-    conditions: Annotated[Conditions, doc("State of the VLAN, one entry for each aspect.")] = ()
+    conditions: Annotated[Conditions, doc("Conditions of the VLAN.")] = ()
 
 
 class Vlan(Object, frozen=True, kw_only=True):
@@ -47,7 +47,7 @@ class CustomInterface(Value, frozen=True, kw_only=True):
 
 
 class ProviderNetworkSpec(Value, frozen=True, kw_only=True):
-    """Which nodes reach the physical network, through which interface."""
+    """The nodes that connect to the physical network, and their interfaces."""
 
     default_interface: Annotated[
         str,
@@ -56,7 +56,7 @@ class ProviderNetworkSpec(Value, frozen=True, kw_only=True):
     custom_interfaces: Annotated[tuple[CustomInterface, ...], doc("Nodes that use another interface.")] = ()
     node_selector: Annotated[LabelSelector | None, doc("Nodes that are part of the network; all when absent.")] = None
     exclude_nodes: Annotated[
-        tuple[str, ...], doc("Nodes that are not part of the network; without meaning beside nodeSelector.")
+        tuple[str, ...], doc("Nodes that are not part of the network; ignored if nodeSelector is set.")
     ] = ()
     exchange_link_name: Annotated[bool, doc("Give the OVS bridge the interface's name and rename the interface.")] = (
         False
@@ -73,9 +73,9 @@ class ProviderNetworkSpec(Value, frozen=True, kw_only=True):
 
 
 class NodeNetworkCondition(Condition, frozen=True, kw_only=True):
-    """One aspect of the network's state on one node."""
+    """A condition of the provider network on one node."""
 
-    node: Annotated[str, doc("Node that the condition is about.")] = ""
+    node: Annotated[str, doc("Node that the condition applies to.")] = ""
 
 
 class ProviderNetworkStatus(Status, frozen=True, kw_only=True):
@@ -85,9 +85,7 @@ class ProviderNetworkStatus(Status, frozen=True, kw_only=True):
     ready_nodes: Annotated[tuple[str, ...], doc("Nodes whose bridge is set up.")] = ()
     not_ready_nodes: Annotated[tuple[str, ...], doc("Nodes whose bridge is not set up yet, or failed.")] = ()
     vlans: Annotated[tuple[str, ...], doc("Vlans that the network carries.")] = ()
-    conditions: Annotated[
-        tuple[NodeNetworkCondition, ...], doc("State of the network, one entry for each node and aspect.")
-    ] = ()
+    conditions: Annotated[tuple[NodeNetworkCondition, ...], doc("Conditions of the network, per node.")] = ()
 
 
 class ProviderNetwork(Object, frozen=True, kw_only=True):

@@ -25,8 +25,8 @@ MAY_PASS = re.compile(
 )
 """Warnings that do not say that the object is wrong."""
 ONLY_BEFORE = re.compile(
-    r"the name is already used|has this name already"
-    r"|a subnet stays in its vpc|the gateway cannot change|cannot become each other"
+    r"the name is already used"
+    r"|cannot change its vpc|the gateway cannot change|cannot be added to or removed from"
     r"|cannot be changed from|cannot change once it is assigned|must be in lower case|a subnet is required"
     r"|create it before the vip"
 )

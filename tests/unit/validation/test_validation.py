@@ -144,7 +144,7 @@ class TestDeletion:
         warned(review(judge(old, *leases), "DELETE", old=old), "p2.app, p3.app, p4.app and 2 more")
         accepted(review(judge(old), "DELETE", old=old))
         for name in ("join", "ovn-default"):
-            refused(review(judge(), "DELETE", old=subnet(name, **CIDR)), "", "cannot be without")
+            refused(review(judge(), "DELETE", old=subnet(name, **CIDR)), "", "the cluster requires")
 
     def test_vpc_with_subnets(self) -> None:
         old = vpc("v")

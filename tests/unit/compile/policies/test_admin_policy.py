@@ -134,7 +134,7 @@ def test_policies_of_one_priority_are_both_enforced_and_say_so() -> None:
     made.run()
     assert [passes(made, "a", "b", port) for port in (80, 81, 82)] == [False, False, True]
     said = [item.message for item in made.state.reactor.items("AdminNetworkPolicy", "one") if hasattr(item, "message")]
-    assert said == ["two has the same priority 5: which one comes first is open"]
+    assert said == ["two has the same priority 5: their order is undefined"]
 
 
 @pytest.mark.parametrize(

@@ -143,8 +143,8 @@ def test_another_vpc_is_left_alone() -> None:
     ("spec", "said"),
     [
         ({"vip": "nonsense"}, "vip 'nonsense' is not an address"),
-        ({"vip": "192.0.2.9", "ports": []}, "it has no ports"),
-        ({"vip": "192.0.2.9", "ports": [{"port": 80, "protocol": "ICMP"}]}, "protocol 'ICMP' is none of"),
+        ({"vip": "192.0.2.9", "ports": []}, "at least one port is required"),
+        ({"vip": "192.0.2.9", "ports": [{"port": 80, "protocol": "ICMP"}]}, "protocol 'ICMP' must be one of"),
         ({"vip": "192.0.2.9", "selector": ["app=web"]}, "selector 'app=web' is not key:value"),
         ({"vip": "10.20.0.200"}, "reserve it with a Vip of type switch_lb_vip"),
     ],
@@ -178,7 +178,7 @@ def test_a_rule_of_the_router() -> None:
     assert router["load_balancer"] == {("Load_Balancer", "vpc-b-router-tcp-load")}
     late = rule("z", "RouterLBRule", vpc="b", ovnEip="e", endpoints=["10.20.0.6"])  # of the same second
     cluster.apply(late).run()
-    assert condition(cluster, "RouterLBRule", "z") == ("False", "RouterLBRule r has port 80 of OvnEip e")
+    assert condition(cluster, "RouterLBRule", "z") == ("False", "RouterLBRule r already uses port 80 of OvnEip e")
     assert vips(cluster)["vpc-b-router-tcp-load"] == vip
     cluster.delete("RouterLBRule", "z").delete("RouterLBRule", "r").run()
     assert vips(cluster) == {}

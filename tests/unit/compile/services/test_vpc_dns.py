@@ -102,7 +102,7 @@ def test_edits_and_deletion() -> None:
         ((dns(),), "ConfigMap vpc-dns-config must contain"),
         ((config(**{"nad-name": ""}), dns()), "lacks nad-name"),
         ((config(), dns(subnet="gone")), "there is no Vpc 'b' with a subnet 'gone'"),
-        ((config(), dns("c"), dns()), "VpcDns c serves Vpc b"),
+        ((config(), dns("c"), dns()), "VpcDns c already serves Vpc b"),
     ],
 )
 def test_why_there_is_no_server(objects: tuple[Json, ...], said: str) -> None:

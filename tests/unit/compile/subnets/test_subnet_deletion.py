@@ -55,7 +55,7 @@ def test_the_cluster_keeps_the_subnets_that_it_needs(name: str) -> None:
     before = cluster.memory.snapshot()
     cluster.delete("Subnet", name).run()
     assert cluster.memory.snapshot() == before
-    assert "cannot be without" in events(cluster, "Subnet", name)[0]
+    assert "the cluster requires" in events(cluster, "Subnet", name)[0]
     assert conditions(cluster, name)["Ready"][0] == "True"
     cluster.apply(node("n-3", "192.168.0.13"), namespace("c"), pod("c/p", "n-3")).run()
     assert address(cluster, "node-n-3")
