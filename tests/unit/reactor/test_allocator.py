@@ -327,7 +327,7 @@ def test_a_refused_pod_that_goes_is_forgotten() -> None:
         cluster.delete("Pod", f"a/p{i}")
     cluster.run()
     allocator = cluster.state.reactor.allocator
-    assert not allocator._refused
+    assert not allocator._failed
     assert not allocator._queues
     assert not allocator._freed_queues
     assert cluster.world.size("Refusal") == 0
