@@ -154,8 +154,8 @@ class Controller:
             tasks.create_task(checks.every(settings.self_check_interval), name="self-check")
             try:
                 await elector.run(lambda leadership: self._lead(leadership, cache))
-            except* Deposed as refused:
-                raise LeadershipLost(f"NB has a newer leader: {refused.exceptions[0]}") from refused
+            except* Deposed as deposed:
+                raise LeadershipLost(f"NB has a newer leader: {deposed.exceptions[0]}") from deposed
             raise LeadershipLost("the leader lease is lost; exiting so that the process restarts")
 
     def _elector(self, connection: Connection) -> Elector:
@@ -264,7 +264,7 @@ class Controller:
 
     def _bad_row(self, table: str, key: Key, text: str) -> None:
         owner = self.state.engine.desired.row_owner(table, key)
-        log.error("row refused", table=table, key=key, owner=owner, error=text)
+        log.error("row rejected", table=table, key=key, owner=owner, error=text)
         if owner is not None:
             self._store_row_error(owner, f"{table} {key}: {text}")
 
