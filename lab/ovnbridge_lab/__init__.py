@@ -1,9 +1,11 @@
-"""A cluster on one machine: OVN nodes in network namespaces, a Kubernetes API, stand-ins for kubelet and controllers.
+"""A Kubernetes cluster on one host: OVN nodes in network namespaces, an API server, and simulated kubelets.
 
-`Lab` is the seam for tests and for the command line. The lab itself is one supervisor process (`supervise`) in
-private mount and pid namespaces, started by `launch`; everything that a caller does to it goes over its control
-socket or by entering its namespaces. Names are loaded on first use: the roles import this package for its commands
-only.
+`Lab` is the interface for tests and for the command line. A lab is one supervisor process (`supervise`) in private
+mount and pid namespaces, started by `launch`. Callers use its control socket or enter its namespaces. The names here
+load on first use, because the roles import this package only for its commands.
+
+Two terms recur. A *machine* is a set of namespaces that simulates a host, such as a node. A *stand-in* is a simplified
+replacement for a Kubernetes component or for a pod's program.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Arguments of commands that carry another: `lab exec -n prod web -- ping -c1 x`, `lab kubectl -n prod get pods`.
+"""Parses commands that wrap another command: `lab exec -n prod web -- ping -c1 x`, `lab kubectl -n prod get pods`.
 
-argparse takes options wherever they stand, those of the carried command too. Here our own come first, and the rest
-belongs to the command as it was typed, with or without `--`.
+argparse accepts options at any position, so it would consume those of the wrapped command. Here the lab's options come
+first, and the rest is passed on unchanged, with or without `--`.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from typing import Any
 
 
 class Parser(argparse.ArgumentParser):
-    """A usual parser, until it is told that it takes a command."""
+    """An ArgumentParser that can leave its trailing arguments to a wrapped command."""
 
     _positional: str | None = None
     _values: tuple[str, ...] = ()
     _flags: tuple[str, ...] = ()
 
     def takes_command(self, positional: str = "", *, values: Sequence[str] = (), flags: Sequence[str] = ()) -> None:
-        """From now on `command_line` is what follows our own options and the one positional argument, if any.
+        """Store everything after the lab's options and the optional positional argument in `command_line`.
 
-        `values` and `flags`: our options with and without a value, other than `--name` and `--help`.
+        `values` and `flags` are the lab's options with and without a value, other than `--name` and `--help`.
         """
         self._positional = positional
         self._values, self._flags = ("--name", *values), ("-h", "--help", *flags)
@@ -29,7 +29,7 @@ class Parser(argparse.ArgumentParser):
         self.usage = " ".join(filter(None, (self.prog, own, positional, "[--] COMMAND …")))
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
-        """See `takes_command`."""
+        """Parse the lab's own arguments, and split off the wrapped command if `takes_command` was called."""
         if self._positional is None or args is None:
             return super().parse_known_args(args, namespace)
         own, command = self._divided(list(args))

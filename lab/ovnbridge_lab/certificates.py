@@ -1,6 +1,6 @@
-"""The certificates of a lab: an authority of its own and leaves signed by it, made with the openssl command.
+"""A lab's CA and the certificates that it signs, generated with the openssl command.
 
-`lab.kubernetes_configuration` asks for them before kube-apiserver starts; all files are in the directory that it names.
+`kubernetes_configuration` creates them before kube-apiserver starts, and chooses their directory.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _DAYS = "3650"
 
 
 class CertificateError(RuntimeError):
-    """The openssl command is absent or refused."""
+    """The openssl command is missing or failed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class Certificate:
 
 
 class CertificateAuthority:
-    """An authority kept in a directory. What is there already is used again, so that earlier clients stay valid."""
+    """A CA stored in a directory. An existing CA is reused, so that earlier client certificates stay valid."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -42,17 +42,17 @@ class CertificateAuthority:
         self._request("ca", ("CN=ovnbridge-lab",), extensions)
 
     def server(self, name: str, alternatives: Sequence[str]) -> Certificate:
-        """A certificate for a TLS server that is reached by any of these names and addresses."""
+        """Issue a TLS server certificate for these host names and addresses."""
         names = ",".join(_alternative(value) for value in dict.fromkeys(alternatives))
         return self._leaf(name, (f"CN={name}",), ("extendedKeyUsage=serverAuth", f"subjectAltName={names}"))
 
     def client(self, name: str, user: str, groups: Sequence[str] = ()) -> Certificate:
-        """A certificate by which Kubernetes knows this user and these groups."""
+        """Issue a client certificate that authenticates a Kubernetes user and its groups."""
         subject = (*(f"{index}.O={group}" for index, group in enumerate(groups)), f"CN={user}")
         return self._leaf(name, subject, ("extendedKeyUsage=clientAuth",))
 
     def key_pair(self, name: str) -> None:
-        """NAME.key and NAME.pub, for ServiceAccount tokens."""
+        """Create NAME.key and NAME.pub for signing ServiceAccount tokens, unless they exist."""
         key, public = self.directory / f"{name}.key", self.directory / f"{name}.pub"
         if not public.exists():
             curve = ("-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:prime256v1")

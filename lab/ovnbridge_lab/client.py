@@ -1,7 +1,6 @@
-"""The lab's own small Kubernetes client: whole objects as dicts, JSON only, one connection pool for all stand-ins.
+"""The lab's small Kubernetes client. Objects are dicts, the encoding is JSON, and all stand-ins share one pool.
 
-The stand-ins need fields that the product's typed reflector leaves out (commands, probes, templates), so they have
-their own.
+The stand-ins need fields that the product's typed reflector omits, such as commands, probes and templates.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ import yaml
 from ovnbridge.model.resource import Resource
 
 Object = dict[str, Any]
-"""A Kubernetes object as it is on the wire."""
+"""A Kubernetes object as decoded JSON."""
 
 MERGE = "application/merge-patch+json"
 STRATEGIC = "application/strategic-merge-patch+json"
@@ -30,7 +29,7 @@ _WATCH_SECONDS = 300
 
 
 class ApiError(RuntimeError):
-    """The API server refused a request."""
+    """The API server rejected a request."""
 
     def __init__(self, status: int, reason: str, message: str) -> None:
         super().__init__(f"{status} {reason}: {message}")
@@ -43,12 +42,12 @@ class ApiError(RuntimeError):
 
     @property
     def conflict(self) -> bool:
-        """Somebody else was faster: it exists already, or it changed."""
+        """Whether the object already exists, or was changed concurrently."""
         return self.status == 409
 
 
 class Client:
-    """Requests to one API server; an async context manager."""
+    """A client for one API server. Use it as an async context manager."""
 
     def __init__(self, kubeconfig: Path, user_agent: str) -> None:
         cluster, user = _current(kubeconfig)
@@ -82,7 +81,7 @@ class Client:
         return await self.request("POST", resource.path(value["metadata"].get("namespace", "")), value)
 
     async def create_once(self, resource: Resource, value: Object) -> None:
-        """Creates what may exist already."""
+        """Create an object unless it exists."""
         try:
             await self.create(resource, value)
         except ApiError as error:
@@ -134,12 +133,14 @@ class Client:
         ) as response:
             text = await response.read()
             if response.status >= 400:
-                raise _refusal(response.status, text)
+                raise _api_error(response.status, text)
         answer: Object = orjson.loads(text)
         return answer
 
     async def watch(self, resource: Resource, version: str, **parameters: str) -> AsyncIterator[tuple[str, Object]]:
-        """Events after a version, until the server ends the watch; raises ApiError when the version is too old."""
+        """Yield the events after a resourceVersion until the server closes the watch. Raises ApiError if it has
+        expired.
+        """
         assert self._session is not None
         parameters = {
             "watch": "true",
@@ -151,7 +152,7 @@ class Client:
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=10, sock_read=_WATCH_SECONDS + 30)
         async with self._session.get(self._server + resource.path(), params=parameters, timeout=timeout) as response:
             if response.status >= 400:
-                raise _refusal(response.status, await response.read())
+                raise _api_error(response.status, await response.read())
             rest = b""
             async for chunk in response.content.iter_any():
                 *lines, rest = (rest + chunk).split(b"\n")
@@ -164,10 +165,10 @@ class Client:
 
 
 CONNECTION_ERRORS = (aiohttp.ClientError, OSError, asyncio.TimeoutError)
-"""What a request raises when the API server is away."""
+"""The exceptions of a request while the API server is unreachable."""
 
 
-def _refusal(status: int, text: bytes) -> ApiError:
+def _api_error(status: int, text: bytes) -> ApiError:
     try:
         value = orjson.loads(text)
     except orjson.JSONDecodeError:

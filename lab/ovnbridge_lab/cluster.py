@@ -1,7 +1,7 @@
-"""The Kubernetes API of a lab: embedded in the supervisor, or the real control plane on the central machine.
+"""The Kubernetes API of a lab: embedded in the supervisor, or a real control plane on the central machine.
 
-Either way it is reached at two addresses: the host's loopback for kubectl and for the stand-ins, and the central
-machine's underlay address for the roles on the nodes. A kubeconfig file for each is written.
+Both have two addresses, each with a kubeconfig file: the host's loopback for kubectl and the stand-ins, and the central
+machine's underlay address for the roles on the nodes.
 """
 
 from __future__ import annotations
@@ -30,21 +30,21 @@ class Cluster(Protocol):
     """A Kubernetes API."""
 
     stand_ins: bool
-    """Whether the lab must stand in for the scheduler and the workload controllers."""
+    """Whether the lab must simulate the scheduler and the workload controllers."""
 
     async def start(self) -> None:
-        """Returns when the API answers and the kubeconfig files are there."""
+        """Start the API server, and wait until it responds and the kubeconfig files exist."""
 
     async def stop(self) -> None: ...
 
     def components(self) -> dict[str, int | None]:
-        """Its components with their pids; None where there is none, or it does not run."""
+        """Return the pid of each component, or None for one that is not running."""
 
     async def act(self, name: str, action: str) -> None:
-        """`kill`, `stop` or `start` of one component."""
+        """Apply `kill`, `stop` or `start` to one component."""
 
     async def control(self, action: str, arguments: dict[str, Any]) -> Any:
-        """Faults and counters, where the server is ours."""
+        """Inject a fault or read request counters. Only the embedded server supports this."""
 
 
 class RealCluster:
@@ -67,9 +67,9 @@ class RealCluster:
             advertise_address=address,
             extra_sans=(address, "127.0.0.1"),
             namespace_exec=central.enter(),
-            # A node's name is no address here: logs and exec go to the kubelet by its InternalIP.
+            # Node names do not resolve here, so logs and exec reach the kubelet by its InternalIP.
             api_flags=("--kubelet-preferred-address-types=InternalIP",),
-            # A silent stand-in is not a lost node; a silent kubelet is.
+            # Only a real kubelet renews its Lease, so only then does silence mean a lost node.
             controller_manager_flags=("--node-monitor-grace-period=50s",) if options.real_nodes else (),
         )
 
@@ -84,11 +84,11 @@ class RealCluster:
 
     @property
     def authority(self) -> Path:
-        """The certificate by which the API server is known to its nodes, and they to it."""
+        """The CA certificate with which the API server and the kubelets verify each other."""
         return self._plane.authority
 
     def node_kubeconfig(self, name: str) -> dict[str, Any]:
-        """The credentials of one node's kubelet."""
+        """Return the kubeconfig of one node's kubelet."""
         return self._plane.node_kubeconfig(name, f"https://{self._address}:{API_PORT}")
 
     async def stop(self) -> None:
@@ -106,11 +106,11 @@ class RealCluster:
             await self._plane.halt(name, kill=action == "kill")
 
     async def control(self, action: str, arguments: dict[str, Any]) -> Any:
-        raise LabError(f"{action}: only the embedded API server can do that")
+        raise LabError(f"{action}: only the embedded API server supports this")
 
 
 class Relay:
-    """Carries TCP connections from a loopback port of the host into a namespace."""
+    """Forwards TCP connections from a loopback port of the host into a network namespace."""
 
     def __init__(self, namespaces: Namespaces, tasks: Tasks, namespace: str, address: str, port: int) -> None:
         self._namespaces = namespaces

@@ -1,7 +1,8 @@
-"""The network-policy-api's conformance tests on real nodes: `python -m ovnbridge_lab.cluster_policies --ovs-root DIR`.
+"""Runs the network-policy-api's conformance tests on a lab with real nodes.
 
-They need an OVN with ACL tiers (23.06 or newer), which Debian 12 does not have: DIR is the root directory of a system
-with one (`--ovs-root` of `ovnbridge lab up`). As with `conformance.py`, a file lists what must pass.
+Usage: `python -m ovnbridge_lab.cluster_policies --ovs-root DIR`. The tests need ACL tiers (OVN 23.06 or newer), which
+Debian 12 lacks. DIR is the root directory of a system with such an OVN. As in `conformance.py`, a file lists the tests
+that must pass.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ async def run(lab: Lab, log: Path, focus: str = "", limit: float = 1200) -> list
     await lab.apply(binaries / KIND)
     command = (
         *(*await lab.remote.in_machine("central"), "env", f"KUBECONFIG={lab.remote.paths.nodes_kubeconfig}"),
-        # In this form a test is reported as soon as it has ended, and not when all have: time may be up before.
+        # This format reports each test when it ends, so a timeout does not lose the earlier results.
         *(str(binaries / PROGRAM), "-test.v=test2json", f"-test.run=^TestClusterNetworkPolicy$/{focus}"),
         f"-test.timeout={limit:g}s",
     )
@@ -58,7 +59,7 @@ async def run(lab: Lab, log: Path, focus: str = "", limit: float = 1200) -> list
 
 
 def results(text: str) -> Iterator[Result]:
-    """What the program's output tells of the tests that ended."""
+    """Parse the results of the finished tests from the program's output."""
     for outcome, name, seconds in _ENDED.findall(text):
         yield Result(f"[network-policy-api] {name}", _OUTCOMES[outcome], float(seconds), "")
 
@@ -98,12 +99,12 @@ def main() -> int:
         prog="ovnbridge_lab.cluster_policies", description=(__doc__ or "").partition("\n")[0]
     )
     parser.add_argument("focus", nargs="?", default="", help="a regular expression over names of tests (default: all)")
-    parser.add_argument("--lab", default="", help=f"a lab of real nodes that is up already, made with {FLAG}")
+    parser.add_argument("--lab", default="", help=f"use this running lab, which has real nodes and {FLAG}")
     parser.add_argument("--ovs-root", default="", help="take OVS and OVN from this root directory")
     parser.add_argument("--limit", type=float, default=1200, help="seconds for all tests")
     parser.add_argument("--log", type=Path, default=Path("build/conformance/cluster-policies.log").absolute())
     parser.add_argument("--passing", type=Path, default=Path("tests/conformance/cluster-policies.txt"))
-    parser.add_argument("--accept", action="store_true", help="add what passes to the list of what must")
+    parser.add_argument("--accept", action="store_true", help="add the passing tests to the required list")
     return ended("cluster policies", _main(parser.parse_args()))
 
 

@@ -1,4 +1,4 @@
-"""`ovnbridge lab …`: the lab's commands. What they need is imported when one of them runs."""
+"""The `ovnbridge lab` commands. Each imports its dependencies when it runs, to keep start-up fast."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ _DEFAULT_NAME = "lab"
 
 
 def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Adds `lab` and its commands; each sets `run`, a function of the parsed arguments that returns the exit status."""
-    lab = subparsers.add_parser("lab", help="a cluster on this machine, in network namespaces")
+    """Add `lab` and its commands. Each sets `run`, which takes the parsed arguments and returns the exit status."""
+    lab = subparsers.add_parser("lab", help="run a test cluster on this host, in network namespaces")
     lab.set_defaults(run=lambda _: _usage(lab))
     commands = lab.add_subparsers(dest="lab_command", metavar="COMMAND", parser_class=Parser)
 
-    up = commands.add_parser("up", help="bring a lab up")
+    up = commands.add_parser("up", help="start a lab")
     _add_options(up)
     up.set_defaults(run=_sync(_up))
 
@@ -40,27 +40,27 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     output.add_option(status)
     status.set_defaults(run=_sync(_status))
 
-    down = commands.add_parser("down", help="end a lab; nothing of it is left")
+    down = commands.add_parser("down", help="stop a lab and remove all of its state")
     _add_name(down)
-    down.add_argument("--all", action="store_true", help="every lab on this machine")
+    down.add_argument("--all", action="store_true", help="stop every lab on this host")
     down.set_defaults(run=_sync(_down))
 
-    execute = commands.add_parser("exec", help="run a command of this machine in a pod")
+    execute = commands.add_parser("exec", help="run one of this host's programs in a pod's network namespace")
     execute.takes_command("[NAMESPACE/]POD", values=("-n", "--namespace"), flags=("-i", "-t", "-it"))
     _add_name(execute)
     _add_pod(execute)
-    execute.add_argument("-i", "-t", action="store_true", help="accepted, as kubectl has them")
+    execute.add_argument("-i", "-t", action="store_true", help="ignored; accepted for compatibility with kubectl")
     execute.set_defaults(run=_sync(_exec))
 
-    logs = commands.add_parser("logs", help="show what the programs of a pod printed")
+    logs = commands.add_parser("logs", help="show the output of a pod's containers")
     _add_name(logs)
     _add_pod(logs)
     logs.add_argument("-c", "--container", default="*")
     logs.set_defaults(run=_sync(_logs))
 
-    load = commands.add_parser("load", help="bring images to the nodes (--nodes-run containers)")
+    load = commands.add_parser("load", help="load container images onto the nodes (--nodes-run containers)")
     _add_name(load)
-    load.add_argument("archives", nargs="+", metavar="IMAGE.tar", help="what `docker save` or `podman save` wrote")
+    load.add_argument("archives", nargs="+", metavar="IMAGE.tar", help="archives from `docker save` or `podman save`")
     load.set_defaults(run=_sync(_load))
 
     node = commands.add_parser("node", help="run a command on a node (node1, …), `central` or the router `fabric`")
@@ -69,7 +69,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     node.add_argument("node", metavar="NODE")
     node.set_defaults(run=_sync(_node))
 
-    outside = commands.add_parser("outside", help="run a command on a host outside the cluster, beyond the nodes")
+    outside = commands.add_parser("outside", help="run a command on a host outside the cluster")
     outside.takes_command()
     _add_name(outside)
     outside.set_defaults(run=_sync(_outside))
@@ -79,65 +79,65 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     _add_name(kubectl)
     kubectl.set_defaults(run=_sync(_kubectl))
 
-    run = commands.add_parser("run", help="bring a lab up, apply manifests, wait, show what they do, bring it down")
+    run = commands.add_parser("run", help="start a lab, apply manifests, check their connectivity, and stop the lab")
     _add_options(run)
     run.add_argument("files", nargs="+", metavar="FILE", help="manifests, as for `kubectl apply -f`")
     run.add_argument("--timeout", type=float, default=180.0, help="seconds to wait for the workloads (180)")
-    run.add_argument("--keep", action="store_true", help="leave the lab up")
+    run.add_argument("--keep", action="store_true", help="keep the lab running")
     run.set_defaults(run=_sync(_run))
 
 
 def _add_name(parser: argparse.ArgumentParser, default: str = _DEFAULT_NAME) -> None:
-    parser.add_argument("--name", default=default, help="which lab (default: %(default)s)" if default else "which lab")
+    parser.add_argument("--name", default=default, help="lab name (default: %(default)s)" if default else "lab name")
 
 
 def _add_pod(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("-n", "--namespace", default="", help="its namespace (default)")
+    parser.add_argument("-n", "--namespace", default="", help="the pod's namespace (default: default)")
     parser.add_argument("pod", metavar="[NAMESPACE/]POD")
 
 
 def _add_options(parser: argparse.ArgumentParser) -> None:
     _add_name(parser)
-    parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--nodes", type=int, default=3, help="number of nodes (default: %(default)s)")
     parser.add_argument(
         "--ovn",
         choices=("central", "raft3", "none"),
         default="central",
-        help="OVN databases: one server, a raft cluster, or bare nodes with neither OVN nor ovnbridge",
+        help="OVN databases: one server, a Raft cluster, or bare nodes with neither OVN nor ovnbridge",
     )
     parser.add_argument("--kubernetes", choices=("embedded", "real"), help="the Kubernetes API (default: embedded)")
     parser.add_argument(
         "--nodes-run",
         choices=("stand-ins", "containers"),
         default="stand-ins",
-        help="what runs the pods: stand-ins, or containerd and the real kubelet (`make nodes`)",
+        help="how pods run: simulated by stand-ins, or with containerd and the real kubelet (`make nodes`)",
     )
     parser.add_argument(
         "--kube-proxy",
         choices=("nftables", "iptables", "none"),
         default="none",
-        help="Services on nodes that run containers: kube-proxy, or ovnbridge itself (default)",
+        help="kube-proxy's mode, for --nodes-run containers; with none (default), ovnbridge implements Services",
     )
     parser.add_argument(
         "--datapath",
         choices=("userspace", "kernel"),
         default="userspace",
-        help="of Open vSwitch; without the module openvswitch, a kernel lab runs in an emulated machine",
+        help="the Open vSwitch datapath; without the module openvswitch, a kernel lab runs in an emulated machine",
     )
     parser.add_argument("--tunnel", choices=("geneve", "vxlan"), default="geneve", help="the encapsulation")
     parser.add_argument("--bgp", action="store_true", help="run BGP on the nodes' router, and a speaker on each node")
     parser.add_argument("--ovs-root", default="", metavar="DIR", help="take OVS and OVN from this root directory")
-    parser.add_argument("--network-cidr", default="10.16.0.0/16", metavar="CIDR[,CIDR]", help="addresses of pods")
     parser.add_argument(
-        "--join-cidr", default="100.64.0.0/16", metavar="CIDR[,CIDR]", help="addresses of nodes in the overlay"
+        "--network-cidr", default="10.16.0.0/16", metavar="CIDR[,CIDR]", help="CIDR of the default subnet"
     )
-    parser.add_argument("--service-cidr", default="10.96.0.0/12", metavar="CIDR[,CIDR]", help="addresses of Services")
+    parser.add_argument("--join-cidr", default="100.64.0.0/16", metavar="CIDR[,CIDR]", help="CIDR of the join subnet")
+    parser.add_argument("--service-cidr", default="10.96.0.0/12", metavar="CIDR[,CIDR]", help="CIDR of cluster IPs")
     parser.add_argument(
         "--controller-arg", action="append", default=[], metavar="FLAG", help="a flag for the controller role"
     )
-    parser.add_argument("--cni-arg", action="append", default=[], metavar="FLAG", help="a flag for the node role")
+    parser.add_argument("--cni-arg", action="append", default=[], metavar="FLAG", help="a flag for the node agents")
     parser.add_argument("--no-controller", action="store_true", help="start no controller")
-    parser.add_argument("--no-cni", action="store_true", help="start no node role")
+    parser.add_argument("--no-cni", action="store_true", help="start no node agents")
 
 
 def _usage(parser: argparse.ArgumentParser) -> int:
@@ -146,11 +146,11 @@ def _usage(parser: argparse.ArgumentParser) -> int:
 
 
 def _sync(command: Callable[[argparse.Namespace], Coroutine[Any, Any, int]]) -> Callable[[argparse.Namespace], int]:
-    """A command as the executable wants it; errors become words on stderr."""
+    """Wrap an async command for the CLI. A LabError is printed to stderr and gives exit status 1."""
 
     def run(values: argparse.Namespace) -> int:
         if isinstance(sys.stdout, io.TextIOWrapper):
-            sys.stdout.reconfigure(line_buffering=True)  # progress is seen as it happens, also through a pipe
+            sys.stdout.reconfigure(line_buffering=True)  # show progress immediately, also through a pipe
         from ovnbridge_lab.errors import LabError
 
         try:
@@ -212,7 +212,7 @@ async def _up(values: argparse.Namespace) -> int:
 
 
 def _emulate_if_needed(values: argparse.Namespace, *, shell: bool) -> None:
-    """Continue in an emulated machine when the lab needs a kernel module that this host lacks."""
+    """Re-run the command in an emulated machine if the lab needs a kernel module that this host lacks."""
     from ovnbridge_lab import emulation
 
     if values.datapath == "kernel" and not emulation.kernel_datapath():
@@ -220,7 +220,7 @@ def _emulate_if_needed(values: argparse.Namespace, *, shell: bool) -> None:
 
 
 def _leave_up(lab: Lab) -> None:
-    """The point of no return: an interrupt comes before it and ends the lab, or after it and changes nothing."""
+    """Detach the lab. An interrupt before this point stops the lab, and a later one is ignored."""
     print(f"export KUBECONFIG={lab.kubeconfig}", flush=True)
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     lab.detach()
@@ -260,7 +260,7 @@ async def _exec(values: argparse.Namespace) -> int:
 
 
 def _pod(values: argparse.Namespace) -> tuple[str, str]:
-    """Namespace and name, as `NAMESPACE/POD` or `-n NAMESPACE POD`."""
+    """Return the namespace and name from `NAMESPACE/POD` or `-n NAMESPACE POD`."""
     namespace, _, pod = values.pod.rpartition("/")
     return values.namespace or namespace or "default", pod
 
@@ -298,7 +298,7 @@ async def _node(values: argparse.Namespace) -> int:
 
     async with _attached(values) as lab:
         prefix = await lab.remote.in_machine(values.node)
-        # As on a real node, where the pods of ovnbridge have these: `ovnbridge doctor` needs no flags then.
+        # ovnbridge's pods have these variables on a real node. With them, `ovnbridge doctor` needs no flags.
         os.environ["KUBECONFIG"] = str(lab.remote.paths.nodes_kubeconfig)
         os.environ["OVN_NB_ADDR"], os.environ["OVN_SB_ADDR"] = lab.options.remotes(6641), lab.options.remotes(6642)
         os.environ[FLAGS_VARIABLE] = shlex.join(network_flags(lab.options))
@@ -332,7 +332,7 @@ async def _kubectl(values: argparse.Namespace) -> int:
 
 @asynccontextmanager
 async def _attached(values: argparse.Namespace) -> AsyncIterator[Lab]:
-    """The lab that is meant; it is let go of whatever happens, or aiohttp complains after the message."""
+    """Attach to the named lab. Always close the connection, or aiohttp prints a warning after an error message."""
     from ovnbridge_lab.lab import Lab
 
     lab = await Lab.attach(values.name)
@@ -343,7 +343,7 @@ async def _attached(values: argparse.Namespace) -> AsyncIterator[Lab]:
 
 
 def _become(prefix: tuple[str, ...], command: list[str]) -> int:
-    """Turns this process into the command, with its terminal."""
+    """Replace this process with the command, which inherits the terminal."""
     command = [*prefix, *(command or ["sh"])]
     sys.stdout.flush()
     os.execvp(command[0], command)

@@ -1,4 +1,4 @@
-"""Finds the lines of OVN's and Open vSwitch's logs that report a defect. The daemons often go on after one."""
+"""Finds log lines of OVN and Open vSwitch that report a defect. The daemons often keep running after one."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _DEFECT: Final = re.compile(
     r"|ended with status -11|error parsing (?:match|actions)|tunnel (?:ids|keys) exhausted"
 )
 _KNOWN: Final = re.compile(r"lib/conntrack\.c:\d+: assertion .* failed")
-"""The one exception: the userspace connection tracker of Open vSwitch 3.1 fails this under load."""
+"""The only ignored defect: the userspace connection tracker of Open vSwitch 3.1 fails this assertion under load."""
 _DAEMONS: Final = re.compile(r"(?:[ns]b\d*|northd|(?:ovsdb|vswitchd|ovn-controller)-.*)\.log")
 _POD_LOGS: Final = "*/var/log/pods/kube-system_ov[ns]-*/*/*.log"
 
@@ -20,12 +20,12 @@ _readers: Final[list[Complaints]] = []
 
 
 def is_complaint(line: str) -> bool:
-    """Whether a line of a daemon's log reports a defect."""
+    """Return whether a line of a daemon's log reports a defect."""
     return bool(_DEFECT.search(line)) and not _KNOWN.search(line)
 
 
 class Complaints:
-    """Reads the logs of one lab, each line once: those of its daemons, and of OVN's pods on real nodes."""
+    """Incrementally reads the logs of one lab: those of its daemons, and those of OVN's pods on real nodes."""
 
     def __init__(self, logs: Path | None = None, disk: Path | None = None) -> None:
         self._logs, self._disk = logs, disk
@@ -36,7 +36,7 @@ class Complaints:
             _readers.append(self)
 
     def read(self) -> list[str]:
-        """All complaints so far, each with the name of its log."""
+        """Return all defect lines so far, each prefixed with the name of its log."""
         for file in self._files():
             try:
                 with file.open("rb") as log:
@@ -50,13 +50,13 @@ class Complaints:
         return list(self._found)
 
     def unreported(self) -> list[str]:
-        """The complaints since the last call."""
+        """Return the defect lines since the last call."""
         new, self._reported = self.read()[self._reported :], len(self._found)
         return new
 
     @property
     def ended(self) -> bool:
-        """Whether the lab is gone."""
+        """Whether the lab has stopped."""
         return self._logs is None or not self._logs.exists()
 
     def _files(self) -> Iterator[Path]:
@@ -66,7 +66,7 @@ class Complaints:
 
 
 def unreported() -> list[str]:
-    """The complaints since the last call, of all labs that this process has started or attached to."""
+    """Return the defect lines since the last call, from all labs that this process started or attached to."""
     lines = [line for reader in _readers for line in reader.unreported()]
     _readers[:] = [reader for reader in _readers if not reader.ended]
     return lines

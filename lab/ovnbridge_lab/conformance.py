@@ -1,7 +1,7 @@
-"""Kubernetes' own network tests against a lab whose nodes run containers: `python -m ovnbridge_lab.conformance`.
+"""Runs Kubernetes' network tests against a lab whose nodes run containers.
 
-`make conformance` runs it. A file lists the tests that must pass; what fails without being listed is not built yet.
-`--accept` adds what passes to the list, and nothing takes a test out.
+`make conformance` runs this module. A file lists the tests that must pass; an unlisted test that fails counts as not
+implemented. `--accept` adds the passing tests to the list, and nothing removes one.
 """
 
 from __future__ import annotations
@@ -26,21 +26,22 @@ from ovnbridge_lab.lab import Lab
 
 _SIG = r"\[sig-network\]"
 _CONFORMANCE = r"\[Conformance\]"
-# What needs a cloud or a protocol that a lab does not have, and what would disturb the tests beside it.
+# Tests that need a cloud or a protocol that a lab lacks, or that would disturb concurrent tests.
 _NOT_HERE = r"SCTP|LoadBalancer|Ingress|Firewall|\[(Disruptive|Serial|Slow|Feature:.*)\]"
-_KERNEL_ONLY = "session affinity timeout work for service with type clusterIP"  # never ends on the userspace datapath
+# never expires on the userspace datapath
+_KERNEL_ONLY = "session affinity timeout work for service with type clusterIP"
 _OTHERS = f"{_CONFORMANCE}|{_NOT_HERE}"
 
 
 @dataclass(frozen=True)
 class Group:
-    """Tests that are shown as one line of the table."""
+    """A selection of tests, shown as one line of the result table."""
 
     name: str
     focus: str
     skip: str
     limit: float
-    """Seconds after which the rest of it is given up: a test of what is not built may wait for minutes."""
+    """Timeout for the group in seconds. A test of an unimplemented feature may wait for minutes."""
 
 
 GROUPS = (
@@ -54,17 +55,17 @@ PODS = Group("pods", f"Granular Checks: Pods.*{_CONFORMANCE}", "^$", 300)
 
 @dataclass(frozen=True)
 class Result:
-    """One test."""
+    """The result of one test."""
 
     name: str
     outcome: str
-    """`passed`, `failed`, `unfinished` when time was up, or `skipped` by itself, with a reason."""
+    """`passed`, `failed`, `unfinished` (the group timed out), or `skipped` (by the test itself, with a reason)."""
     seconds: float
     message: str
 
 
 async def run_group(lab: Lab, group: Group, report: Path, processes: int = 4) -> list[Result]:
-    """Runs the tests of a group; the log and the JUnit report go to `report`."""
+    """Run the tests of a group. The log and the JUnit report are written to `report`."""
     binaries = find_binaries(names=("ginkgo", "e2e.test"))
     if binaries is None:
         raise LabError("Kubernetes' tests are not built: run `kubernetes/build.sh conformance`")
@@ -78,10 +79,10 @@ async def run_group(lab: Lab, group: Group, report: Path, processes: int = 4) ->
     )
     test = (
         *(str(binaries / "e2e.test"), "--", f"--kubeconfig={lab.remote.paths.nodes_kubeconfig}"),
-        # Only the first of several processes counts the nodes; the others skip what needs two unless they are told.
+        # Only the first ginkgo process counts the nodes. Without --num-nodes, the others skip multi-node tests.
         *("--provider=skeleton", f"--num-nodes={nodes}", "--node-os-distro=debian", "--disable-log-dump"),
     )
-    # From the central machine: there node addresses and the API server are reached as a cluster's user reaches them.
+    # Run on the central machine, which reaches the nodes and the API server as a cluster's user would.
     command = (*await lab.remote.in_machine("central"), "env", "-u", "KUBECONFIG", f"PATH={binaries}:/usr/bin:/bin")
     with (report / "log").open("wb") as log:
         process = await asyncio.create_subprocess_exec(*command, *ginkgo, *test, stdout=log, stderr=log)
@@ -97,7 +98,7 @@ async def run_group(lab: Lab, group: Group, report: Path, processes: int = 4) ->
 
 
 def results(junit: Path) -> Iterable[Result]:
-    """What a JUnit report of ginkgo tells of the tests that were chosen."""
+    """Parse the results of the selected tests from ginkgo's JUnit report."""
     for case in xml.parse(junit).iter("testcase"):
         name = re.sub(r"^\[It\] (.*?)( \[[^\]]*\])?$", r"\1", case.get("name", ""))
         skipped, status = case.find("skipped"), case.get("status", "")
@@ -111,7 +112,7 @@ def results(junit: Path) -> Iterable[Result]:
 
 
 def crashes(logs: Path) -> Iterable[str]:
-    """Programs of OVS and OVN that a failed assertion ended: a node forwards nothing until they are up again."""
+    """Yield the OVS and OVN daemons that failed an assertion. A node forwards nothing until they restart."""
     for log in sorted(logs.glob("*.log")):
         for line in log.read_text(errors="replace").splitlines():
             if "|EMER|" in line:
@@ -122,7 +123,10 @@ _WITH, _WITHOUT = "with kube-proxy", "without kube-proxy"
 
 
 class Passing:
-    """The list of tests that must pass; it only grows. `NAME  # with kube-proxy` must pass only there."""
+    """The list of tests that must pass, which only grows.
+
+    A line `NAME  # with kube-proxy` applies to that mode only.
+    """
 
     def __init__(self, path: Path, *, kube_proxy: bool) -> None:
         self._path = path
@@ -134,19 +138,19 @@ class Passing:
 
     @property
     def names(self) -> set[str]:
-        """Those that must pass in this cluster."""
+        """The tests that must pass in this cluster's mode."""
         return {name for name, where in self._where.items() if self._here in where}
 
     def add(self, found: Iterable[Result]) -> None:
         for result in found:
             if result.outcome == "passed":
                 self._where.setdefault(result.name, set()).add(self._here)
-        notes = {name: "" if len(where) > 1 else f"  # {min(where)}" for name, where in self._where.items()}
-        self._path.write_text("".join(f"{name}{notes[name]}\n" for name in sorted(notes)))
+        suffixes = {name: "" if len(where) > 1 else f"  # {min(where)}" for name, where in self._where.items()}
+        self._path.write_text("".join(f"{name}{suffixes[name]}\n" for name in sorted(suffixes)))
 
 
 def table(found: dict[str, list[Result]], passing: set[str]) -> str:
-    """A line for each group, then what failed though it must pass, with the reason."""
+    """Format a line of counts for each group, then each required test that failed, with its message."""
     lines = [f"{'':<22}{'passed':>8}{'FAILED':>8}{'not built yet':>15}{'out of time':>13}{'not for a lab':>15}"]
     for group, tests in found.items():
         counts = Counter(_column(result, passing) for result in tests)
@@ -209,14 +213,16 @@ async def _main(values: argparse.Namespace) -> int:
     if values.accept:
         passing.add(every)
     elif new:
-        print(f"{len(new)} tests pass that need not yet: run again with --accept, or add them to {values.passing}")
+        print(
+            f"{len(new)} passing tests are not yet required: run again with --accept, or add them to {values.passing}"
+        )
     if interrupted:
         return 130
     return 1 if any(_column(result, before) == "failed" for result in every) else 0
 
 
 def ended(name: str, work: Coroutine[Any, Any, int]) -> int:
-    """The exit status of a command that runs tests in a lab."""
+    """Run a test command and return its exit status."""
     try:
         return asyncio.run(work)
     except LabError as error:
@@ -233,16 +239,16 @@ def main() -> int:
     parser.add_argument("--group", action="append", choices=names, help="run only this group; may be repeated")
     parser.add_argument("--skip", default="^$", help="a regular expression: tests to leave out")
     parser.add_argument("--limit", type=float, default=600, help="seconds for the chosen tests")
-    parser.add_argument("--lab", default="", help="a lab that is up already, made with --nodes-run containers")
+    parser.add_argument("--lab", default="", help="use this running lab, started with --nodes-run containers")
     proxies = ("nftables", "iptables", "none")
     parser.add_argument(
-        "--kube-proxy", choices=proxies, default="nftables", help="who serves Services: kube-proxy, or ovnbridge"
+        "--kube-proxy", choices=proxies, default="nftables", help="kube-proxy's mode; none uses ovnbridge's Services"
     )
     parser.add_argument(
         "--report", type=lambda text: Path(text).absolute(), default=Path("build/conformance").absolute()
     )
     parser.add_argument("--passing", type=Path, default=Path("tests/conformance/passing.txt"))
-    parser.add_argument("--accept", action="store_true", help="add what passes to the list of what must")
+    parser.add_argument("--accept", action="store_true", help="add the passing tests to the required list")
     return ended("conformance", _main(parser.parse_args()))
 
 

@@ -13,29 +13,29 @@ from ovnbridge_lab.errors import LabError
 
 
 class Controlled(Protocol):
-    """What the control socket can ask of the supervisor."""
+    """The supervisor's operations that the control socket exposes."""
 
     def status(self) -> dict[str, Any]:
-        """Everything that `lab status` shows."""
+        """Return the data for `lab status`."""
 
     def sandboxes(self) -> dict[str, Any]:
-        """Where each pod lives."""
+        """Return the network namespace and addresses of each pod."""
 
     def words(self) -> dict[str, list[str]]:
-        """What was stood in for, by pod."""
+        """Return, by pod, messages about what the lab simulates or ignores."""
 
     async def component(self, name: str, action: str, number: int) -> None:
-        """Acts on one daemon: kill, start, stop, restart."""
+        """Apply an action to one daemon: kill, start, stop or restart."""
 
     async def reach(self, sources: list[str], targets: list[str], port: int | None) -> dict[str, list[str]]:
-        """Which addresses answer to which namespaces."""
+        """Probe target addresses from source namespaces. Returns the targets that respond to each source."""
 
     async def api(self, action: str, arguments: dict[str, Any]) -> Any:
-        """Acts on the embedded API server: faults, requests, compact."""
+        """Control the embedded API server: inject a fault, read request counters, or compact."""
 
 
 class ControlServer:
-    """Serves one lab."""
+    """The HTTP server on one lab's control socket."""
 
     def __init__(self, lab: Controlled, path: Path) -> None:
         self._lab = lab
@@ -76,8 +76,8 @@ class ControlServer:
         return _json({})
 
     async def _reach(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
-        question = await _arguments(request)
-        return _json(await self._lab.reach(question["sources"], question["targets"], question.get("port")))
+        arguments = await _arguments(request)
+        return _json(await self._lab.reach(arguments["sources"], arguments["targets"], arguments.get("port")))
 
     async def _api(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         return _json(await self._lab.api(request.match_info["action"], await _arguments(request)))

@@ -1,4 +1,4 @@
-"""The embedded API server in the supervisor, on two sockets: the host's loopback and the central machine's address."""
+"""Runs the embedded API server in the supervisor, on the host's loopback and on the central machine's address."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ API = "api"
 
 
 class EmbeddedCluster:
-    """The default: an API that is up at once and takes faults."""
+    """The default Kubernetes API of a lab. It starts immediately and supports fault injection."""
 
     stand_ins = True
 
@@ -37,9 +37,9 @@ class EmbeddedCluster:
         write_kubeconfig(self._paths.nodes_kubeconfig, self._server.kubeconfig(f"http://{address}:{API_PORT}"))
 
     async def _listen(self) -> int:
-        """On the same ports again after a stop; returns the host's."""
+        """Listen, on the same ports as before a stop. Returns the host's loopback port."""
         loopback = socket.create_server(("127.0.0.1", self._port), backlog=256)
-        # On the wildcard: a server that listens before its address is there, and after a change of it.
+        # Bind the wildcard address, which works before the machine has its address and after that changes.
         inner = await self._namespaces.listen(CENTRAL, "0.0.0.0", API_PORT)
         await self._server.start([loopback, inner])
         self._port = loopback.getsockname()[1]
@@ -54,14 +54,14 @@ class EmbeddedCluster:
         return {API: os.getpid() if self._running else None}
 
     async def act(self, name: str, action: str) -> None:
-        """A stopped server keeps its objects, as a real one keeps them in etcd."""
+        """Start or stop the server. A stopped server keeps its objects, as a real one does in etcd."""
         if action != "start":
             await self.stop()
         elif not self._running:
             await self._listen()
 
     async def control(self, action: str, arguments: dict[str, Any]) -> Any:
-        """`requests`: counters; `compact`; anything else is a method of the server's `faults`."""
+        """Return the `requests` counters, `compact` the history, or call a method of the server's `faults`."""
         if action == "requests":
             counts = [[*key, count] for key, count in self._server.requests.items()]
             if arguments.get("reset"):

@@ -17,7 +17,7 @@ _EMULATED = Path(__file__).resolve().parents[2] / "tools" / "emulated"
 
 
 def kernel_datapath() -> bool:
-    """Whether this kernel has Open vSwitch's datapath. Loads the module if necessary."""
+    """Return whether this kernel has the Open vSwitch datapath. Loads the module if necessary."""
     module = Path("/sys/module/openvswitch")
     if not module.exists() and (modprobe := shutil.which("modprobe", path="/usr/sbin:/sbin:/usr/bin")):
         subprocess.run([modprobe, "--quiet", "openvswitch"], check=False, stderr=subprocess.DEVNULL)

@@ -1,7 +1,7 @@
-"""The one error of the lab that a caller is meant to read: its text says what happened, in words."""
+"""The exception type for errors that the lab shows to its user."""
 
 from __future__ import annotations
 
 
 class LabError(RuntimeError):
-    """Something the user of the lab should see: a command that failed, a daemon that ended, a deadline that passed."""
+    """A failed command, a daemon that exited, or a timeout. The message is meant for the user."""

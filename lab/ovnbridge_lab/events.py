@@ -1,4 +1,4 @@
-"""Kubernetes Events: what `kubectl describe` shows of a pod's life in the lab."""
+"""Emits Kubernetes Events from the stand-ins, for `kubectl describe`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _MESSAGE_LIMIT = 1024
 
 
 class Events:
-    """Records events of one component; a lost event is logged, never an error."""
+    """Records the events of one component. A failure to send one is logged and not raised."""
 
     def __init__(self, client: Client, component: str, host: str = "") -> None:
         self._client = client
@@ -23,7 +23,7 @@ class Events:
         self._sending: set[asyncio.Task[None]] = set()
 
     def record(self, value: Object, reason: str, message: str, *, warning: bool = False) -> None:
-        """Sends an event about an object, in the background."""
+        """Send an event about an object in the background."""
         task = asyncio.create_task(self._send(value, reason, message, warning))
         self._sending.add(task)
         task.add_done_callback(self._sending.discard)

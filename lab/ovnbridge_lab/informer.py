@@ -1,6 +1,6 @@
-"""A watch cache of one kind, fed by list and watch, drained by the handlers that the stand-ins add.
+"""A list-and-watch cache for each kind, which calls the handlers of the stand-ins.
 
-What a stand-in wrote itself is put in at once (`observe`), so that a reconciler never acts twice on the same state.
+A stand-in adds the results of its own writes immediately (`observe`), so that it never acts twice on stale state.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from ovnbridge.model.resource import Resource
 from ovnbridge_lab.client import CONNECTION_ERRORS, ApiError, Client, Object
 
 Handler = Callable[[Object | None, Object | None], None]
-"""Called with the value before and after; None where there is none."""
+"""Called with the old and the new object. One of them is None for a creation or a deletion."""
 
 _BACK_OFF_FIRST = 0.1
 _BACK_OFF_LAST = 5.0
@@ -29,7 +29,7 @@ def key_of(value: Object) -> str:
 
 
 def controller_of(value: Object) -> Object | None:
-    """The owner reference of the controller, if there is one."""
+    """Return the owner reference that has `controller: true`, or None."""
     for reference in value["metadata"].get("ownerReferences") or ():
         if reference.get("controller"):
             owner: Object = reference
@@ -38,7 +38,7 @@ def controller_of(value: Object) -> Object | None:
 
 
 class Informer:
-    """All objects of a kind as they are now."""
+    """A cache of all objects of one kind."""
 
     def __init__(self, client: Client, resource: Resource) -> None:
         self.resource = resource
@@ -50,7 +50,7 @@ class Informer:
         self._gone: dict[str, int] = {}
 
     def subscribe(self, handler: Handler) -> None:
-        """Adds a handler; it is called for what is known already."""
+        """Add a handler, and call it for each cached object."""
         self._handlers.append(handler)
         for value in list(self.objects.values()):
             handler(None, value)
@@ -59,14 +59,14 @@ class Informer:
         return self.objects.get(key)
 
     def owned(self, uid: str) -> list[Object]:
-        """Objects whose controller has this uid."""
+        """Return the objects whose controller has this uid."""
         return [self.objects[key] for key in self._owned.get(uid, ())]
 
     def in_namespace(self, namespace: str) -> Iterator[Object]:
         return (value for value in self.objects.values() if value["metadata"].get("namespace") == namespace)
 
     def observe(self, value: Object) -> None:
-        """Takes in the reply of a write, ahead of the watch."""
+        """Cache the response to a write before the watch delivers it."""
         key = key_of(value)
         old = self.objects.get(key)
         if old is not None and _version(old) >= _version(value):
@@ -75,14 +75,14 @@ class Informer:
             self._set(key, old, value)
 
     def observe_deleted(self, value: Object) -> None:
-        """Takes in a completed deletion, ahead of the watch."""
+        """Cache a completed deletion before the watch delivers it."""
         key = key_of(value)
         old = self.objects.get(key)
         if old is not None and old["metadata"].get("uid") == value["metadata"].get("uid"):
             self._unset(key, old)
 
     async def run(self) -> None:
-        """Lists and watches for ever."""
+        """List and watch until cancelled."""
         log = structlog.get_logger().bind(resource=self.resource.plural)
         delay = _BACK_OFF_FIRST
         version = ""
@@ -159,14 +159,14 @@ class Informer:
 
 
 class Informers:
-    """One informer a kind, shared by all stand-ins."""
+    """One informer for each kind, shared by all stand-ins."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
         self._informers: dict[Resource, Informer] = {}
 
     def __getitem__(self, resource: Resource) -> Informer:
-        """The informer of a kind; ask before `run`."""
+        """Return the informer of a kind. Request all kinds before the informers are started."""
         if resource not in self._informers:
             self._informers[resource] = Informer(self.client, resource)
         return self._informers[resource]

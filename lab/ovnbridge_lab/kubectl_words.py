@@ -1,4 +1,4 @@
-"""The `kubectl` commands that a lab carries out itself, because it has no container to run them in."""
+"""Parses the `kubectl` commands that a lab implements itself, because it has no container to run them in."""
 
 from __future__ import annotations
 

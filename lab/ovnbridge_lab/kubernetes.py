@@ -1,11 +1,10 @@
-"""The real Kubernetes control plane as child processes: etcd, kube-apiserver, controller-manager and scheduler.
+"""Runs a real Kubernetes control plane as child processes: etcd, kube-apiserver, controller-manager and scheduler.
 
-The lab and the conformance suite start one where the embedded API is not enough; `kubernetes/build.sh` makes the
-binaries. Everything that it writes is in one directory (data, keys, logs, `kubeconfig`), and a directory that was used
-before is taken up with its data.
+The lab and the conformance suite use it where the embedded API is not enough. `kubernetes/build.sh` builds the
+binaries. Data, keys, logs and `kubeconfig` are in one directory, and existing data in it is reused.
 
-Processes are ended by pid. They also end when this process does, however it ends, because each asks the kernel for a
-SIGKILL at the death of its parent. The kernel means the parent *thread*: start it from a thread that outlives it.
+Processes are stopped by pid. Each also has a parent-death signal (SIGKILL), so none outlives this process. That signal
+is tied to the parent *thread*: start the control plane from a thread that outlives it.
 """
 
 from __future__ import annotations
@@ -46,16 +45,19 @@ _KILL_TIMEOUT = 10.0
 
 
 class ControlPlaneError(RuntimeError):
-    """A component could not be started, or it ended; the message carries the end of its log."""
+    """A component failed to start, or exited. The message includes the end of its log."""
 
 
 def built() -> Path:
-    """Where `kubernetes/build.sh` puts Kubernetes' programs, a folder for each version."""
+    """Return the cache directory of `kubernetes/build.sh`, which has a folder for each version."""
     return Path(os.environ.get("OVNBRIDGE_CACHE") or Path.home() / ".cache" / "ovnbridge") / "kubernetes"
 
 
 def find_binaries(version: str = VERSION, names: Sequence[str] = ESSENTIAL) -> Path | None:
-    """The folder that holds these binaries: `KUBEBUILDER_ASSETS`, or else where `kubernetes/build.sh` puts them."""
+    """Return the folder that has these binaries: `KUBEBUILDER_ASSETS`, or else the cache.
+
+    Returns None if neither does.
+    """
     folders = [built() / version]
     if assets := os.environ.get("KUBEBUILDER_ASSETS"):
         folders.insert(0, Path(assets))
@@ -66,10 +68,10 @@ def find_binaries(version: str = VERSION, names: Sequence[str] = ESSENTIAL) -> P
 
 
 class RealControlPlane:
-    """One control plane; an async context manager. It listens on loopback and a free port unless told otherwise.
+    """One control plane, as an async context manager. By default it listens on a free loopback port.
 
-    `namespace_exec` is a command that runs the rest of its command line elsewhere, as `ip netns exec NAME` does.
-    `halt`, with `launch` and `wait_ready` to undo it, and `restart` are for fault tests.
+    `namespace_exec` is a command prefix that enters other namespaces, such as `ip netns exec NAME`. Fault tests use
+    `halt`, `launch`, `wait_ready` and `restart`.
     """
 
     def __init__(
@@ -132,7 +134,7 @@ class RealControlPlane:
 
     @property
     def port(self) -> int:
-        """The port that was asked for; once started, the one in use, which stays the same over `stop` and `start`."""
+        """The requested port or, once started, the port in use. It does not change across `stop` and `start`."""
         return self._configuration.port
 
     @property
@@ -141,27 +143,27 @@ class RealControlPlane:
 
     @property
     def processes(self) -> dict[str, int]:
-        """The pid of each component that runs."""
+        """The pid of each running component."""
         return {name: child.pid for name, child in self._children.items() if child.poll() is None}
 
     def kubeconfig(self, url: str | None = None) -> dict[str, Any]:
-        """The administrator's kubeconfig; `url` is for a client that reaches the server by another address."""
+        """Return the administrator's kubeconfig. `url` overrides the server's address."""
         return self._configuration.kubeconfig(url)
 
     def node_kubeconfig(self, name: str, url: str) -> dict[str, Any]:
-        """The kubeconfig of a node's kubelet, whose rights the Node authorizer limits to its own pods."""
+        """Return the kubeconfig of a node's kubelet, which the Node authorizer restricts to its own pods."""
         return self._configuration.node_kubeconfig(name, url)
 
     @property
     def authority(self) -> Path:
-        """The certificate by which the API server and its clients are known."""
+        """The CA certificate of the API server and its clients."""
         return self._configuration.authority
 
     def log_path(self, component: str) -> Path:
         return self._configuration.log_path(component)
 
     async def start(self) -> None:
-        """Returns when the API server is ready and, if a controller-manager makes them, ServiceAccounts exist."""
+        """Start all components. Waits for the API server and, with a controller-manager, the default ServiceAccount."""
         self._check_commands()
         self._reserve_port()
         try:
@@ -178,7 +180,7 @@ class RealControlPlane:
             raise
 
     async def stop(self) -> None:
-        """Ends every process. All but etcd hold no state and are killed: a server lingers over open watches."""
+        """Stop every process. All but etcd are stateless and are killed, because open watches delay a graceful stop."""
         try:
             for component in (SCHEDULER, CONTROLLER_MANAGER, API_SERVER):
                 await self.halt(component, kill=True)
@@ -196,7 +198,7 @@ class RealControlPlane:
         await self.wait_ready(component)
 
     async def halt(self, component: str, *, kill: bool = False) -> None:
-        """Ends one component: asks first unless `kill`, and insists after a while."""
+        """Stop one component with SIGTERM, then SIGKILL after a timeout. `kill` skips the SIGTERM."""
         child = self._children.get(component)
         if child is None:
             return
@@ -209,14 +211,14 @@ class RealControlPlane:
             raise ControlPlaneError(f"{component} (pid {child.pid}) survives SIGKILL")
 
     def launch(self, component: str) -> None:
-        """Starts one component that does not run; `wait_ready` tells when it works."""
+        """Start a component that is not running. Use `wait_ready` to wait for it."""
         if component not in self._configuration.components:
             raise ControlPlaneError(f"{component} is not part of this control plane")
         if component in self.processes:
-            raise ControlPlaneError(f"{component} runs already")
+            raise ControlPlaneError(f"{component} is already running")
         guard = ("setpriv", "--pdeathsig", "KILL")
-        # A namespace command may execute its argument or fork it: either way each link dies with the one before it. It
-        # may also change the directory, relative to which sockets are: two labs would share their etcd.
+        # The namespace command may exec or fork, so each process of the chain gets a parent-death signal. It may also
+        # change the working directory. Socket paths are relative to that, so two labs would share one etcd.
         here = ("env", f"--chdir={self.directory}")
         chain = (*guard, *self._namespace_exec, *here, *guard) if self._namespace_exec else guard
         with self.log_path(component).open("ab") as log:
@@ -231,9 +233,9 @@ class RealControlPlane:
             )
 
     async def wait_ready(self, component: str) -> None:
-        """Waits until a launched component works, or raises with the end of its log.
+        """Wait until a launched component is ready. Raises ControlPlaneError with the end of its log.
 
-        The scheduler has no sign of it that can be seen from outside: it counts as ready when it runs.
+        The scheduler has no readiness endpoint here, and counts as ready once it runs.
         """
         probes: Mapping[str, Callable[[], Awaitable[bool]]] = {
             ETCD: self._store_answers,
@@ -253,7 +255,7 @@ class RealControlPlane:
             await asyncio.sleep(_POLL_INTERVAL)
 
     async def kubectl(self, *arguments: str, stdin: str | None = None) -> str:
-        """Runs kubectl as administrator, in the server's network namespace, and returns what it printed."""
+        """Run kubectl as administrator in the server's network namespace, and return its output."""
         process = await asyncio.create_subprocess_exec(
             *self._namespace_exec,
             str(self._binary(KUBECTL)),
@@ -279,7 +281,7 @@ class RealControlPlane:
         return await self._answers("/readyz")
 
     async def _store_answers(self) -> bool:
-        # Not /readyz, which reports a recent verdict on etcd: reading one object asks etcd itself.
+        # /readyz caches etcd's health. Reading an object queries etcd itself.
         return await self._answers("/api/v1/namespaces/default")
 
     async def _service_account_exists(self) -> bool:
@@ -321,18 +323,18 @@ class RealControlPlane:
         return self._binaries / name
 
     def _environment(self) -> dict[str, str]:
-        # No proxy variables, which Go's clients obey, and a home of our own, where kubectl keeps its cache.
+        # Omit proxy variables, which Go clients obey, and use a private HOME for kubectl's cache.
         return {"PATH": os.environ.get("PATH", os.defpath), "HOME": str(self.directory)}
 
     def _reserve_port(self) -> None:
-        """Keeps a port ours by a socket that is bound and never listens; the server shares it by SO_REUSEPORT."""
+        """Reserve the port with a bound socket that never listens. The server shares it through SO_REUSEPORT."""
         if self._namespace_exec:
             self._set_port(self.port or _NAMESPACED_PORT)
             return
         address = (str(self._configuration.listen), self.port)
         family = socket.AF_INET if self._configuration.listen.version == 4 else socket.AF_INET6
         if self.port:
-            # First without SO_REUSEPORT: a second control plane must be refused and not get half of the connections.
+            # Bind without SO_REUSEPORT first, so that a second control plane fails instead of taking connections.
             with socket.socket(family, socket.SOCK_STREAM) as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 probe.bind(address)
@@ -347,7 +349,7 @@ class RealControlPlane:
 
 
 def _advertised(listen: IPAddress, extra_sans: Sequence[str], wanted: str | None) -> IPAddress:
-    """What the `kubernetes` Service points at: what was asked for, where we listen, or a name in the certificate."""
+    """Return the endpoint of the `kubernetes` Service: `wanted`, the listen address, an IP SAN, or loopback."""
     if wanted is not None:
         return ipaddress.ip_address(wanted)
     if not listen.is_unspecified:

@@ -1,6 +1,6 @@
-"""What the processes of a real control plane are told: flags, keys, kubeconfigs, and where each file is.
+"""The configuration of a real control plane: flags, keys, kubeconfigs and file locations.
 
-`lab.kubernetes` writes these files into its directory and starts the components with these flags.
+`kubernetes.py` writes these files into its directory and starts the components with these flags.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _SERVER_NAMES = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Configuration:
-    """One control plane's settings. `advertise` is what the `kubernetes` Service points at."""
+    """The settings of one control plane. `advertise` is the endpoint address of the `kubernetes` Service."""
 
     directory: Path
     components: tuple[str, ...]
@@ -54,7 +54,7 @@ class Configuration:
 
     @property
     def url(self) -> str:
-        """How a client in the server's network namespace reaches it."""
+        """The server's URL for clients in its network namespace."""
         host = self.listen
         if host.is_unspecified:
             host = ipaddress.ip_address("127.0.0.1" if host.version == 4 else "::1")
@@ -68,7 +68,7 @@ class Configuration:
         return self.directory / "logs" / f"{component}.log"
 
     def write(self) -> None:
-        """Makes every file that the processes need. The authority and the token key of an earlier run are kept."""
+        """Write all files that the components need. The CA and the token key of an earlier run are kept."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         (self.directory / "logs").mkdir(exist_ok=True)
         authority = self._authority
@@ -78,8 +78,8 @@ class Configuration:
         addresses += [str(ipaddress.ip_network(cidr)[1]) for cidr in self.service_cidrs]
         authority.server(API_SERVER, (*_SERVER_NAMES, *addresses, *self.extra_sans))
         authority.client(_ADMIN, "kubernetes-admin", ("system:masters",))
-        # The manager's own role does not suffice: elsewhere each controller works as a ServiceAccount, at the cost of a
-        # token and a set of connections each.
+        # The manager's own role is not enough. Normally each controller uses its own ServiceAccount, which costs a
+        # token and a set of connections per controller.
         authority.client(CONTROLLER_MANAGER, "system:kube-controller-manager", ("system:masters",))
         authority.client(SCHEDULER, "system:kube-scheduler")
         self._write_kubeconfig(_ADMIN, self.kubeconfig_path)
@@ -88,7 +88,7 @@ class Configuration:
         self._scheduler_file.write_text(json.dumps(self._scheduler_configuration()))
 
     def kubeconfig(self, url: str | None = None, user: str = _ADMIN) -> dict[str, Any]:
-        """A kubeconfig that is complete in itself."""
+        """Return a kubeconfig with embedded certificates."""
         cluster = {
             "server": url or self.url,
             "certificate-authority-data": _encoded(self._authority.certificate),
@@ -107,7 +107,7 @@ class Configuration:
         }
 
     def node_kubeconfig(self, name: str, url: str) -> dict[str, Any]:
-        """One for a node's kubelet."""
+        """Issue a certificate for a node's kubelet, and return its kubeconfig."""
         user = f"node-{name}"
         self._authority.client(user, f"system:node:{name}", ("system:nodes",))
         return self.kubeconfig(url, user)
@@ -178,14 +178,14 @@ class Configuration:
             f"--service-account-issuer={_ISSUER}",
             f"--service-account-key-file={self._pki / 'service-account.pub'}",
             f"--service-account-signing-key-file={self._pki / 'service-account.key'}",
-            # Without it a server that is asked to end waits a minute for its watchers to leave.
+            # Otherwise a graceful shutdown waits a minute for watches to close.
             "--shutdown-watch-termination-grace-period=2s",
         ]
         if self.advertise.is_loopback:
-            # Endpoints must not name a loopback address: the reconciler would fail for ever.
+            # Endpoints cannot have a loopback address, so the reconciler would fail forever.
             flags.append("--endpoint-reconciler-type=none")
         if CONTROLLER_MANAGER not in self.components:
-            # Nobody makes the ServiceAccounts that this plug-in asks for.
+            # Without a controller-manager, the ServiceAccounts that this plug-in requires do not exist.
             flags.append("--disable-admission-plugins=ServiceAccount")
         return [*flags, *self.api_flags]
 
@@ -201,7 +201,7 @@ class Configuration:
             f"--cluster-signing-key-file={self._authority.key}",
             "--kube-api-qps=2000",
             "--kube-api-burst=4000",
-            # A silent node of the lab is not a lost one: it may have no kubelet at all that renews its lease.
+            # A lab node may have no kubelet to renew its Lease, and must not be marked NotReady for that.
             "--node-monitor-grace-period=24h",
             *self.controller_manager_flags,
         ]

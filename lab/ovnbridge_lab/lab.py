@@ -1,4 +1,4 @@
-"""`Lab`: the Python interface to a lab, used by the cluster tests and by the command line alike."""
+"""`Lab`, the Python interface to a lab, for the cluster tests and the command line."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class ComponentHandle:
 
     @property
     def state(self) -> str:
-        """`running`, or how it ended."""
+        """`running`, or a description of how it exited."""
         return str(self._entry()["state"])
 
     async def _act(self, action: str, **arguments: int) -> None:
@@ -81,7 +81,7 @@ class ComponentHandle:
 
 
 class Lab:
-    """One lab. `async with Lab(...)` makes and ends one; `Lab.attach(name)` speaks with one that is up."""
+    """One lab. `async with Lab(...)` starts and stops one; `Lab.attach(name)` connects to a running one."""
 
     def __init__(
         self,
@@ -128,11 +128,11 @@ class Lab:
 
     @classmethod
     async def attach(cls, name: str) -> Lab:
-        """A lab that is up already; it stays up."""
+        """Connect to a running lab. `stop` will leave it running."""
         remote = Remote(name)
         status = await remote.status()
         lab = cls(name)
-        # Another version may have made the lab: what it does not know has its default, what we do not know is left out.
+        # The lab may run another version. Missing options get their defaults, and unknown ones are ignored.
         lab.options = msgspec.convert(status["options"], LabOptions)
         lab._attached = remote
         paths = LabPaths(name)
@@ -147,18 +147,18 @@ class Lab:
         self._attached = Remote(self.options.name)
 
     async def stop(self) -> None:
-        """Ends it, and returns when nothing is left. A lab that was only attached stays up."""
+        """Stop the lab and wait until its state is removed. An attached lab keeps running."""
         await self.close()
         if self._launcher is not None:
             self.complaints()
             await self._launcher.stop()
 
     def complaints(self) -> list[str]:
-        """Lines of OVN's logs that report a defect, from the lab's start on. They stay readable after its end."""
+        """Return the defect lines in OVN's logs since the lab started. They remain available after it stops."""
         return self._logs.read()
 
     async def close(self) -> None:
-        """Lets go of it."""
+        """Close the connections to the lab without stopping it."""
         if self._client is not None:
             await self._client.close()
             self._client = None
@@ -167,7 +167,7 @@ class Lab:
             self._attached = None
 
     def detach(self) -> None:
-        """From now on it outlives this process."""
+        """Let the lab outlive this process."""
         if self._launcher is None:
             raise LabError("this process did not start the lab")
         self._launcher.detach()
@@ -205,7 +205,7 @@ class Lab:
         return self.options.node_names
 
     def cni_directories(self, node: str) -> tuple[Path, Path]:
-        """A node's network configuration and plug-in directories."""
+        """Return a node's CNI configuration and plug-in directories."""
         return self.remote.paths.cni_configuration(node), self.remote.paths.cni_binaries(node)
 
     def component(self, name: str) -> ComponentHandle:
@@ -215,14 +215,14 @@ class Lab:
         return await self.remote.status()
 
     async def words(self) -> dict[str, list[str]]:
-        """What was stood in for, by pod."""
+        """Return, by pod, messages about what the lab simulates or ignores."""
         found: dict[str, list[str]] = await self.remote.ask("/words")
         return found
 
     # Kubernetes
 
     async def kubectl(self, *arguments: str, input: str | None = None, timeout: float = _KUBECTL_TIMEOUT) -> str:
-        """Runs kubectl against the lab; returns what it printed, raises LabError with what it complained about."""
+        """Run kubectl against the lab and return its output. Raises LabError with its error output."""
         done = await complete(
             (kubectl_binary(), *arguments),
             stdin=input,
@@ -234,69 +234,69 @@ class Lab:
         return done.stdout
 
     async def apply(self, source: str | Path) -> str:
-        """Applies manifests: a path, or their text."""
+        """Apply manifests, given as a path or as text."""
         if isinstance(source, Path) or (source[:1] not in "{[" and "\n" not in source and Path(source).exists()):
             return await self.kubectl("apply", "-f", str(source))
         return await self.kubectl("apply", "-f", "-", input=source)
 
     async def client(self) -> Client:
-        """The lab's own small client, on dicts; closed with the lab."""
+        """Return the lab's dict-based API client. It is closed with the lab."""
         if self._client is None:
             self._client = await Client(self.kubeconfig, "ovnbridge-lab-user").__aenter__()
         return self._client
 
     async def items(self, resource: Resource, namespace: str | None = None) -> list[Object]:
-        """All objects of a kind, in one namespace or everywhere."""
+        """List the objects of a kind, in one namespace or in all."""
         answer = await (await self.client()).list(resource, namespace or "")
         found: list[Object] = answer.get("items") or []
         return found
 
     async def wait_pods(self, namespace: str | None = None, timeout: float = 60) -> list[Object]:
-        """Waits until every pod that is not going away is Ready or done; there must be one."""
+        """Wait until there is a pod, and every pod that is not terminating is Ready or has succeeded."""
         deadline = time.monotonic() + timeout
         while True:
-            asked = time.monotonic()
+            polled = time.monotonic()
             pods = [pod for pod in await self.items(POD, namespace) if not pod["metadata"].get("deletionTimestamp")]
             waiting = [pod for pod in pods if not _settled(pod)]
             if pods and not waiting:
                 return pods
             if time.monotonic() > deadline:
                 raise LabError(await self.why(waiting, timeout) if pods else f"there are no pods after {timeout:g} s")
-            await asyncio.sleep(max(_POLL, 5 * (time.monotonic() - asked)))
+            await asyncio.sleep(max(_POLL, 5 * (time.monotonic() - polled)))
 
     async def why(self, waiting: Iterable[Object], timeout: float) -> str:
-        """What is known about pods that are not ready, in words."""
+        """Describe pods that are not ready, with their phase and events."""
         lines = [f"pods not ready after {timeout:g} s:"]
         events = await self.items(EVENT)
         for pod in waiting:
-            told = [
+            messages = [
                 f"{event['reason']}: {event['message']}"
                 for event in events
                 if event["involvedObject"].get("uid") == pod["metadata"]["uid"]
             ]
             phase = (pod.get("status") or {}).get("phase")
             name = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
-            lines.append(f"  {name} ({phase}): {'; '.join(told) or 'no events'}")
+            lines.append(f"  {name} ({phase}): {'; '.join(messages) or 'no events'}")
         return "\n".join(lines)
 
     async def connection(self) -> Connection:
-        """The product's own connection to the lab's API; the caller closes it."""
-        from ovnbridge.kube.connection import Connection  # half a second that most commands need not pay
+        """Open an ovnbridge `Connection` to the lab's API server. The caller closes it."""
+        from ovnbridge.kube.connection import Connection  # takes half a second to import
 
         return await Connection.open(kubeconfig=str(self.kubeconfig))
 
     # Faults
 
     async def faults(self, action: str, **arguments: Any) -> Any:
-        """Calls a method of the embedded API server's `faults`, such as `drop_watches`, or `compact`."""
+        """Inject a fault into the embedded API server, such as `drop_watches`, or `compact` its history."""
         return await self.remote.ask(f"/api/{action}", arguments)
 
     async def requests(self, reset: bool = False) -> Counter[tuple[str, str]]:
-        """How many requests the embedded API server got, by (method, resource)."""
+        """Return the embedded API server's request counts, by (method, resource)."""
         counts = await self.remote.ask("/api/requests", {"reset": reset})
         return Counter({(method, label): count for method, label, count in counts})
 
-    # Commands inside
+    # Commands in pods and on machines
 
     async def exec(
         self,
@@ -307,7 +307,7 @@ class Lab:
         timeout: float = 10,
         input: str | None = None,
     ) -> Completed:
-        """Runs a command of this machine in a pod's network namespace."""
+        """Run one of this host's programs in a pod's network namespace."""
         prefix = await self.pod_prefix(pod, namespace)
         return await self._run((*prefix, *command), check, timeout, input)
 
@@ -318,7 +318,7 @@ class Lab:
         return await self.remote.in_pod(sandbox["netns"])
 
     async def load_images(self, archive: Path) -> list[str]:
-        """Brings the images of an archive to every node that runs containers; returns their names."""
+        """Load the images of an archive onto every node. Returns their names."""
         if not self.options.real_nodes:
             raise LabError("the lab's nodes run no containers (see `lab up --nodes-run`)")
         names = await asyncio.to_thread(archives.load, archive, Layout(self.remote.paths.images))
@@ -333,15 +333,15 @@ class Lab:
         return names
 
     async def node_exec(self, node: str, *command: str, check: bool = True, timeout: float = 10) -> Completed:
-        """Runs a command on a node's machine."""
+        """Run a command on a node."""
         return await self._run((*await self.remote.in_machine(node), *command), check, timeout, None)
 
     async def central_exec(self, *command: str, check: bool = True, timeout: float = 10) -> Completed:
-        """Runs a command on the central machine."""
+        """Run a command on the central machine."""
         return await self.node_exec("central", *command, check=check, timeout=timeout)
 
     async def outside_exec(self, *command: str, check: bool = True, timeout: float = 10) -> Completed:
-        """Runs a command on the host outside; its addresses are `options.outside_addresses`."""
+        """Run a command on the external host, whose addresses are `options.outside_addresses`."""
         return await self.node_exec("outside", *command, check=check, timeout=timeout)
 
     async def nbctl(self, *arguments: str) -> str:
@@ -355,7 +355,7 @@ class Lab:
         return await self._tool(node, "ovs-vsctl", f"--db={database}", f"--timeout={_CLIENT_TIMEOUT}", *arguments)
 
     async def appctl(self, node: str, target: str, *arguments: str) -> str:
-        """ovs-appctl to `ovs-vswitchd` or `ovn-controller` of a node."""
+        """Run ovs-appctl against `ovs-vswitchd` or `ovn-controller` of a node."""
         fixed = self.remote.paths.node(node) / "run" / f"{target}.ctl"  # as `ovnbridge ovn switch` names it
         return await self._tool(node, "ovs-appctl", "-t", str(fixed) if fixed.exists() else target, *arguments)
 
@@ -375,7 +375,7 @@ class Lab:
         return await self._tool("central", program, f"--db={remote}", f"--timeout={_CLIENT_TIMEOUT}", *arguments)
 
     async def _tool(self, machine: str, *command: str) -> str:
-        """A command of the lab's OVN installation."""
+        """Run an OVS or OVN program on a machine."""
         directory = self.remote.paths.node(machine) / "run"
         chroot = ("chroot", self.options.ovs_root) if self.options.ovs_root else ()
         prefix = await self.remote.in_machine(machine)
@@ -398,20 +398,23 @@ class Lab:
         tcp_port: int | None = None,
         targets: Iterable[str] | None = None,
     ) -> Matrix:
-        """Every pod (as `namespace/name`; by default all) to every pod or `targets`, and every node to those."""
+        """Probe `targets` from each pod and, with `nodes`, from each node. It uses ICMP, or TCP with `tcp_port`.
+
+        Pods are named `namespace/name`. `pods` defaults to all pods, and `targets` to `pods`.
+        """
         sandboxes = await self.remote.sandboxes()
         wanted = sorted(sandboxes) if pods is None else [pod if "/" in pod else f"default/{pod}" for pod in pods]
-        aims = wanted if targets is None else list(targets)
-        missing = [pod for pod in (*wanted, *aims) if pod not in sandboxes]
+        destinations = wanted if targets is None else list(targets)
+        missing = [pod for pod in (*wanted, *destinations) if pod not in sandboxes]
         if missing:
             raise LabError(f"no sandbox of {', '.join(missing)}")
         sources = {pod: sandboxes[pod]["netns"] for pod in wanted}
         if nodes:
             sources |= {node: node for node in self.node_names}
-        groups = {pod: sandboxes[pod]["addresses"] for pod in aims}
+        groups = {pod: sandboxes[pod]["addresses"] for pod in destinations}
         addresses = list(dict.fromkeys(address for group in groups.values() for address in group))
-        question = {"sources": list(dict.fromkeys(sources.values())), "targets": addresses, "port": tcp_port}
-        answers = {source: set(found) for source, found in (await self.remote.ask("/reach", question)).items()}
+        request = {"sources": list(dict.fromkeys(sources.values())), "targets": addresses, "port": tcp_port}
+        answers = {source: set(found) for source, found in (await self.remote.ask("/reach", request)).items()}
         return Matrix(
             {
                 (source, target): answers[netns].issuperset(group)
@@ -422,7 +425,7 @@ class Lab:
 
 
 def kubectl_binary() -> str:
-    """`$OVNBRIDGE_KUBECTL`, the cache that `kubernetes/build.sh` fills (newest first), or the search path."""
+    """Return kubectl from `$OVNBRIDGE_KUBECTL`, the newest version in the build cache, or the PATH."""
     chosen = os.environ.get("OVNBRIDGE_KUBECTL")
     if chosen:
         return chosen

@@ -1,8 +1,8 @@
-"""Starts and ends a lab's supervisor.
+"""Starts and stops a lab's supervisor.
 
-The supervisor lives in private mount and pid namespaces whose process 1 is a small shell script: when the supervisor
-ends, the shell kills the rest and removes the lab's directory. A lab that is not detached ends with its launcher,
-also when that is killed, because its end of the pipe closes.
+The supervisor runs in private mount and pid namespaces whose process 1 is a small shell script. When the supervisor
+exits, the script kills the other processes and removes the lab's directory. A lab that is not detached stops when its
+launcher exits or is killed, because the launcher's end of a pipe closes.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.ovn import check_programs
 from ovnbridge_lab.paths import STATE_ROOT, LabPaths
 
-# $1 the state root, $2 the lab's directory, $3 the one on disk; then the supervisor's command. Here /run becomes a
-# tmpfs of the lab, in which only the state root is the host's. `kill -1` is safe where this shell is process 1: it
-# reaches this pid namespace only.
+# Arguments: the state root, the lab's directory, its directory on disk, and the supervisor's command. /run becomes a
+# private tmpfs that shares only the state root with the host. `kill -1` is safe because this shell is process 1: it
+# reaches only this pid namespace.
 _INIT = """
 root=$1 directory=$2 disk=$3
 shift 3
@@ -67,7 +67,7 @@ _END_TIMEOUT = 20.0
 
 
 class Launcher:
-    """One lab, from the outside: the process that made it, the pipe that keeps it."""
+    """Starts one lab's supervisor, and holds the pipe that keeps it alive."""
 
     def __init__(self, options: LabOptions) -> None:
         options.check()
@@ -78,9 +78,9 @@ class Launcher:
         self._log: BinaryIO | None = None
 
     async def start(self, progress: Callable[[dict[str, Any]], None] | None = None) -> None:
-        """Returns when the lab is up; a lab that does not come up is gone when the error arrives."""
+        """Start the lab and wait until it is up. If that fails, the lab is removed before the error is raised."""
         if os.geteuid() != 0:
-            raise LabError("a lab makes namespaces and mounts: run as root")
+            raise LabError("a lab creates namespaces and mounts: run as root")
         for program in ("unshare", "nsenter", "ip", "ethtool"):
             if shutil.which(program) is None:
                 raise LabError(f"the {program} command is not installed")
@@ -99,7 +99,7 @@ class Launcher:
             raise
 
     def _spawn(self, lock: int) -> int:
-        """Starts the supervisor; returns the descriptor of its reports."""
+        """Start the supervisor. Returns the file descriptor of its progress reports."""
         self.paths.options.write_bytes(msgspec.json.encode(self._options))
         command = (
             *(
@@ -120,7 +120,7 @@ class Launcher:
         reports, reports_end = os.pipe()
         try:
             with (self.paths.directory / "supervisor.log").open("ab") as log:
-                # Opened now because the file is gone when the lab is.
+                # Open the log now, because it is deleted when the lab stops.
                 self._log = Path(log.name).open("rb")  # noqa: SIM115
                 self._process = subprocess.Popen(
                     command,
@@ -156,25 +156,25 @@ class Launcher:
                         progress(report)
             finally:
                 transport.close()
-        raise LabError(f"the lab ended while it came up: {self._log_tail()}")
+        raise LabError(f"the lab exited during start-up: {self._log_tail()}")
 
     def _log_tail(self) -> str:
         assert self._log is not None
         return self._log.read()[-2000:].decode(errors="replace").strip()
 
     def detach(self) -> None:
-        """From now on the lab outlives its launcher."""
+        """Let the lab outlive its launcher."""
         assert self._lifeline is not None
         os.write(self._lifeline, b"detach\n")
         self._close_lifeline()
 
     async def stop(self) -> None:
-        """Ends a lab that was not detached; returns when nothing of it is left."""
+        """Stop a lab that was not detached, and wait until its state is removed."""
         self._close_lifeline()
         process = self._process
         if process is not None:
             if not await _exited(process, _END_TIMEOUT):
-                process.kill()  # takes process 1 of the namespace with it, and that everything else
+                process.kill()  # this kills process 1 of the namespace, and so all its processes
                 await _exited(process, _END_TIMEOUT)
             self._process = None
         if self._log is not None:
@@ -188,7 +188,7 @@ class Launcher:
 
 
 def _environment() -> dict[str, str]:
-    """Ours, with the administrator's programs and these very packages on the paths."""
+    """Return this process's environment, with the sbin directories on PATH and the running packages on PYTHONPATH."""
     packages = (str(Path(module.__path__[0]).parent) for module in (ovnbridge, ovnbridge_lab))
     return {
         **os.environ,
@@ -208,7 +208,7 @@ async def _exited(process: subprocess.Popen[bytes], timeout: float) -> bool:
 
 
 def supervisor_pid(paths: LabPaths) -> int | None:
-    """The supervisor's pid as we see it: the kernel translates it for us over the socket."""
+    """Return the supervisor's pid in the caller's pid namespace, from the control socket's peer credentials."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         try:
             connection.connect(str(paths.control))
@@ -220,18 +220,18 @@ def supervisor_pid(paths: LabPaths) -> int | None:
 
 
 def parent_of(pid: int) -> int:
-    """The parent of a process."""
+    """Return the pid of a process's parent."""
     status = Path(f"/proc/{pid}/status").read_text()
     return int(next(line for line in status.splitlines() if line.startswith("PPid:")).split()[1])
 
 
 async def end(name: str) -> bool:
-    """Ends a detached lab; returns whether there was one. Safe to repeat."""
+    """Stop a detached lab. Returns whether it existed. It is safe to repeat."""
     paths = LabPaths(name)
     there = paths.directory.exists()
     pid = supervisor_pid(paths)
     if pid is not None:
-        with contextlib.suppress(ProcessLookupError, FileNotFoundError):  # it is ending by itself
+        with contextlib.suppress(ProcessLookupError, FileNotFoundError):  # it is already exiting
             await _end_chain(pid)
     elif lab_paths.alive(paths):
         await _end_silent(paths)
@@ -242,7 +242,7 @@ async def end(name: str) -> bool:
 
 
 async def _end_chain(pid: int) -> None:
-    """The supervisor, process 1 of its namespace, and unshare: they end in this order."""
+    """Stop the supervisor, then wait for process 1 of its namespace and for unshare."""
     chain = [pid, first := parent_of(pid), parent_of(first)]
     descriptors: list[int] = []
     try:
@@ -259,7 +259,7 @@ async def _end_chain(pid: int) -> None:
 
 
 async def _end_silent(paths: LabPaths) -> None:
-    """Ends a lab whose supervisor does not answer (it hangs, or is just starting) by the process that holds it all."""
+    """Stop a lab whose supervisor hangs or is still starting, by killing its unshare process."""
     try:
         pid = int(paths.pid.read_text())
         descriptor = os.pidfd_open(pid)

@@ -1,9 +1,9 @@
-"""The machines of a lab and the wires between them.
+"""Creates the machines of a lab and the links between them.
 
-A machine is a network, mount and host-name namespace, kept by one sleeping process (its holder) that everything else
-of the machine enters. Its directories openvswitch and ovn in /run and /etc are its own, so a daemon finds its files
-where it would find them on a real node. Two kernel bridges in a namespace of their own are the underlay and the
-external network; all links are made inside the lab's namespaces, the host's network namespace never sees one.
+A machine is a network, a mount and a UTS namespace. One sleeping process, its holder, keeps them alive, and the
+machine's other processes enter them. Each machine has private openvswitch and ovn directories in /run and /etc, so
+daemons use their standard paths. The underlay and the external network are two Linux bridges in a separate namespace.
+No link is ever created in the host's network namespace.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ echo ready
 exec sleep infinity >/dev/null 2>&1
 """
 
-# What pods see of this machine's files: all of it, copy-on-write; what they write is in memory and goes with the lab.
+# Pods see the host's whole file system, copy-on-write. Their writes are in memory and vanish with the lab.
 _POD_ROOT = """
 set -e
 mkdir -p /run/pods
@@ -73,7 +73,7 @@ exec chroot /run/pods/root sleep infinity >/dev/null 2>&1
 
 
 class Holder:
-    """A sleeping process that keeps namespaces; `enter` prefixes a command that is to run in them."""
+    """A sleeping process that keeps namespaces alive. `enter` prefixes a command so that it runs in them."""
 
     def __init__(self, process: asyncio.subprocess.Process, flags: Sequence[str]) -> None:
         self._process = process
@@ -89,12 +89,12 @@ class Holder:
 
 
 async def start_machine(name: str, directory: Path) -> Holder:
-    """Makes the machine's namespaces around an existing network namespace of the same name."""
+    """Create a machine's mount and UTS namespaces, around the existing network namespace of the same name."""
     return Holder(await _hold(_machine(name, directory, "")), ("--mount", "--net", "--uts", "--wdns=/"))
 
 
 async def start_real_machine(name: str, directory: Path, disk: Path, groups: NodeGroups) -> Holder:
-    """The same for a node that runs containers: with a root directory and control groups of its own."""
+    """Create the machine of a node that runs containers. It also has its own root directory and cgroups."""
     settings = f"set -e\ndisk={disk} cni={directory}/cni\n"
     command = (*joining(groups.roots), "unshare", "--cgroup", *_machine(name, directory, settings + ROOT))
     return Holder(await _hold(command), ("--mount", "--net", "--uts", "--cgroup", "--wdns=/"))
@@ -110,7 +110,7 @@ def _machine(name: str, directory: Path, before: str) -> tuple[str, ...]:
 
 
 async def start_pod_root() -> Holder:
-    """Makes the file system that the processes of pods see."""
+    """Create the root file system of pod processes."""
     command = ("unshare", "--mount", "--propagation=slave", "sh", "-c", _POD_ROOT)
     return Holder(await _hold(command), ("--mount", "--root", "--wd"))
 
@@ -123,16 +123,16 @@ async def _hold(command: Sequence[str]) -> asyncio.subprocess.Process:
     assert process.stderr is not None
     if await process.stdout.readline() != b"ready\n":
         error = await process.stderr.read()
-        raise LabError(f"cannot make a machine: {error.decode(errors='replace').strip()}")
+        raise LabError(f"cannot create a machine: {error.decode(errors='replace').strip()}")
     return process
 
 
 def raise_neighbour_limits() -> None:
-    """Lets the kernel keep as many neighbours as a lab's pods have.
+    """Raise the kernel's neighbour table limits, unless they are already high enough.
 
-    The limits count all network namespaces together, and only the host can change them. The default of 1024 is less
-    than 60 pods that all speak with each other need, and entries of namespaces that went stay counted for a while:
-    pings then fail with "No buffer space available" and nothing else says why. Limits that are higher stay.
+    The limits apply to all network namespaces together, and can be set only on the host. The default of 1024 is too low
+    for a full mesh of 60 pods, and entries of deleted namespaces still count for a while. The only symptom is that
+    pings fail with "No buffer space available".
     """
     for family in ("ipv4", "ipv6"):
         for name, least in (("gc_thresh3", 131072), ("gc_thresh2", 65536)):
@@ -143,7 +143,10 @@ def raise_neighbour_limits() -> None:
 
 
 async def build_fabric(options: LabOptions) -> None:
-    """Makes the network namespaces and wires them: eth0 of each to the underlay, eth1 to the external network."""
+    """Create the network namespaces.
+
+    Connect each eth0 to the underlay, and each node's eth1 to the external network.
+    """
     machines = (CENTRAL, *options.node_names)
     creation = [f"netns add {name}" for name in (FABRIC, OUTSIDE, *machines)]
     for name in machines:
@@ -165,10 +168,10 @@ async def build_fabric(options: LabOptions) -> None:
 
 
 async def address_machines(options: LabOptions, holders: Mapping[str, Holder]) -> None:
-    """The central machine's addresses; and no machine leaves checksums to be filled in later.
+    """Assign the central machine's addresses, and disable checksum offload on it and on the fabric.
 
-    A veth leaves them to the hardware that it does not have, and a userspace datapath does not fill them in. The nodes
-    need nothing: what they send starts at a tap of their switch.
+    A veth leaves checksums to hardware that it does not have, and a userspace datapath does not complete them. The
+    nodes need no change, because their packets start at a tap device of their switch.
     """
     for machine, link in ((CENTRAL, "eth0"), (FABRIC, "underlay"), (FABRIC, "external")):
         await run(*holders[machine].enter("ethtool", "-K", link, "tx", "off"))
@@ -177,14 +180,14 @@ async def address_machines(options: LabOptions, holders: Mapping[str, Holder]) -
 
 
 async def address_bare_nodes(options: LabOptions) -> None:
-    """Nodes of a lab without OVN: their address on eth0, and one of the external network on eth1."""
+    """Assign addresses to the nodes of a lab without OVN: the underlay on eth0, the external network on eth1."""
     for number, name in enumerate(options.node_names, 1):
         external = f"addr add {options.external_host(100 + number)} dev eth1\n"
         await run("ip", "-netns", name, "-batch", "-", stdin=node_addressing(options, number) + external)
 
 
 def node_addressing(options: LabOptions, number: int) -> str:
-    """Input for `ip -batch`: what a node's own network configuration does at boot."""
+    """Return the `ip -batch` input that configures a node's network, as its boot scripts would."""
     lines = [f"link set {link} up" for link in ("eth0", "eth1")]
     lines += [f"addr replace {interface} dev eth0 nodad" for interface in options.node_interfaces(number)]
     lines += [f"route replace default via {address} dev eth0" for address in options.router_addresses]

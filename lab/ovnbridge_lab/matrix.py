@@ -1,4 +1,4 @@
-"""Who reaches whom: the outcome of pings (or TCP connections) from every source to every target."""
+"""The results of pings or TCP connections from every source to every target."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Matrix:
-    """The outcome; truth is "it answered". `deniable`: pairs where no answer is no failure."""
+    """Whether each (source, target) pair responded. For pairs in `deniable`, no response is not a failure."""
 
     answers: Mapping[tuple[str, str], bool]
     deniable: frozenset[tuple[str, str]] = frozenset()
@@ -19,16 +19,16 @@ class Matrix:
 
     @property
     def failures(self) -> list[tuple[str, str]]:
-        """(source, target) of what should have answered and did not."""
+        """The pairs that should have responded and did not."""
         return [pair for pair in self.due if not self.answers[pair]]
 
     @property
     def due(self) -> list[tuple[str, str]]:
-        """The pairs that count."""
+        """The pairs that must respond."""
         return [pair for pair in self.answers if pair not in self.deniable]
 
     def table(self) -> str:
-        """One row a source, one column a target, numbered as listed below it: + answered, - did not, . need not."""
+        """Format a row per source and a numbered column per target: `+` responded, `-` failed, `.` not required."""
         sources = list(dict.fromkeys(source for source, _ in self.answers))
         targets = list(dict.fromkeys(target for _, target in self.answers))
         width = max((len(source) for source in sources), default=0)

@@ -1,4 +1,4 @@
-"""Times as Kubernetes writes them."""
+"""Timestamps in Kubernetes' formats."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 
 
 def now() -> str:
-    """metav1.Time."""
+    """Return the current time as a metav1.Time."""
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def now_micro() -> str:
-    """metav1.MicroTime."""
+    """Return the current time as a metav1.MicroTime."""
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 

@@ -1,7 +1,7 @@
-"""Network namespaces by system call: made, entered by a helper thread, removed. No command is run for a pod's sandbox.
+"""Creates, enters and removes network namespaces with system calls, so that a pod's sandbox costs no subprocess.
 
-A thread may be in another network namespace than its process. A socket belongs to the namespace that its thread was
-in when it was made, so the supervisor's one event loop serves and probes in every namespace of the lab.
+Helper threads enter the namespaces. A socket stays in the namespace where it was created, so the supervisor's one event
+loop can serve and probe in every namespace of the lab.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def _check(result: int, what: str) -> None:
 
 @contextlib.contextmanager
 def _returning() -> Iterator[None]:
-    """Brings the calling thread back to the namespace that it was in."""
+    """Restore the calling thread's network namespace after the block."""
     own = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         yield
@@ -98,13 +98,13 @@ def _bound(address: tuple[str, int], kind: socket.SocketKind, dual: bool) -> soc
 
 
 class Namespaces:
-    """Works in named network namespaces; all of it on threads of its own, which nobody else uses."""
+    """Runs operations in named network namespaces, on a dedicated thread pool."""
 
     def __init__(self, threads: int = 4) -> None:
         self._threads = ThreadPoolExecutor(threads, thread_name_prefix="netns")
 
     async def create(self, name: str) -> None:
-        """Makes a namespace with `lo` up, known to `ip netns`."""
+        """Create a namespace that `ip netns` lists, with `lo` up."""
         await self._call(lambda: _create(name))
 
     async def remove(self, name: str) -> None:
@@ -113,11 +113,11 @@ class Namespaces:
     async def listen(
         self, name: str, address: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM
     ) -> socket.socket:
-        """A socket bound in that namespace; `::` serves both address families."""
+        """Return a socket bound in a namespace. `::` serves both address families."""
         return await self._call(lambda: _enter_and(name, lambda: _bound((address, port), kind, address == "::")))
 
     async def icmp(self, name: str, version: int) -> socket.socket:
-        """A raw socket for echo requests from that namespace."""
+        """Return a raw ICMP socket in a namespace."""
         family, protocol = (
             (socket.AF_INET, socket.IPPROTO_ICMP) if version == 4 else (socket.AF_INET6, socket.IPPROTO_ICMPV6)
         )
@@ -125,7 +125,7 @@ class Namespaces:
         return await self._call(lambda: _enter_and(name, lambda: socket.socket(family, kind, protocol)))
 
     async def connect(self, name: str, address: str, port: int) -> socket.socket:
-        """A TCP connection that starts in that namespace; bound the wait by `asyncio.timeout`."""
+        """Open a TCP connection from a namespace. The caller sets the timeout, with `asyncio.timeout`."""
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         opened = await self._call(
             lambda: _enter_and(

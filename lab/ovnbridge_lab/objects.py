@@ -1,4 +1,4 @@
-"""What a cluster has before its first user comes: the product's CRDs, nodes, the service accounts of kube-system."""
+"""Creates the initial objects of a lab's cluster: the CRDs, the Nodes and the ServiceAccounts in kube-system."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ _SERVICE_ACCOUNTS = ("ovn", "ovn-ovs", "kube-ovn-cni", "kube-ovn-app")
 
 
 def crd_directory() -> Path:
-    """In a source tree beside the package, in an installation inside it."""
+    """Return the CRD directory: beside the package in a source tree, and inside it in an installation."""
     package = Path(ovnbridge.__file__).parent
     beside = package.parent / "manifests" / "crds"
     return beside if beside.is_dir() else package / "manifests" / "crds"
 
 
 async def create_objects(client: Client, options: LabOptions) -> None:
-    """Returns when the CRDs are served and the nodes are Ready; a real kubelet registers its node itself."""
+    """Create the objects, and wait until the CRDs are served. A real kubelet registers its own Node."""
     definitions = [
         document
         for path in sorted(crd_directory().glob("*.yaml"))
@@ -47,7 +47,7 @@ async def create_objects(client: Client, options: LabOptions) -> None:
 
 
 def _api_server(options: LabOptions) -> Object:
-    """Where the Service `kubernetes` leads: a real API server says it itself."""
+    """Return the EndpointSlice of the `kubernetes` Service. A real API server creates this itself."""
     labels = {"kubernetes.io/service-name": "kubernetes"}
     return {
         "metadata": {"name": "kubernetes", "namespace": "default", "labels": labels},
@@ -99,7 +99,7 @@ async def _create_node(client: Client, options: LabOptions, number: int) -> None
 
 
 async def _wait_served(client: Client, definition: Object) -> None:
-    """A CRD is served a moment after its creation."""
+    """Wait until the API server serves a newly created CRD."""
     spec = definition["spec"]
     version = next(version["name"] for version in spec["versions"] if version["served"])
     kind, plural = spec["names"]["kind"], spec["names"]["plural"]

@@ -1,4 +1,4 @@
-"""What a lab is made of: chosen by the caller, written as JSON for the supervisor, never changed afterwards."""
+"""The options of a lab. The caller sets them, the supervisor reads them as JSON, and they never change."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _MAXIMUM_NODES = 100
 
 
 class Network(msgspec.Struct, frozen=True, kw_only=True):
-    """The address plan: the underlay of the machines, and the ranges that the controller is told."""
+    """The address plan: the networks between the machines, and the CIDRs passed to the controller."""
 
     underlay: str = "172.30.0.0/24"
     underlay_ipv6: str = "fd00:172:30::/64"
@@ -28,7 +28,7 @@ class Network(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """One lab, as `lab up` or a test asked for it."""
+    """The configuration of one lab."""
 
     name: str
     nodes: int = 3
@@ -40,11 +40,11 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     controller: bool = True
     cni: bool = True
     nodes_run: str = "stand-ins"
-    """What runs the pods: stand-ins for kubelet and programs, or `containers`, with the real kubelet."""
+    """How pods run: `stand-ins` simulates the kubelet and the programs, `containers` uses the real kubelet."""
     kube_proxy: str = "none"
     network: Network = Network()
     datapath: str = "userspace"
-    """Of Open vSwitch: `userspace`, or `kernel`, which needs the module openvswitch."""
+    """The Open vSwitch datapath: `userspace`, or `kernel`, which needs the module openvswitch."""
     tunnel: str = "geneve"
     bgp: bool = False
     """Whether the nodes' router runs BGP, and each node a speaker."""
@@ -59,32 +59,32 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def central_addresses(self) -> tuple[str, ...]:
-        """One for a standalone database, three for a raft cluster; the API server listens on the first."""
+        """One address for a standalone database, three for a Raft cluster. The API server listens on the first."""
         count = 3 if self.ovn == "raft3" else 1
         return tuple(self._underlay_hosts(10 + index)[0] for index in range(count))
 
     @property
     def central_interfaces(self) -> tuple[str, ...]:
-        """The same with their prefix lengths, and an IPv6 address in a dual-stack lab."""
+        """The central addresses with their prefix lengths, and an IPv6 address in a dual-stack lab."""
         own = [f"{address}/{self._underlays[0].prefixlen}" for address in self.central_addresses]
         return (*own, *self._with_prefix(10)[1:])
 
     def node_addresses(self, number: int) -> tuple[str, ...]:
-        """InternalIPs of `node<number>`, on br-phy or eth0: IPv4, and IPv6 when pods have it."""
+        """Return the InternalIPs of `node<number>`, on br-phy or eth0: IPv4, and IPv6 if pods use it."""
         return self._underlay_hosts(100 + number)
 
     def node_interfaces(self, number: int) -> tuple[str, ...]:
-        """The same with their prefix lengths."""
+        """Return a node's InternalIPs with their prefix lengths."""
         return self._with_prefix(100 + number)
 
     def external_host(self, host: int) -> str:
-        """An interface of the external network, with its prefix length."""
+        """Return an address of the external network, with its prefix length."""
         network = ipaddress.ip_network(self.network.external)
         return f"{network[host]}/{network.prefixlen}"
 
     @property
     def router_interfaces(self) -> tuple[str, ...]:
-        """Of the router that nodes have their default route to, in the underlay."""
+        """The underlay addresses of the nodes' default router, with their prefix lengths."""
         return self._with_prefix(1)
 
     @property
@@ -92,23 +92,23 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
         return self._underlay_hosts(1)
 
     def outside_hosts(self, number: int) -> list[ipaddress.IPv4Address | ipaddress.IPv6Address]:
-        """Beyond the router: 1 is the router itself, 10 the host."""
+        """Return addresses in the outside network. Number 1 is the router, and 10 is the external host."""
         return [interface.ip for interface in self.outside_interfaces(number)]
 
     def outside_interfaces(self, number: int) -> list[ipaddress.IPv4Interface | ipaddress.IPv6Interface]:
-        """The same with their prefix lengths."""
+        """Return addresses in the outside network, with their prefix lengths."""
         networks = [ipaddress.ip_network(text) for text in (self.network.outside, self.network.outside_ipv6)]
         hosts = ((network, number if network.version == 4 else int(str(number), 16)) for network in networks)
         return [ipaddress.ip_interface(f"{network[host]}/{network.prefixlen}") for network, host in hosts]
 
     @property
     def outside_addresses(self) -> tuple[str, ...]:
-        """Of the host outside: IPv4, IPv6."""
+        """The IPv4 and IPv6 address of the external host."""
         return tuple(str(host) for host in self.outside_hosts(10))
 
     @property
     def known_outside(self) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
-        """What the host outside has routes to: nodes and the external network."""
+        """The networks to which the external host has routes: the underlay and the external network."""
         return [*self._underlays, *map(ipaddress.ip_network, (self.network.external, self.network.external_ipv6))]
 
     @property
@@ -119,7 +119,7 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
         return [ipaddress.ip_network(text) for text in texts]
 
     def _underlay_hosts(self, host: int) -> tuple[str, ...]:
-        # In IPv6 the number reads as in IPv4: fd00:172:30::101.
+        # The IPv6 address shows the same digits as the IPv4 one: fd00:172:30::101.
         return tuple(str(network[host if network.version == 4 else int(str(host), 16)]) for network in self._underlays)
 
     def _with_prefix(self, host: int) -> tuple[str, ...]:
@@ -127,11 +127,11 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
         return tuple(f"{one}/{network.prefixlen}" for one, network in zip(hosts, self._underlays, strict=True))
 
     def remotes(self, port: int) -> str:
-        """OVSDB remotes of all database servers on this port."""
+        """Return the OVSDB remotes of all database servers on a port."""
         return ",".join(f"tcp:{address}:{port}" for address in self.central_addresses)
 
     def check(self) -> None:
-        """Refuses what could not work, before anything is started."""
+        """Raise LabError for invalid options, before anything is started."""
         if not _NAME.fullmatch(self.name):
             raise LabError(f"lab name {self.name!r}: 1 to 16 of a-z, 0-9 and -, not at the ends")
         if not 1 <= self.nodes <= _MAXIMUM_NODES:
@@ -153,7 +153,7 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
         if self.real_nodes and self.kubernetes != "real":
             raise LabError("nodes that run containers need a real control plane (--kubernetes real)")
         if not self.real_nodes and (self.ovn == "none" or self.kube_proxy != "none"):
-            raise LabError("no OVN, or kube-proxy, is for nodes that run containers (--nodes-run containers)")
+            raise LabError("--ovn none and --kube-proxy need nodes that run containers (--nodes-run containers)")
         for label, value in msgspec.structs.asdict(self.network).items():
             for part in value.split(","):
                 try:

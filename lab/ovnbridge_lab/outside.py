@@ -1,12 +1,10 @@
-"""The outside: a router and a host beyond the nodes, for what leaves the cluster and what comes from outside.
+"""A router and an external host, for testing egress from the cluster and ingress to it.
 
-The fabric is the router: nodes have their default route to its address in the underlay, and the external network is
-behind it too. The host `outside` has routes to these two networks and to nothing else, so it can answer a pod only
-when something translated the pod's address.
+The fabric is the router: it is the nodes' default gateway, and also connects the external network. The host `outside`
+has routes to the underlay and the external network only, so it can reply to a pod only after SNAT.
 
-Its servers run on the supervisor's loop, as stand-ins do. HTTP on port 80 answers any request with one line, the
-address that the request came from. DNS on port 53 says that every name is this host (A, AAAA), and a TXT question is
-answered with the address that asked.
+Its servers run on the supervisor's event loop. HTTP on port 80 responds with the client's address. DNS on port 53
+resolves every name to this host (A, AAAA), and answers a TXT query with the client's address.
 """
 
 from __future__ import annotations
@@ -36,7 +34,7 @@ _NOT_IMPLEMENTED = 4
 
 
 class Outside:
-    """The servers of the host outside."""
+    """The HTTP and DNS servers of the external host."""
 
     def __init__(self, options: LabOptions, namespaces: Namespaces) -> None:
         self._addresses = options.outside_addresses
@@ -46,7 +44,7 @@ class Outside:
 
     async def start(self) -> None:
         application = aiohttp.web.Application()
-        application.router.add_route("*", "/{path:.*}", _say_who_asked)
+        application.router.add_route("*", "/{path:.*}", _echo_client_address)
         self._web = aiohttp.web.AppRunner(application, access_log=None)
         await self._web.setup()
         listening = await self._namespaces.listen(OUTSIDE, "::", HTTP_PORT)
@@ -58,7 +56,7 @@ class Outside:
 
 
 async def wire(options: LabOptions, host: Holder) -> None:
-    """Joins the host to the router, gives both their addresses, and the host its two routes."""
+    """Connect the external host to the router, and configure their addresses and the host's routes."""
     await run(
         "ip", "link", "add", _ROUTER_SIDE, "netns", FABRIC, "type", "veth", "peer", "name", "eth0", "netns", OUTSIDE
     )
@@ -72,16 +70,16 @@ async def wire(options: LabOptions, host: Holder) -> None:
         outside.append(f"route add {network} via {gateway}")
     await run("ip", "-netns", FABRIC, "-batch", "-", stdin="\n".join(router) + "\n")
     await run("ip", "-netns", OUTSIDE, "-batch", "-", stdin="\n".join(outside) + "\n")
-    # What starts here reaches a userspace datapath, which fills in no checksums.
+    # Packets from here reach a userspace datapath, which does not complete checksums.
     await run(*host.enter("ethtool", "-K", "eth0", "tx", "off"))
 
 
-async def _say_who_asked(request: aiohttp.web.Request) -> aiohttp.web.Response:
+async def _echo_client_address(request: aiohttp.web.Request) -> aiohttp.web.Response:
     return aiohttp.web.Response(text=f"{_plain(request.remote or '')}\n")
 
 
 def _plain(address: str) -> str:
-    """An IPv4 address as such: a socket for both families shows it inside an IPv6 one."""
+    """Convert an IPv4-mapped address of a dual-stack socket to plain IPv4."""
     return address.removeprefix("::ffff:")
 
 
@@ -100,7 +98,7 @@ class _Names(asyncio.DatagramProtocol):
             self._transport.sendto(answer, addr)
 
     def _answer(self, query: bytes, client: str) -> bytes | None:
-        """The reply to one question; None to what is none."""
+        """Return the response to a DNS query, or None if the datagram is not a query."""
         if len(query) < _HEADER.size or query[2] & 0x80:
             return None
         identifier, flags, *_ = _HEADER.unpack_from(query)
@@ -113,6 +111,6 @@ class _Names(asyncio.DatagramProtocol):
         found = [address.packed for address in self._addresses if _TYPES[address.version] == kind]
         if kind == _TEXT:
             found = [bytes([len(client)]) + client.encode()]
-        # 0xC00C: the name that was asked for; class IN, not to be remembered.
+        # 0xC00C points to the queried name. The class is IN and the TTL is 0.
         records = b"".join(struct.pack("!HHHIH", 0xC00C, kind, 1, 0, len(data)) + data for data in found)
         return _HEADER.pack(identifier, _ANSWERED, 1, len(found), 0, 0) + query[_HEADER.size : end + 5] + records

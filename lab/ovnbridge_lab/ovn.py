@@ -1,7 +1,7 @@
-"""The OVN and OVS daemons: how each is started, and the order of their start.
+"""Starts the OVN and OVS daemons of a lab, in order.
 
-Daemons come from the distribution, or with `ovs_root` from another root directory (a newer OVN in a debootstrap
-root); only the lab's own mount namespace ever sees what is mounted there.
+The programs come from the host or, with `ovs_root`, from another root directory, such as a debootstrap root with a
+newer OVN. Mounts under that root are visible only in the lab's mount namespace.
 """
 
 from __future__ import annotations
@@ -32,20 +32,20 @@ _START_TIMEOUT = 30.0 * SLOWDOWN
 
 
 def check_programs(ovs_root: str) -> None:
-    """Refuses a machine without OVN, by the name of what is missing."""
+    """Raise LabError if an OVS or OVN program is missing."""
     folders = [f"{ovs_root}/{folder}" for folder in ("usr/bin", "usr/sbin", "bin", "sbin")] if ovs_root else None
     for program in _PROGRAMS:
         if shutil.which(program, path=":".join(folders) if folders else None) is None:
             where = (
                 f"in {ovs_root}"
                 if ovs_root
-                else "on this machine (Debian: apt-get install openvswitch-switch ovn-central ovn-host)"
+                else "on this host (Debian: apt-get install openvswitch-switch ovn-central ovn-host)"
             )
             raise LabError(f"{program} is not {'there ' if ovs_root else 'installed '}{where}")
 
 
 class Daemons:
-    """Starts the daemons of one lab and keeps them as components."""
+    """Starts the daemons of one lab, and registers each as a component."""
 
     def __init__(self, options: LabOptions, paths: LabPaths, register: Callable[[Component], Component]) -> None:
         self._options = options
@@ -55,7 +55,7 @@ class Daemons:
         self._blank = paths.central / "blank.db"
 
     async def prepare(self) -> None:
-        """Once for the lab: the alternative root's mounts, and an empty database that every node gets a copy of."""
+        """Set up the mounts of the alternative root, and create the empty OVS database that each node copies."""
         root = self._options.ovs_root
         self._paths.central.mkdir(exist_ok=True)
         if root:
@@ -65,18 +65,18 @@ class Daemons:
         await run(*self._chroot, "ovsdb-tool", "create", str(self._blank), "/usr/share/openvswitch/vswitch.ovsschema")
 
     def environment(self, directory: Path) -> dict[str, str]:
-        """Every file of these daemons goes to one directory."""
+        """Return the environment that directs all files of the daemons to one directory."""
         run_directory = str(directory / "run")
         return {
             f"{package}_{kind}": run_directory for package in ("OVS", "OVN") for kind in ("RUNDIR", "LOGDIR", "DBDIR")
         }
 
     def command(self, holder: Holder, *command: str) -> tuple[str, ...]:
-        """A command of the OVN installation, on a machine."""
+        """Return the command line that runs an OVS or OVN program on a machine."""
         return holder.enter(*self._chroot, *command)
 
     async def start_central(self, holder: Holder) -> None:
-        """Databases and northd; returns when both databases answer and the northbound one has its global row."""
+        """Start the databases and northd. Returns when both databases respond and NB_Global exists."""
         directory = self._paths.central
         environment = self.environment(directory)
         servers = [
@@ -109,7 +109,7 @@ class Daemons:
         return len(self._options.central_addresses)
 
     def server_name(self, kind: str, index: int) -> str:
-        """`nb` and `sb`, or `nb1` … `sb3` in a raft cluster."""
+        """Return a server's component name: `nb` or `sb`, or `nb1` … `sb3` in a Raft cluster."""
         return kind if self._count == 1 else f"{kind}{index + 1}"
 
     def socket(self, kind: str, index: int = 0) -> Path:
@@ -123,7 +123,7 @@ class Daemons:
     def _database(
         self, holder: Holder, environment: Mapping[str, str], kind: str, index: int
     ) -> tuple[Component, Path, tuple[str, ...]]:
-        """A database server, its socket, and the command that makes its file."""
+        """Return a database server, its socket, and the command that creates its file."""
         database, schema, port = _DATABASES[kind]
         name, stem = self.server_name(kind, index), file_stem(kind, index)
         addresses = self._options.central_addresses
@@ -163,7 +163,7 @@ class Daemons:
         await wait_for_socket(socket, component, _START_TIMEOUT)
 
     async def start_node(self, name: str, number: int, holder: Holder) -> None:
-        """The switch database, the switch and ovn-controller, and the node's address: on br-phy, or on eth0."""
+        """Start a node's ovsdb-server, ovs-vswitchd and ovn-controller, and assign its address to br-phy or eth0."""
         directory = self._paths.node(name) / "run"
         environment = self.environment(self._paths.node(name))
         database = f"unix:{directory}/db.sock"
@@ -180,7 +180,7 @@ class Daemons:
                     self.command(holder, *command),
                     log=log,
                     environment=environment,
-                    # An assertion of Open vSwitch 3.1 about userspace connection tracking fails under load.
+                    # Open vSwitch 3.1 fails an assertion in userspace connection tracking under load.
                     revived=program == "ovs-vswitchd",
                 )
             )
@@ -218,7 +218,7 @@ class Daemons:
         return Component(label, command, log=self._paths.log(label), environment=self.environment(directory) | settings)
 
     def _start_settings(self, name: str, number: int) -> list[str]:
-        """What Kube-OVN's start-ovs.sh sets, and the datapath. The rest is the node role's to write."""
+        """Return the external_ids that Kube-OVN's start-ovs.sh sets, and the datapath type. The agent sets the rest."""
         identifiers = {
             "system-id": name,
             "hostname": name,
@@ -236,7 +236,7 @@ class Daemons:
 
 
 def file_stem(kind: str, index: int = 0) -> str:
-    """The usual names, such as ovnnb_db.sock; the further members of a raft cluster get a number."""
+    """Return the standard file stem, such as `ovnnb_db`. Raft members after the first get a number."""
     return f"ovn{kind}_db{index + 1 if index else ''}"
 
 

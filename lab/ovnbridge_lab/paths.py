@@ -1,8 +1,7 @@
-"""Where a lab keeps its files: one short directory under /run, all that exists of it outside its namespaces.
+"""The files of a lab. One directory under /run is all that exists of a lab outside its namespaces.
 
-Real nodes have more: a directory on disk, and control groups, which `groups` lists.
-
-Unix socket names may have 107 bytes, so the paths are kept below 60.
+Real nodes also have a directory on disk, and cgroups, which the file `groups` lists. Unix socket paths are limited to
+107 bytes, so these paths stay below 60.
 """
 
 from __future__ import annotations
@@ -18,12 +17,12 @@ from ovnbridge_lab.errors import LabError
 
 STATE_ROOT = Path("/run/ovnbridge-lab")
 DISK_ROOT = Path("/var/tmp/ovnbridge-lab")
-"""Where real nodes have what may become large: images, volumes, logs."""
+"""The directory for the large files of real nodes: images, volumes and logs."""
 _GROUP_TIMEOUT = 2.0
 
 
 class LabPaths:
-    """The files of one lab, by name."""
+    """The paths of one lab's files."""
 
     def __init__(self, name: str) -> None:
         self.directory = STATE_ROOT / name
@@ -57,15 +56,15 @@ class LabPaths:
 
 
 def claim(paths: LabPaths) -> int:
-    """Takes the lab's lock, cleans what a dead lab left, and returns the lock's descriptor.
+    """Take the lab's lock, remove the leftovers of a dead lab, and return the lock's file descriptor.
 
-    The descriptor is handed down to the supervisor: the lock is held exactly as long as the lab lives, however it ends.
+    The supervisor inherits the descriptor, so the lock is held exactly as long as the lab runs.
     """
     while True:
         try:
             paths.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
             descriptor = os.open(paths.lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        except FileNotFoundError:  # removed by the end of the former lab of this name, just now
+        except FileNotFoundError:  # a previous lab of this name has just removed the directory
             continue
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -79,7 +78,7 @@ def claim(paths: LabPaths) -> int:
 
 
 def alive(paths: LabPaths) -> bool:
-    """Whether somebody holds the lock: a lab that is up, coming up or going down."""
+    """Return whether the lock is held, which means that the lab is starting, running or stopping."""
     try:
         descriptor = os.open(paths.lock, os.O_RDWR | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -94,28 +93,28 @@ def alive(paths: LabPaths) -> bool:
 
 
 def remove(paths: LabPaths) -> None:
-    """Removes what a lab that has ended left; does nothing to one that lives or that takes its place right now."""
+    """Remove the files of a stopped lab. Does nothing if a lab of that name holds the lock."""
     if not paths.directory.exists():
-        with contextlib.suppress(OSError):  # absent, or other labs are there
+        with contextlib.suppress(OSError):  # it is absent, or other labs use it
             STATE_ROOT.rmdir()
         return
     try:
         descriptor = claim(paths)
     except LabError:
         return
-    # The lock goes last: who makes it anew from then on finds an empty directory.
+    # Remove the lock last, so that the next lab to create it finds an empty directory.
     _empty(paths)
     paths.lock.unlink(missing_ok=True)
     for directory in (paths.directory, STATE_ROOT):
         try:
             directory.rmdir()
-        except OSError:  # taken by the next lab of this name, or other labs are there
+        except OSError:  # a new lab of this name, or another lab, uses it
             break
     os.close(descriptor)
 
 
 def remove_stale() -> list[str]:
-    """Removes the directories of labs that died without a chance to do so; returns their names."""
+    """Remove the directories of labs that died without cleaning up. Returns their names."""
     found = [LabPaths(directory.name) for directory in STATE_ROOT.iterdir()] if STATE_ROOT.exists() else []
     dead = [paths for paths in found if not alive(paths)]
     for paths in dead:
@@ -124,14 +123,14 @@ def remove_stale() -> list[str]:
 
 
 def lab_names() -> list[str]:
-    """The labs that live on this machine."""
+    """Return the names of the labs running on this host."""
     if not STATE_ROOT.exists():
         return []
     return sorted(directory.name for directory in STATE_ROOT.iterdir() if alive(LabPaths(directory.name)))
 
 
 def _remove_group(top: Path) -> None:
-    """A control group can go when the last of its killed processes has."""
+    """Remove a cgroup tree, retrying until its killed processes have exited."""
     deadline = time.monotonic() + _GROUP_TIMEOUT
     while top.exists() and time.monotonic() < deadline:
         for directory, _, _ in os.walk(top, topdown=False):
@@ -140,7 +139,7 @@ def _remove_group(top: Path) -> None:
 
 
 def _empty(paths: LabPaths) -> None:
-    """Removes all but the lock; first what real nodes have elsewhere."""
+    """Remove the cgroups and disk directory of real nodes, then all files except the lock."""
     if paths.groups.exists():
         for top in paths.groups.read_text().splitlines():
             _remove_group(Path(top))

@@ -1,7 +1,7 @@
-"""Imitates the reboot of a node with the kernel datapath.
+"""Simulates the reboot of a node with the kernel datapath.
 
-The daemons are killed. The datapath, the sockets, the firewall rules and the routing rules go, and eth0 gets the
-node's addresses again. Open vSwitch's database stays. The sandboxes of pods stay too, unlike in a real reboot.
+The daemons are killed. The datapath, the sockets, the firewall rules and the routing rules are removed, and eth0 gets
+the node's addresses again. Open vSwitch's database is kept. Pod sandboxes are kept too, unlike in a real reboot.
 """
 
 from __future__ import annotations

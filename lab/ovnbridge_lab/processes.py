@@ -1,6 +1,6 @@
-"""Child processes of the supervisor: started in the foreground, logged to a file, ended by pid, reported when they end.
+"""The supervisor's child processes. Each runs in the foreground, logs to a file, and is stopped by pid.
 
-Nothing is restarted behind the user's back: a daemon that ended is a fact, and `lab status` shows it.
+A daemon that exits is not restarted unless it is marked `revived`, so `lab status` shows the failure.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from ovnbridge_lab.errors import LabError
 
 SLOWDOWN = float(os.environ.get("OVNBRIDGE_LAB_SLOWDOWN", "1"))
-"""Factor for the lab's time-outs. `tools/emulated` sets it, since an emulated processor is much slower."""
+"""A factor for the lab's timeouts. `tools/emulated` sets it, because an emulated CPU is much slower."""
 _STOP_GRACE = 5.0 * SLOWDOWN
 _TAIL_BYTES = 4096
 _CRASHES = (-signal.SIGABRT, -signal.SIGSEGV)
@@ -37,7 +37,7 @@ class Component:
         before: Callable[[], None] | None = None,
         revived: bool = False,
     ) -> None:
-        """`revived`: start it again when it crashes, as the scripts of Open vSwitch do."""
+        """With `revived`, the daemon is restarted after a crash, as Open vSwitch's scripts do."""
         self.name = name
         self.command = tuple(command)
         self.log = log
@@ -56,7 +56,7 @@ class Component:
 
     @property
     def state(self) -> str:
-        """`running`, or how it ended."""
+        """`running`, or a description of how it exited."""
         process = self._process
         if process is None:
             return self._ended
@@ -88,7 +88,7 @@ class Component:
             await self.start()
 
     async def kill(self, number: int) -> None:
-        """Sends a signal; waits for the end when the signal cannot be refused."""
+        """Send a signal. After SIGKILL, wait for the process to exit."""
         process = self._process
         if process is None or process.returncode is not None:
             raise LabError(f"{self.name} does not run: {self.state}")
@@ -97,7 +97,7 @@ class Component:
             await process.wait()
 
     async def stop(self) -> None:
-        """Asks it to end, and insists after a while."""
+        """Send SIGTERM, and SIGKILL after a grace period."""
         process = self._process
         if process is None or process.returncode is not None:
             return
@@ -111,13 +111,13 @@ class Component:
             await process.wait()
 
     async def wait(self) -> str:
-        """Returns its state once it has ended."""
+        """Wait for the process to exit, and return its state."""
         if self._process is not None:
             await self._process.wait()
         return self.state
 
     def tail(self) -> str:
-        """The end of its log, for an error message."""
+        """Return the end of the log, for an error message."""
         if not self.log.exists():
             return "(no log)"
         with self.log.open("rb") as log:
@@ -127,7 +127,7 @@ class Component:
 
 @dataclass(frozen=True)
 class Completed:
-    """A command that has ended."""
+    """The result of a finished command."""
 
     returncode: int
     stdout: str
@@ -141,7 +141,7 @@ async def complete(
     timeout: float = 10,
     environment: Mapping[str, str] | None = None,
 ) -> Completed:
-    """Runs a command to its end. When time is up, or we are cancelled, its whole session is killed."""
+    """Run a command to completion. On timeout or cancellation, its whole process group is killed."""
     process = await asyncio.create_subprocess_exec(
         *command,
         stdin=subprocess.DEVNULL if stdin is None else subprocess.PIPE,
@@ -154,7 +154,7 @@ async def complete(
         async with asyncio.timeout(timeout * SLOWDOWN):
             out, error = await process.communicate(None if stdin is None else stdin.encode())
     except TimeoutError:
-        raise LabError(f"{' '.join(command)}: no end after {timeout * SLOWDOWN:g} s") from None
+        raise LabError(f"{' '.join(command)}: timed out after {timeout * SLOWDOWN:g} s") from None
     finally:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
@@ -167,7 +167,7 @@ async def complete(
 async def run(
     *command: str, stdin: str | None = None, environment: Mapping[str, str] | None = None, timeout: float = 30
 ) -> str:
-    """Runs a short command to its end; returns what it printed, or raises with what it complained about."""
+    """Run a short command and return its output. Raises LabError with its error output."""
     found = await complete(command, stdin=stdin, timeout=timeout, environment=environment)
     if found.returncode:
         raise LabError(f"{' '.join(command)}: {found.stderr.strip() or f'status {found.returncode}'}")
@@ -175,7 +175,7 @@ async def run(
 
 
 async def wait_ready(missing: Callable[[], Awaitable[Collection[str]]], timeout: float, logs: Path) -> None:
-    """Waits until `missing` names nothing. Raises LabError with what it still names after `timeout` seconds."""
+    """Wait until `missing` returns nothing. Raises LabError with the remaining names after `timeout` seconds."""
     deadline = time.monotonic() + timeout
     while names := await missing():
         if time.monotonic() > deadline:
@@ -184,7 +184,7 @@ async def wait_ready(missing: Callable[[], Awaitable[Collection[str]]], timeout:
 
 
 async def wait_for_socket(path: Path, component: Component, timeout: float = 20) -> None:
-    """Waits until a unix socket accepts connections, or the daemon that should make it has ended."""
+    """Wait until a unix socket accepts connections. Raises LabError if its daemon exits first."""
     async with asyncio.timeout(timeout):
         while True:
             with contextlib.suppress(OSError):

@@ -1,6 +1,6 @@
-"""Who reaches whom, asked from inside: echo requests and TCP connections by sockets in the sources' namespaces.
+"""Probes reachability with ICMP echo and TCP, from sockets in the sources' network namespaces.
 
-It runs on the supervisor's loop and starts no process, so that the asking does not use up the machine that is asked.
+It runs on the supervisor's event loop and starts no process, so that probing adds little load to the host.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _REPLY = {4: 0, 6: 129}
 async def reach(
     namespaces: Namespaces, sources: Sequence[str], targets: Sequence[str], port: int | None
 ) -> dict[str, list[str]]:
-    """For each source namespace the target addresses that answer."""
+    """Return the target addresses that respond, for each source namespace."""
     connections = asyncio.Semaphore(_CONNECTIONS_AT_ONCE)
 
     async def from_one(source: str) -> list[str]:
@@ -61,11 +61,11 @@ async def _connects(
 
 
 async def _pings(namespaces: Namespaces, source: str, targets: Sequence[str], version: int) -> list[str]:
-    """Up to three requests to each target, a second apart; only as many as are needed."""
+    """Ping each target until it replies, up to three times, one second apart. Returns those that replied."""
     loop = asyncio.get_running_loop()
     try:
         opened = await namespaces.icmp(source, version)
-    except OSError:  # the pod went away
+    except OSError:  # the pod was deleted
         return []
     identifier = secrets.randbelow(1 << 16)
     waiting = dict(enumerate(targets))
@@ -110,7 +110,7 @@ def _send(opened: socket.socket, packet: bytes, target: str) -> None:
 
 
 def _request(version: int, identifier: int, index: int) -> bytes:
-    """An echo request; the kernel fills in the checksum of IPv6."""
+    """Build an echo request. The kernel computes the ICMPv6 checksum."""
     payload = b"ovnbridge lab   "
     head = struct.pack("!BBHHH", _REQUEST[version], 0, 0, identifier, index)
     if version == 6:

@@ -1,4 +1,4 @@
-"""A running lab as seen from outside: its control socket, its processes, its namespaces."""
+"""Access to a running lab from outside: its control socket, processes and namespaces."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CONTROL_TIMEOUT = aiohttp.ClientTimeout(total=300)
 
 
 class Remote:
-    """Speaks with one lab. Pids of the lab are translated to the caller's pid namespace where they leave this class."""
+    """A client for one lab. `outer_pid` converts the lab's pids to the caller's pid namespace."""
 
     def __init__(self, name: str) -> None:
         self.paths = LabPaths(name)
@@ -40,7 +40,7 @@ class Remote:
             self._session = None
 
     async def ask(self, path: str, body: Mapping[str, Any] | None = None) -> Any:
-        """GET, or POST with a body."""
+        """Send a GET to the control socket, or a POST if there is a body. Returns the decoded response."""
         if self._session is None:
             connector = aiohttp.UnixConnector(str(self.paths.control))
             self._session = aiohttp.ClientSession(connector=connector, timeout=_CONTROL_TIMEOUT)
@@ -60,7 +60,7 @@ class Remote:
         return status
 
     def status_now(self) -> dict[str, Any]:
-        """`status` for a caller that cannot wait; the supervisor is another process, and quick."""
+        """A blocking version of `status`. The supervisor is another process and responds quickly."""
         connection = _UnixConnection(str(self.paths.control))
         try:
             connection.request("GET", "/status")
@@ -72,7 +72,7 @@ class Remote:
         return status
 
     def outer_pid(self, inner: int) -> int | None:
-        """Our pid of a process that the lab knows by its own; None when it is gone."""
+        """Convert a pid in the lab's namespace to one in the caller's. Returns None if the process has exited."""
         known = self._outer.get(inner)
         if known is not None and _inner_pid(known, self.supervisor) == inner:
             return known
@@ -83,7 +83,7 @@ class Remote:
         return None
 
     async def in_machine(self, name: str) -> tuple[str, ...]:
-        """The prefix of a command that is to run on a machine."""
+        """Return the prefix that runs a command on a machine."""
         return (
             "nsenter",
             f"--target={await self._holder(name)}",
@@ -96,7 +96,7 @@ class Remote:
         )
 
     async def in_pod(self, netns: str) -> tuple[str, ...]:
-        """The prefix of a command that is to run in a pod."""
+        """Return the prefix that runs a command in a pod."""
         path = f"/proc/{self.supervisor}/root{NETNS_DIRECTORY / netns}"
         target = f"--target={await self._holder('')}"
         return ("nsenter", target, "--mount", "--pid", "--root", "--wd", f"--net={path}", "--")

@@ -1,6 +1,6 @@
-"""The product's own processes in a lab: the controller on the central machine, the node role on each node.
+"""The ovnbridge processes of a lab: the controller on the central machine, and an agent on each node.
 
-They get the flags and the environment that Kube-OVN's manifests give them; only paths differ.
+They get the flags and environment of Kube-OVN's manifests. Only the paths differ.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def controller(options: LabOptions, paths: LabPaths, holder: Holder) -> Componen
 
 
 def _patient_flags() -> list[str]:
-    """The controller's default time-outs, stretched for an emulated processor."""
+    """Return the controller's default timeouts as flags, scaled for an emulated CPU."""
     lease = {"lease-duration": 30, "renew-deadline": 20, "retry-period": 6}
     database = {"con-timeout": 3, "inactivity-timeout": 10}
     return [
@@ -46,13 +46,13 @@ def _patient_flags() -> list[str]:
 
 
 def network_flags(options: LabOptions) -> tuple[str, ...]:
-    """The controller's flags that say what the network is to be; `plan` and its like must be given the same."""
+    """Return the controller flags that define the network. `plan` and the other commands need the same ones."""
     network = options.network
     return (
         f"--default-cidr={network.pods}",
         f"--node-switch-cidr={network.join}",
         f"--service-cluster-ip-range={network.services}",
-        "--vpc-source-routes=false",  # the distribution's OVN has not Kube-OVN's patches
+        "--vpc-source-routes=false",  # the distribution's OVN lacks Kube-OVN's patches
         *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
         *options.controller_args,
     )
@@ -92,8 +92,8 @@ def speaker(options: LabOptions, paths: LabPaths, name: str, number: int, holder
 
 
 async def serves_pods(options: LabOptions, paths: LabPaths, node: str) -> bool:
-    """Whether a runtime would take the node's agent for ready: it is configured, and CNI STATUS succeeds."""
-    primary = "--non-primary-cni-mode=true" not in options.cni_args  # beside another CNI it writes no configuration
+    """Return whether a runtime would consider the node's agent ready: it is configured, and CNI STATUS succeeds."""
+    primary = "--non-primary-cni-mode=true" not in options.cni_args  # a secondary CNI writes no configuration
     if primary and not any(paths.cni_configuration(node).glob("*.conf*")):
         return False
     connector = aiohttp.UnixConnector(str(paths.cni_socket(node)))

@@ -1,4 +1,4 @@
-"""What the commands print: a lab's state, and what manifests do in it."""
+"""The output of `lab status` and `lab run`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _MATRIX_LIMIT = 40
 
 
 def status_text(status: dict[str, Any]) -> str:
-    """`lab status`."""
+    """Format the output of `lab status`."""
     options = status["options"]
     state = "up" if status["ready"] else "coming up"
     made_of = f"{options['nodes']} nodes, OVN {options['ovn']}, Kubernetes {options['kubernetes']}"
@@ -46,7 +46,7 @@ def status_text(status: dict[str, Any]) -> str:
 
 
 async def run_manifests(lab: Lab, files: Sequence[str], timeout: float) -> bool:
-    """Applies, waits and shows; returns whether everything became available and reachable."""
+    """Apply manifests, wait for their workloads and print a report. Returns whether all are available and reachable."""
     started = time.monotonic()
     for file in files:
         print(await lab.kubectl("apply", "-f", file), end="")
@@ -68,7 +68,7 @@ async def run_manifests(lab: Lab, files: Sequence[str], timeout: float) -> bool:
 
 
 async def _wait(lab: Lab, timeout: float) -> list[str]:
-    """Returns what is not available when time is up."""
+    """Wait for the workloads. Returns those that failed, or are unavailable at the timeout."""
     deadline = time.monotonic() + timeout
     while True:
         waiting: list[str] = []
@@ -108,7 +108,7 @@ def _not_ready(pod: Object) -> bool:
 
 
 async def _show_reach(lab: Lab) -> bool:
-    """Pings and TCP connections between all; returns whether all were answered."""
+    """Probe all pairs with ping and TCP, and print the results. Returns whether every required probe succeeded."""
     pods = sorted(await lab.remote.sandboxes())
     if not pods:
         return True
@@ -118,7 +118,7 @@ async def _show_reach(lab: Lab) -> bool:
     due = Due(await lab.items(POD), await lab.items(SUBNET), await lab.items(NETWORK_POLICY))
     try:
         pings, connections = await lab.ping_matrix(pods), await _connections(lab, pods)
-    except LabError as error:  # a pod that ended meanwhile
+    except LabError as error:  # a pod has terminated in the meantime
         print(f"no reachability: {error}")
         return True
     good = True
@@ -134,11 +134,11 @@ async def _show_reach(lab: Lab) -> bool:
             print(counted.table())
         print()
         good = good and counted.ok
-    return all([good, await show_services(lab, pods, due), await _show_way_out(lab, pods, due)])
+    return all([good, await show_services(lab, pods, due), await _show_egress(lab, pods, due)])
 
 
-async def _show_way_out(lab: Lab, pods: list[str], due: Due) -> bool:
-    """One pod asks the host outside, which answers with the address that it sees. Returns whether it did."""
+async def _show_egress(lab: Lab, pods: list[str], due: Due) -> bool:
+    """Send a request from one pod to the external host, and print the source address it sees. Returns success."""
     pod = next(filter(due.reaches_outside, pods), None)
     if pod is None or not lab.options.cni:
         return True
@@ -148,14 +148,13 @@ async def _show_way_out(lab: Lab, pods: list[str], due: Due) -> bool:
     if not hosts:
         return True
     seen = (await lab.exec(name, "curl", "-sgm3", hosts[0], namespace=namespace, check=False)).stdout.strip()
-    print(
-        f"\n{pod} ({own}) asks http://{hosts[0]} outside\n  {f'it is seen there as {seen}' if seen else 'no answer'}\n"
-    )
+    result = f"it is seen there as {seen}" if seen else "no answer"
+    print(f"\n{pod} ({own}) requests http://{hosts[0]} outside\n  {result}\n")
     return bool(seen)
 
 
 async def _connections(lab: Lab, pods: list[str]) -> Matrix:
-    """TCP connections to the ports that pods declare; a pair counts when all its ports answer."""
+    """Connect to the TCP ports that pods declare. A pair succeeds if all its ports accept the connection."""
     ports: dict[int, list[str]] = defaultdict(list)
     for pod in await lab.items(POD):
         key = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
@@ -171,7 +170,7 @@ async def _connections(lab: Lab, pods: list[str]) -> Matrix:
 
 
 def _show_words(words: dict[str, list[str]], services: list[Object]) -> None:
-    """What was stood in for, each sentence once, with the pods that it is about."""
+    """Print each message about what the lab simulates once, with the pods that it applies to."""
     pods = defaultdict(list)
     for pod, sentences in sorted(words.items()):
         for sentence in sentences:

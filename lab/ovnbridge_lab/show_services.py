@@ -1,4 +1,4 @@
-"""What `lab run` shows of Services: who reaches them, from pods and nodes by cluster IP, from outside by node port."""
+"""The Service checks of `lab run`: cluster IPs from pods and nodes, and node ports from the external host."""
 
 from __future__ import annotations
 
@@ -15,9 +15,12 @@ from ovnbridge_lab.matrix import Matrix
 
 
 async def show_services(lab: Lab, pods: list[str], due: Due) -> bool:
-    """Returns whether every port of every Service with endpoints answered to whom it should."""
+    """Probe every port of every Service with endpoints, and print the results.
+
+    Returns whether all required succeeded.
+    """
     if not (lab.options.controller and lab.options.cni):
-        return True  # nobody serves them
+        return True  # no component implements Services
     served = await _served(lab)
     services = [service for service in await lab.items(SERVICE) if _name(service) in served]
     if not services:
@@ -37,7 +40,7 @@ def _show(way: str, found: Matrix) -> None:
 
 
 async def _served(lab: Lab) -> dict[str, list[str]]:
-    """Services with a ready endpoint, and the pods behind them."""
+    """Return the backend pods of each Service that has a ready endpoint."""
     served: defaultdict[str, list[str]] = defaultdict(list)
     for found in await lab.items(ENDPOINT_SLICE):
         meta = found["metadata"]
@@ -67,11 +70,11 @@ async def _inside(lab: Lab, services: list[Object], pods: list[str]) -> Matrix:
         for address in service["spec"].get("clusterIPs") or ():
             for port in _ports(service) if address != "None" else ():
                 aims[port["port"]][address] = _name(service)
-    return await _asked(lab, sources, aims)
+    return await _probe(lab, sources, aims)
 
 
 async def _outside(lab: Lab, services: list[Object]) -> Matrix:
-    """Node ports are asked on every node; those with the policy Local answer on nodes with endpoints only."""
+    """Probe node ports on every node. Those with policy Local are skipped: only some nodes serve them."""
     aims: defaultdict[int, dict[str, str]] = defaultdict(dict)
     for service in services:
         if service["spec"].get("externalTrafficPolicy") != "Local":
@@ -79,15 +82,15 @@ async def _outside(lab: Lab, services: list[Object]) -> Matrix:
                 if number := port.get("nodePort"):
                     for index, node in enumerate(lab.node_names, 1):
                         aims[number][lab.options.node_addresses(index)[0]] = f"{_name(service)} at {node}:{number}"
-    return await _asked(lab, {OUTSIDE: OUTSIDE}, aims)
+    return await _probe(lab, {OUTSIDE: OUTSIDE}, aims)
 
 
-async def _asked(lab: Lab, sources: dict[str, str], aims: dict[int, dict[str, str]]) -> Matrix:
-    """`aims`: by port the addresses, each with the name that it has in the table."""
+async def _probe(lab: Lab, sources: dict[str, str], aims: dict[int, dict[str, str]]) -> Matrix:
+    """Probe TCP ports. `aims` maps each port to its addresses, and each address to its name in the table."""
     answers: dict[tuple[str, str], bool] = {}
     for port, targets in sorted(aims.items()):
-        question = {"sources": list(dict.fromkeys(sources.values())), "targets": list(targets), "port": port}
-        found = await lab.remote.ask("/reach", question)
+        request = {"sources": list(dict.fromkeys(sources.values())), "targets": list(targets), "port": port}
+        found = await lab.remote.ask("/reach", request)
         for source, place in sources.items():
             for address, name in targets.items():
                 answers[source, name] = answers.get((source, name), True) and address in found[place]
@@ -95,7 +98,7 @@ async def _asked(lab: Lab, sources: dict[str, str], aims: dict[int, dict[str, st
 
 
 async def _show_requests(lab: Lab, services: list[Object], pods: list[str]) -> None:
-    """One request from a pod by the Service's name, and one from outside, with what was answered."""
+    """Send one HTTP request from a pod by Service name, and one from the external host, and print the responses."""
     service = min(services, key=lambda found: (found["spec"].get("type") in (None, "ClusterIP"), _name(found)))
     port = next(_ports(service), None)
     if port is None or not pods:
@@ -103,10 +106,10 @@ async def _show_requests(lab: Lab, services: list[Object], pods: list[str]) -> N
     meta = service["metadata"]
     url = f"http://{meta['name']}.{meta['namespace']}:{port['port']}"
     namespace, _, pod = pods[0].partition("/")
-    asking = [(pods[0], url, lab.exec(pod, "curl", "-sm3", url, namespace=namespace, check=False))]
+    requests = [(pods[0], url, lab.exec(pod, "curl", "-sm3", url, namespace=namespace, check=False))]
     if number := port.get("nodePort"):
         url = f"http://{lab.options.node_addresses(1)[0]}:{number}"
-        asking.append((OUTSIDE, url, lab.outside_exec("curl", "-sm3", url, check=False)))
-    answers = await asyncio.gather(*(answer for _, _, answer in asking))
-    for (who, url, _), answer in zip(asking, answers, strict=True):
-        print(f"\n{who} asks {url}\n  {answer.stdout.strip()[:200] or '(no text)'}")
+        requests.append((OUTSIDE, url, lab.outside_exec("curl", "-sm3", url, check=False)))
+    answers = await asyncio.gather(*(answer for _, _, answer in requests))
+    for (who, url, _), answer in zip(requests, answers, strict=True):
+        print(f"\n{who} requests {url}\n  {answer.stdout.strip()[:200] or '(no text)'}")

@@ -1,9 +1,8 @@
-"""The supervisor: the one long-lived process of a lab, started by `launch` inside private mount and pid namespaces.
+"""The supervisor, the one long-lived process of a lab. `launch` starts it in private mount and pid namespaces.
 
-It brings the lab up in phases, tells its launcher about each by one line of JSON on stdout, then serves the control
-socket. It belongs to its launcher until that writes `detach` to its stdin: if stdin ends before, the supervisor ends.
-When it ends, by whatever cause, the shell that is process 1 of the namespace kills what is left and removes the
-directory, and the kernel drops the rest.
+It starts the lab in phases, reports each to the launcher as a line of JSON on stdout, and serves the control socket. It
+exits if its stdin closes before the launcher has written `detach`. However it exits, process 1 of the namespace kills
+the remaining processes and removes the directory, and the kernel frees the rest.
 """
 
 from __future__ import annotations
@@ -49,7 +48,7 @@ _ROLES_TIMEOUT = 60.0 * SLOWDOWN
 
 
 class Supervisor:
-    """One lab."""
+    """Starts and controls all components of one lab."""
 
     def __init__(self, options: LabOptions, paths: LabPaths) -> None:
         self._options = options
@@ -70,7 +69,7 @@ class Supervisor:
         self._ready = False
 
     async def up(self) -> None:
-        """Everything, in the order of its dependencies; what does not depend on each other at the same time."""
+        """Start all components in dependency order. Independent ones start concurrently."""
         started = time.monotonic()
         options, paths = self._options, self._paths
         for directory in (paths.logs, *(paths.cni_configuration(name) for name in options.node_names)):
@@ -148,7 +147,7 @@ class Supervisor:
         return Kubelet(environment, informers, self._tasks)
 
     async def _containers(self, nodes: RealNodes) -> None:
-        """Kubelets and our roles need each other: a node has its network when the controller knows the Node."""
+        """Start the kubelets, then the roles, then wait for both. A node gets its network only after it registers."""
         assert isinstance(self._cluster, RealCluster)
         assert self._client is not None
         async with self._phase("kubelets"):
@@ -275,7 +274,7 @@ class Supervisor:
 
 
 def say(value: dict[str, Any]) -> None:
-    """One line for the launcher; after `detach` it goes to the log."""
+    """Write one line of JSON to the launcher. After `detach`, it goes to the log."""
     try:
         os.write(1, orjson.dumps(value) + b"\n")
     except BrokenPipeError:
@@ -283,7 +282,7 @@ def say(value: dict[str, Any]) -> None:
 
 
 async def _launcher(detached: asyncio.Event, ended: asyncio.Event, log: Path) -> None:
-    """Follows the launcher's wishes: `detach`, or the end of the pipe."""
+    """Wait until the launcher writes `detach` or closes the pipe."""
     reader = asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     if await reader.readline() == b"detach\n":
@@ -295,13 +294,13 @@ async def _launcher(detached: asyncio.Event, ended: asyncio.Event, log: Path) ->
 
 
 async def supervise(options: LabOptions, paths: LabPaths) -> None:
-    """Runs one lab until it is told to end."""
+    """Run one lab until a signal arrives or the launcher exits."""
     ended, detached = asyncio.Event(), asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         loop.add_signal_handler(number, ended.set)
     supervisor = Supervisor(options, paths)
-    follower = asyncio.create_task(_launcher(detached, ended, paths.directory / "supervisor.log"))
+    watcher = asyncio.create_task(_launcher(detached, ended, paths.directory / "supervisor.log"))
     end = asyncio.create_task(ended.wait())
     up = asyncio.create_task(supervisor.up())
     await asyncio.wait({up, end}, return_when=asyncio.FIRST_COMPLETED)
@@ -313,15 +312,15 @@ async def supervise(options: LabOptions, paths: LabPaths) -> None:
         else:
             structlog.get_logger().error("up_failed", exc_info=error)
             say({"error": str(error) if isinstance(error, LabError) else f"{type(error).__name__}: {error}"})
-    follower.cancel()
+    watcher.cancel()
 
 
 def main() -> None:
-    """`python -m ovnbridge_lab.supervise NAME LOCK_DESCRIPTOR`, inside the namespaces that `launch` made."""
+    """Run `python -m ovnbridge_lab.supervise NAME LOCK_DESCRIPTOR`, in the namespaces that `launch` created."""
     paths = LabPaths(sys.argv[1])
     os.set_inheritable(int(sys.argv[2]), False)
     options = msgspec.json.decode(paths.options.read_bytes(), type=LabOptions)
-    # Each stand-in server is a socket or more.
+    # Each stand-in server needs at least one socket.
     hard = limits.getrlimit(limits.RLIMIT_NOFILE)[1]
     limits.setrlimit(limits.RLIMIT_NOFILE, (hard, hard))
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(file=sys.stderr))
@@ -333,7 +332,7 @@ def main() -> None:
 
 async def _until_end(options: LabOptions, paths: LabPaths) -> None:
     await supervise(options, paths)
-    # Nothing to tidy up one by one: process 1 of the namespace does it for every way to end.
+    # No cleanup is needed: process 1 of the namespace does it, however the supervisor exits.
     os._exit(0)
 
 

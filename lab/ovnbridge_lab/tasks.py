@@ -1,4 +1,4 @@
-"""Background work of the supervisor: each task has a name, and one that fails is logged and shown, never lost."""
+"""The supervisor's background tasks. Each has a name, and a failure is logged and shown by `lab status`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import structlog
 
 
 class Tasks:
-    """The supervisor of the supervisor's own tasks."""
+    """A set of named background tasks, and their failures."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
@@ -30,7 +30,7 @@ class Tasks:
             self.failures.append(f"{name}: {error!r}")
 
     async def stop(self) -> None:
-        """Cancels everything and waits for it."""
+        """Cancel all tasks and wait for them."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()

@@ -1,6 +1,6 @@
-"""Requests that are actions rather than writes: reviews, a pod's binding, a service account's token.
+"""Requests that store no object of their own: reviews, pod bindings and ServiceAccount tokens.
 
-The lab has one user, who may do everything.
+The lab has one user, who is allowed everything.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ REVIEWS: dict[str, Callable[[Object], Object]] = {
 
 
 def bind(resource: Resource, entry: Entry, node: str) -> None:
-    """What the scheduler's binding does to a pod; the pod's spec is immutable for everybody else."""
+    """Bind a pod to a node. This is the only way to set `spec.nodeName` of an existing pod."""
     obj = entry.decode()
     if obj["spec"].get("nodeName"):
         why = f'pod {entry.key[1]} is already assigned to node "{obj["spec"]["nodeName"]}"'

@@ -60,7 +60,7 @@ def default_container(container: Object) -> None:
 
 
 def default_running_container(container: Object, *, host_network: bool) -> None:
-    """What is filled in for a pod, but not for the template of one."""
+    """Apply the container defaults that a pod gets and a pod template does not."""
     for port in container.get("ports") or ():
         if host_network and "containerPort" in port:
             port.setdefault("hostPort", port["containerPort"])
@@ -118,7 +118,7 @@ def default_pod(obj: Object) -> None:
     spec = obj["spec"]
     default_pod_spec(spec, template=False)
     spec.setdefault("enableServiceLinks", True)
-    # What the admission plugins of a usual cluster add.
+    # The admission plug-ins of a typical cluster add these.
     spec.setdefault("serviceAccountName", "default")
     spec["serviceAccount"] = spec["serviceAccountName"]
     spec.setdefault("preemptionPolicy", "PreemptLowerPriority")

@@ -1,4 +1,4 @@
-"""Answers that do not come from the store: discovery, OpenAPI, health, version."""
+"""Responses that do not come from the store: discovery, OpenAPI, health and version."""
 
 from __future__ import annotations
 

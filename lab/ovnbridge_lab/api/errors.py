@@ -1,6 +1,6 @@
-"""Refusals of the API server, and the `Status` objects that carry them to the client.
+"""The API server's errors, and the `Status` objects that report them to the client.
 
-Every module here refuses by raising `ApiError`; only the request supervisor in `server` catches it.
+Every module of this package rejects a request by raising `ApiError`. `server` converts it into a response.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ REASONS = {
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """One field that is wrong, as `details.causes` of a Status has it."""
+    """One invalid field, as listed in `details.causes` of a Status."""
 
     field: str
     message: str

@@ -1,6 +1,6 @@
-"""Faults that tests inject: delays, failures, expired and dropped watches.
+"""Faults that tests inject: delays, errors, and expired or dropped watches.
 
-`requests` asks `intercept` before it handles anything; `watch` registers each open stream here.
+Each request passes `intercept` before it is handled. `watch` registers each open stream here.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class _Fault:
 
 
 class Faults:
-    """What goes wrong from now on; `match` is a predicate or a regular expression on "METHOD path"."""
+    """The active faults. `match` is a predicate or a regular expression on "METHOD path"."""
 
     def __init__(self, compact: Callable[[], None]) -> None:
         self._faults: list[_Fault] = []
@@ -46,11 +46,11 @@ class Faults:
         self._compact = compact
 
     def delay(self, seconds: float, match: Match = None) -> None:
-        """Every matching request waits before it is handled."""
+        """Delay every matching request."""
         self._faults.append(_Fault(match, seconds=seconds))
 
     def fail(self, status: int, count: int | None = 1, match: Match = None, retry_after: int | None = None) -> None:
-        """The next `count` matching requests (None: all) get this status."""
+        """Fail the next `count` matching requests with a status, or all of them if `count` is None."""
         left = float("inf") if count is None else count
         self._faults.append(_Fault(match, status=status, left=left, retry_after=retry_after))
 
@@ -58,13 +58,13 @@ class Faults:
         self._faults.clear()
 
     def expire_watches(self) -> None:
-        """Every open watch gets a 410 ERROR event and ends, and so does each that resumes from before now."""
+        """End every open watch with a 410 ERROR event. Watches that resume from an earlier version fail too."""
         self._compact()
         for watch in list(self._watches):
             watch.expire()
 
     def drop_watches(self) -> None:
-        """The connection of every open watch is cut without a word."""
+        """Close the connection of every open watch without an event."""
         for watch in list(self._watches):
             watch.cut()
 

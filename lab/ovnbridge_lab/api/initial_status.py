@@ -1,4 +1,4 @@
-"""The status that an object of each builtin kind is created with, whatever the client sent."""
+"""The initial status of each built-in kind. It replaces any status that the client sent."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .timestamps import now
 
 
 def _established(crd: Object) -> Object:
-    """The embedded server accepts the names and serves the resource at once."""
+    """Return the status of a new CRD. The embedded server accepts its names and serves it immediately."""
     default_names(crd)
     moment = now()
     conditions = [
@@ -37,7 +37,7 @@ def _zeros(*names: str) -> Callable[[Object], Object]:
     return lambda obj: dict.fromkeys(names, 0)
 
 
-# Kinds that are not here have no status until somebody writes one.
+# Other kinds have no status until a client writes one.
 INITIAL_STATUS: dict[tuple[str, str], Callable[[Object], Object]] = {
     ("", "pods"): _empty,
     ("", "namespaces"): _empty,

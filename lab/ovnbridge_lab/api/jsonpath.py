@@ -1,6 +1,6 @@
-"""The part of JSONPath that printer columns, selectable fields and scale paths use.
+"""The subset of JSONPath that printer columns, selectable fields and scale paths use.
 
-`.spec.a['b'].c[0]`, `[*]`, `..` is not there, and one filter form: `[?(@.type=="Ready")]`.
+It supports `.spec.a['b'].c[0]`, `[*]`, and one filter form, `[?(@.type=="Ready")]`. It does not support `..`.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def _filter(field: str, equal: bool, value: str) -> Step:
 
 
 def parse(path: str) -> Callable[[Object], list[Any]]:
-    """A function from an object to all values at the path."""
+    """Compile a path into a function that returns all matching values of an object."""
     text = path.strip().removeprefix("{").removesuffix("}").removeprefix("$")
     steps: list[Step] = []
     position = 0
@@ -83,7 +83,7 @@ def _step(match: re.Match[str]) -> Step:
 
 
 def first(path: str) -> Callable[[Object], Any]:
-    """A function from an object to the first value at the path, or None."""
+    """Compile a path into a function that returns the first matching value of an object, or None."""
     find = parse(path)
 
     def value(obj: Object) -> Any:

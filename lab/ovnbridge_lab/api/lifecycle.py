@@ -1,8 +1,7 @@
-"""Deletion: grace periods, finalizers, owners, namespaces and CRDs that take their contents with them.
+"""Deletion: grace periods, finalizers, owner references, and cascading deletion of namespaces and CRDs.
 
-What the real cluster leaves to the garbage collector and the namespace controller happens here, as small
-steps on the event loop after the request that caused them: the store tells of each change, a step is queued,
-and running it may delete objects, which queues the next.
+The work of the garbage collector and the namespace controller runs here, in small steps on the event loop after the
+request. The store reports each change, which queues a step. That step may delete objects and so queue more.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from .timestamps import now
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
 CRD_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 PROTECTED = {"default", "kube-system", "kube-public"}
-# Resources whose deletion answers with the object rather than with a Status.
+# Resources whose deletion returns the object instead of a Status.
 ANSWERS_OBJECT = {"pods", "services", "serviceaccounts", "persistentvolumeclaims", "namespaces"}
 STEPS_AT_ONCE = 200
 
@@ -122,7 +121,7 @@ class Lifecycle:
         return int(spec.get("terminationGracePeriodSeconds", 30))
 
     def _mark(self, collection: Collection, entry: Entry, obj: Object, finalizers: list[str], grace: int) -> bytes:
-        """Puts an object under deletion, or shortens the grace of one that is."""
+        """Mark an object as being deleted, or shorten its grace period if it already is."""
         meta = obj["metadata"]
         before = orjson.dumps(obj)
         if "deletionTimestamp" not in meta:
@@ -145,12 +144,12 @@ class Lifecycle:
         return collection.write(entry.key, obj).data
 
     def _remove_released(self, resource: Resource, key: Key, obj: Object) -> bytes:
-        """An update took the last finalizer away: the object goes, and the update's answer is its last form."""
+        """Remove an object whose last finalizer an update removed. Returns its final form as the update's response."""
         resource.collection.remove(key)
         obj["metadata"]["resourceVersion"] = str(self._store.version)
         return orjson.dumps(resource.stored(obj))
 
-    # -- consequences --------------------------------------------------------------------------------------
+    # -- garbage collection
 
     def _changed(self, collection: Collection, change: Change) -> None:
         old, new = change.old, change.new
@@ -204,7 +203,7 @@ class Lifecycle:
             asyncio.get_running_loop().call_soon(self._run)
 
     def _delete_quietly(self, collection: Collection, key: Key, propagation: str) -> None:
-        """Deletes for the garbage collector: through any served version, if the resource is still served."""
+        """Delete an object for the garbage collector, through any served version of its resource."""
         entry = collection.objects.get(key)
         if entry is None or entry.deleting:
             return
@@ -215,13 +214,13 @@ class Lifecycle:
             self.delete(resource, key, DeleteOptions(propagation=propagation))
 
     def _collect(self, collection: Collection, key: Key) -> None:
-        """Deletes an object none of whose owners exists."""
+        """Delete an object if none of its owners exists."""
         entry = collection.objects.get(key)
         if entry is not None and entry.owners and not any(uid in self._store.uids for uid in entry.owners):
             self._delete_quietly(collection, key, "Background")
 
     def _foreground(self, collection: Collection, key: Key) -> None:
-        """Deletes the dependents of an object in foreground deletion; without any left lets it go."""
+        """Delete the dependents of an object in foreground deletion. Remove its finalizer when none is left."""
         entry = collection.objects.get(key)
         if entry is None or FOREGROUND not in (entry.decode()["metadata"].get("finalizers") or ()):
             return

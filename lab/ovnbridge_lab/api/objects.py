@@ -1,7 +1,7 @@
-"""Creates, updates, patches and applies objects: from a request body to a new version in the store.
+"""Creates, updates, patches and applies objects, from a request body to a new version in the store.
 
-The order is the real server's: decode and prune by schema, defaults, what the kind prepares, validation, then
-the write.  `requests` calls these methods; deletion is in `lifecycle`.
+The steps are in the real server's order: decode and prune by schema, defaults, kind-specific preparation, validation,
+and the write. `requests` calls these methods. Deletion is in `lifecycle`.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class WriteOptions:
 
 
 def same_but_version(left: Object, right: Object) -> bool:
-    """Whether two objects differ in nothing but the resource version."""
+    """Return whether two objects are equal except for their resourceVersion."""
     if left.keys() != right.keys():
         return False
     for key, value in left.items():
@@ -69,7 +69,7 @@ def same_but_version(left: Object, right: Object) -> bool:
 
 
 def drop_empty(meta: Object) -> None:
-    """Metadata never carries empty lists and maps, not even that of a custom resource."""
+    """Remove empty lists and maps from metadata. This applies to custom resources too."""
     for name in ("labels", "annotations", "finalizers", "ownerReferences"):
         if name in meta and not meta[name]:
             del meta[name]
@@ -84,9 +84,9 @@ class Objects:
         assert check is not None
         self._check_meta = check
         self._applied: dict[tuple[str, str], Object] = {}
-        """What each manager applied last, by the object's uid: the `before` of a three-way apply."""
+        """Each manager's last applied configuration, by object uid. It is the base of the three-way merge."""
         self.removal: Callable[[Resource, Key, Object], bytes] | None = None
-        """Set by `lifecycle`: finishes the deletion of an object that nothing holds any more."""
+        """Set by `lifecycle`. Completes the deletion of an object whose finalizers are gone."""
 
     # -- create --------------------------------------------------------------------------------------------
 
@@ -142,7 +142,7 @@ class Objects:
 
     @staticmethod
     def _reset_status(resource: Resource, obj: Object) -> None:
-        """A main-resource create never sets the status."""
+        """Replace the status of a new object. A create request cannot set it."""
         obj.pop("status", None)
         if not resource.builtin:
             return
@@ -273,7 +273,10 @@ class Objects:
 
     @staticmethod
     def _check_incarnation(resource: Resource, entry: Entry, meta: Object, sub: str) -> None:
-        """A patch for another incarnation of the object. That of a custom resource's status is not noticed."""
+        """Reject a patch with another object's uid.
+
+        As on the real server, a custom resource's status is not checked.
+        """
         if meta.get("uid") == entry.uid or "resourceVersion" in meta:  # an old version is a conflict in any case
             return
         if sub and not resource.builtin:
@@ -292,7 +295,7 @@ class Objects:
             return live
         changed = dict(live)
         if resource.builtin:
-            # A builtin status update may carry labels and annotations along; a custom one may not.
+            # A status update of a built-in kind may also change labels and annotations; a custom one may not.
             changed["metadata"] = {**obj["metadata"], "ownerReferences": live["metadata"].get("ownerReferences")}
             if changed["metadata"]["ownerReferences"] is None:
                 del changed["metadata"]["ownerReferences"]
@@ -328,7 +331,7 @@ class Objects:
 
     @staticmethod
     def _released(resource: Resource, obj: Object) -> bool:
-        """Whether an object under deletion is held by nothing any more."""
+        """Return whether an object is being deleted, and no finalizer or grace period retains it."""
         meta = obj["metadata"]
         if "deletionTimestamp" not in meta or meta.get("finalizers"):
             return False
@@ -365,7 +368,7 @@ class Objects:
             raise ApiError(400, text)
 
     def _decode(self, resource: Resource, obj: Object, options: WriteOptions) -> None:
-        """Prunes, fills in what the schema gives and checks types and required fields."""
+        """Prune an object, apply the schema's defaults, and check types and required fields."""
         report = Report()
         if resource.builtin:
             if resource.check is not None:
@@ -401,7 +404,7 @@ class Objects:
             options.warnings.extend(texts)
 
     def _finish(self, resource: Resource, obj: Object, live: Object | None, *, status: bool = False) -> None:
-        """Defaults, preparation by kind, and validation."""
+        """Apply defaults and kind-specific preparation, then validate."""
         causes = list(metadata_causes(obj["metadata"]))
         if live is None:
             causes += name_causes(resource.group, resource.plural, obj["metadata"]["name"])
@@ -417,7 +420,7 @@ class Objects:
 
     @staticmethod
     def _may_allocate(obj: Object, live: Object | None) -> bool:
-        """Not when an update names another address: that is refused as a change of an immutable field."""
+        """Return false if an update names another cluster IP. Validation rejects that as an immutable field."""
         if live is None or live["spec"].get("type") == "ExternalName":
             return True
         return obj["spec"].get("clusterIP") in (None, "", live["spec"].get("clusterIP"))

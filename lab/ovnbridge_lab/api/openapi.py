@@ -1,7 +1,7 @@
 """The OpenAPI documents that kubectl reads: `/openapi/v2` (JSON and protobuf) and `/openapi/v3`.
 
-Made from the registry on demand and kept until what is served changes.  kubectl uses them to validate before
-it applies (1.20, protobuf only), to explain, and to see that PATCH knows `dryRun` and `fieldValidation`.
+They are generated from the registry on demand, and cached until the served resources change. kubectl uses them for
+client-side validation (1.20, protobuf only), for `explain`, and to detect support for `dryRun` and `fieldValidation`.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def _references(schema: Any) -> Iterator[str]:
 
 
 def _rewrite(schema: Any, prefix: str, *, v2: bool) -> Any:
-    """The schema with full references; for v2 without what Swagger 2 does not have."""
+    """Return a schema with full references. For v2, omit the keywords that Swagger 2 lacks."""
     if isinstance(schema, list):
         return [_rewrite(item, prefix, v2=v2) for item in schema]
     if not isinstance(schema, dict):
@@ -69,12 +69,12 @@ def _rewrite(schema: Any, prefix: str, *, v2: bool) -> Any:
         for key, value in schema.items()
         if not (v2 and key in ("oneOf", "anyOf", "not", "nullable", "default"))
     }
-    if "properties" in schema:  # whose keys are names of fields, not keywords
+    if "properties" in schema:  # its keys are field names, not keywords
         changed["properties"] = {k: _rewrite(v, prefix, v2=v2) for k, v in schema["properties"].items()}
     if v2 and "oneOf" in schema and "type" not in schema:
         changed["type"] = "string"
     if v2 and (schema.get("x-kubernetes-preserve-unknown-fields") or schema.get("x-kubernetes-int-or-string")):
-        # kubectl would refuse what the schema does not name; the real server leaves these open as well.
+        # kubectl would reject fields that the schema does not list. The real server also leaves these open.
         return {k: v for k, v in changed.items() if k == "description" or k.startswith("x-")}
     return changed
 
@@ -159,7 +159,7 @@ class OpenApi:
 
     def _v3_index(self) -> Object:
         names = sorted({self._v3_name(resource) for resource in self._registry})
-        # The hash lets kubectl keep the document, so it has to change when a CRD does.
+        # kubectl caches the document by this hash, so it must change whenever a CRD does.
         generation = self._registry.generation
         return {"paths": {n: {"serverRelativeURL": f"/openapi/v3/{n}?hash={generation}"} for n in names}}
 

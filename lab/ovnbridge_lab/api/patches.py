@@ -1,11 +1,10 @@
 """The patch formats: JSON patch, merge patch, strategic merge patch, and apply.
 
-Pure functions from (live object, patch) to the new object; the live object may be consumed.  Strategic merge
-and apply follow the merge keys of the kind's OpenAPI schema.  `objects` calls them, between reading the
-cached bytes of an object and validating the outcome.
+Each is a function from the live object and a patch to the new object, and may modify the live object. Strategic merge
+and apply use the merge keys of the kind's OpenAPI schema. `objects` calls them before validation.
 
-Apply has no field ownership on the object: what a manager applied before is handed in by the caller, so that
-a field that the manager leaves out is removed, but two managers never conflict.
+Apply does not track field ownership. The caller supplies the manager's previous configuration, so a field that the
+manager omits is removed, but two managers never conflict.
 """
 
 from __future__ import annotations
@@ -136,7 +135,7 @@ def _operate(document: Any, operation: Object) -> Any:
 
 
 def _same(left: Any, right: Any) -> bool:
-    """Equality as JSON has it: `1` and `1.0` are equal, `1` and `true` are not."""
+    """Compare as JSON does: `1` equals `1.0`, but not `true`."""
     if isinstance(left, bool) or isinstance(right, bool):
         return left is right
     if isinstance(left, dict) and isinstance(right, dict):
@@ -199,7 +198,7 @@ class Strategic:
         return value
 
     def _directive(self, merged: Object, key: str, value: Any, schema: Schema) -> None:
-        """`$deleteFromPrimitiveList/x`: the order directives need nothing, the list is merged in order."""
+        """Apply `$deleteFromPrimitiveList/x`. Order directives need no action here."""
         if key.startswith("$deleteFromPrimitiveList/"):
             name = key.split("/", 1)[1]
             merged[name] = [item for item in merged.get(name) or [] if item not in value]
@@ -228,7 +227,7 @@ class Strategic:
 
 
 def _ordered(merged: list[Any], order: list[Any] | None, key: Callable[[Any], Any]) -> list[Any]:
-    """The elements that the patch orders come in that order; those it does not know keep their place."""
+    """Sort the elements that the patch orders. The others keep their positions."""
     if order is None:
         return merged
     listed = iter(sorted((item for item in merged if key(item) in order), key=lambda item: order.index(key(item))))
@@ -279,7 +278,7 @@ class Apply:
         rest = rest if isinstance(rest, dict) else PRIMITIVE
         merged = {key: value for key, value in live.items() if key in applied or key not in before}
         for key in [key for key in live if key not in merged and isinstance(live[key], dict)]:
-            # Others may have put something below a map that this manager no longer mentions.
+            # Other managers may have entries in a map that this manager no longer specifies.
             left = self._merge(live[key], {}, before[key], properties.get(key, rest))
             if left:
                 merged[key] = left

@@ -1,6 +1,6 @@
-"""Encodes the Swagger 2 document in the protobuf form that old kubectl insists on (gnostic's `openapi.v2`).
+"""Encodes the Swagger 2 document in the protobuf form that old kubectl versions require (gnostic's `openapi.v2`).
 
-Only the fields that kubectl reads: definitions for validation and explain, PATCH parameters for dry runs.
+It includes only what kubectl reads: definitions for validation and explain, and PATCH parameters for dry runs.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ def canonical(value: str | int | float) -> str:
 
 
 def _decimal(number: Decimal) -> str:
-    # A list of resources holds nothing smaller than a thousandth; what is, is rounded up.
+    # A resource list has a precision of one thousandth; smaller amounts are rounded up.
     milli = int((number * 1000).to_integral_value(rounding=ROUND_UP))
     return _scaled(milli, DECIMAL[2:], 1000)
 

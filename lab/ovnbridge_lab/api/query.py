@@ -1,4 +1,4 @@
-"""Parsing of what a request says beside its verb: path, query parameters, delete options, bodies in YAML."""
+"""Parses a request's path, query parameters, delete options and YAML body."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def number(query: Query, name: str) -> int | None:
 
 
 class Target:
-    """What a path names."""
+    """The group, version, resource, namespace, name and subresource in a request path."""
 
     __slots__ = ("group", "name", "namespace", "plural", "sub", "version")
 
@@ -102,12 +102,12 @@ def decode_continue(token: str) -> tuple[int, Key]:
 
 
 def from_yaml(body: bytes) -> Any:
-    """YAML with the dates left as text, as JSON has them."""
+    """Parse a YAML body. Timestamps remain strings, as in JSON."""
     if body.lstrip()[:1] == b"{":
         return orjson.loads(body)
     parsed = yaml.load(body, Loader=_TextDates)
     try:
-        # YAML knows keys and numbers that JSON does not.
+        # YAML allows keys and numbers that JSON does not.
         return orjson.loads(orjson.dumps(parsed, option=orjson.OPT_NON_STR_KEYS))
     except TypeError as error:
         raise ApiError(400, f"the body of the request has no JSON form: {error}") from error

@@ -1,6 +1,6 @@
-"""What a walk of an object by its schema reports: where something is wrong, and what.
+"""The result of checking an object against its schema: each problem with its path.
 
-`schema` and `schema_rules` write a `Report`; `objects` turns it into a refusal.
+`schema` and `schema_rules` fill a `Report`, and `objects` converts it into an error.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def json_text(value: Any) -> str:
 
 
 class Report:
-    """What one walk found: fields that the schema does not know, wrong types, broken rules."""
+    """The unknown fields, wrong types and violated rules of one object."""
 
     __slots__ = ("broken", "mistyped", "unknown")
 

@@ -1,7 +1,7 @@
-"""From an HTTP request on a resource to an answer: verbs, selectors, versions, forms of answer.
+"""Handles HTTP requests on resources: verbs, selectors, versions and response formats.
 
-`server` hands every request to `Requests.handle` after faults have had their say; the work is done by
-`objects` (writes), `lifecycle` (deletions), `store` (reads) and `watch`.
+`server` passes each request to `Requests.handle` after fault injection. The work is done by `objects` (writes),
+`lifecycle` (deletions), `store` (reads) and `watch`.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class Requests:
 
     @staticmethod
     def _form(request: web.BaseRequest, resource: Resource, query: Query) -> tuple[str, Callable[[bytes], bytes]]:
-        """How objects are shown: whole, as rows of a Table, or metadata only."""
+        """Select the response format: whole objects, a Table, or metadata only."""
         accept = request.headers.get("Accept", "")
         if "as=Table" in accept:
             include = query.get("includeObject", "Metadata")
@@ -349,7 +349,7 @@ class Requests:
         return answer(orjson.dumps(self._scale.patch(resource, key, kind, patch, options)))
 
     def _action(self, resource: Resource, key: Key, sub: str, body: Object, options: WriteOptions) -> tuple[int, bytes]:
-        """The subresources that are only created: a pod's binding and eviction, a service account's token."""
+        """Handle the create-only subresources: a pod's binding and eviction, and a ServiceAccount's token."""
         entry = resource.collection.objects.get(key)
         if entry is None:
             raise errors.not_found(resource.group, resource.plural, key[1])

@@ -1,7 +1,7 @@
-"""The registry of what is served: builtin resources from the real server's data, others from CRDs.
+"""The registry of served resources. Built-in ones come from the real server's data, and the others from CRDs.
 
-A `Resource` is one served version of one kind, with its compiled schema; the objects live in a `Collection`
-of the store, in storage form.  `requests` looks resources up, `crds` installs and removes them.
+A `Resource` is one served version of one kind, with its compiled schema. Its objects are in a `Collection` of the
+store, in storage form.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class Resource:
         return self.definition is None
 
     def text(self, data: bytes) -> bytes:
-        """The stored text as this version shows it."""
+        """Convert a stored object's JSON to this version."""
         return data if self.from_storage is None else orjson.dumps(self.from_storage(orjson.loads(data)))
 
     def decode(self, data: bytes) -> Object:
@@ -96,7 +96,7 @@ class Registry:
         self.store = store
         self._resources: dict[tuple[str, str, str], Resource] = {}
         self.generation = 0
-        """Counts changes of what is served, so that documents made from the registry can be cached."""
+        """Incremented when the served resources change, so that derived documents can be cached."""
         compiler = Compiler(self.definitions, builtin=True)
         kinds = {
             (gvk["group"], gvk["version"], gvk["kind"]): name
@@ -159,11 +159,11 @@ class Registry:
         return iter(self._resources.values())
 
     def storage_view(self, collection: Collection) -> Resource:
-        """A resource through which a collection can be written: builtin, or any served version."""
+        """Return any served resource through which a collection can be written."""
         return next(resource for resource in self if resource.collection is collection)
 
     def install(self, crd: Object) -> None:
-        """Serves the versions of a CRD and stops serving those that it no longer has."""
+        """Serve the versions of a CRD, and stop serving those that it no longer has."""
         spec = crd["spec"]
         group, names = spec["group"], spec["names"]
         self._forget(group, names["plural"])

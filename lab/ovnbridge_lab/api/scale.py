@@ -57,7 +57,7 @@ class ScaleView:
 
 
 def _paths(resource: Resource) -> tuple[list[str], str, str]:
-    """Where the wanted replicas, the present replicas and the selector of a kind are."""
+    """Return the paths of a kind's desired replicas, current replicas and selector."""
     if resource.definition is None:
         return ["spec", "replicas"], ".status.replicas", ""
     scale = resource.definition["subresources"]["scale"]

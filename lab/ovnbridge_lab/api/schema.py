@@ -1,9 +1,9 @@
-"""Compiles OpenAPI schemas into checkers that default, prune and validate an object in one walk.
+"""Compiles OpenAPI schemas into checkers that default, prune and validate an object in one pass.
 
-One machine serves two masters: the schemas of the builtin kinds (`builtin=True`: a missing field that the
-real server always writes is filled in, an unknown field is dropped and reported, a wrong type is a decoding
-error) and the structural schemas of CustomResourceDefinitions (defaults, pruning, OpenAPI v3 validation).
-`resources` compiles, `objects` runs the walk and turns the report into a refusal.
+The compiler has two modes. For built-in kinds (`builtin=True`), a missing field that the real server always writes is
+filled in, an unknown field is dropped and reported, and a wrong type is a decoding error. For the structural schemas of
+CRDs, it applies defaults, pruning and OpenAPI v3 validation. `resources` compiles the schemas, and `objects` runs the
+checkers.
 
 CEL rules (`x-kubernetes-validations`) are not evaluated.
 """
@@ -35,7 +35,7 @@ NOTHING = object()
 
 
 class Field:
-    """One property of an object: its checker and what happens when it is absent, null or empty."""
+    """One property of an object: its checker, and its treatment when absent, null or empty."""
 
     __slots__ = ("check", "default", "drop_empty", "drop_null", "required")
 
@@ -50,7 +50,7 @@ class Field:
 
 
 class Compiler:
-    """Turns schemas into checkers; a definition is compiled once, however often it is referred to."""
+    """Compiles schemas into checkers. Each definition is compiled once, however often it is referenced."""
 
     def __init__(self, definitions: Mapping[str, Any], *, builtin: bool) -> None:
         self._definitions = definitions
@@ -75,7 +75,7 @@ class Compiler:
         if name.endswith(".Time"):
             return check_time
         definition = self._definitions[name]
-        if "properties" not in definition:  # RawExtension, JSON and its relatives: anything goes
+        if "properties" not in definition:  # RawExtension, JSON and similar types accept any value
             return None
         if name in self._named:
             return self._named[name]
@@ -227,7 +227,7 @@ class Compiler:
         return "properties" in self._definitions[name]
 
     def _zero(self, schema: Any) -> Any:
-        """What Go makes of a null in a list or a map."""
+        """Return the zero value to which Go decodes a null in a list or map."""
         if not isinstance(schema, dict):
             return None
         reference = schema.get("$ref", "")
@@ -260,7 +260,7 @@ class Compiler:
 
 
 def map_check(check_value: Check | None, zero: Any) -> Check:
-    """A map of anything; a null value of a builtin kind is read as the zero of its type, as Go does."""
+    """Return a checker for a map. For a built-in kind, a null value becomes the type's zero value, as in Go."""
 
     def check(value: Any, path: Path, report: Report) -> None:
         if value.__class__ is not dict:
@@ -277,7 +277,7 @@ def map_check(check_value: Check | None, zero: Any) -> Check:
 
 
 def compile_holds(schema: Mapping[str, Any]) -> Holds:
-    """Whether a value satisfies a schema below a logical keyword, where nothing is defaulted or pruned."""
+    """Compile a predicate for a schema under a logical keyword, where nothing is defaulted or pruned."""
     check = Compiler({}, builtin=False).compile({"x-kubernetes-preserve-unknown-fields": True, **schema})
     required = schema.get("required") or ()
 

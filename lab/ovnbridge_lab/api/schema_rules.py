@@ -1,6 +1,6 @@
-"""The validation keywords of structural schemas: from `enum` to `oneOf`, each as a checker of its own.
+"""The validation keywords of structural schemas, from `enum` to `oneOf`, with one checker each.
 
-`schema` asks `value_rules` for those of one schema and runs them after the types are known to be right.
+`schema` gets a schema's checkers from `value_rules`, and runs them after the type checks have passed.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Label and field selectors, parsed as the real server parses them.
 
-`requests` parses the query parameters, `store` and `watch` ask `Selector.matches` for each object.
+`requests` parses the query parameters. `store` and `watch` call `Selector.matches` for each object.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Selector(NamedTuple):
         return all(requirement(labels) for requirement in self.labels)
 
     def wanted(self, field: str) -> str | None:
-        """The value that the selector fixes a field to, if it does."""
+        """Return the value that the selector requires of a field, or None."""
         return next((term.value for term in self.fields if term.field == field and term.equal), None)
 
 
@@ -54,7 +54,7 @@ def parse_selector(label_selector: str, field_selector: str, supported: Mapping[
 
 
 def _split(text: str) -> list[str]:
-    """Splits on the commas that are not inside parentheses."""
+    """Split on the commas outside parentheses."""
     terms = [term.strip() for term in re.findall(r"(?:[^,(]|\([^)]*\))+", text)]
     if text.count("(") != text.count(")"):
         raise ApiError(400, f"unable to parse requirement: unbalanced parentheses in {text!r}")

@@ -1,7 +1,7 @@
-"""The embedded API server as an object: sockets in, a URL, a kubeconfig, faults and counters out.
+"""`ApiServer`: serves on the given sockets, and exposes a URL, a kubeconfig, faults and request counters.
 
-The lab and the tests start it; every request passes `_supervise`, which counts it, lets the faults have their
-say, hands it to `Requests` and turns refusals into Status answers.
+Every request passes `_supervise`, which counts it, applies injected faults, passes it to `Requests`, and converts
+errors into Status responses.
 """
 
 from __future__ import annotations
@@ -49,14 +49,14 @@ class ApiServer:
             self._store, self._registry, self._objects, self._lifecycle, self.faults, bookmark_interval
         )
         self.requests: Counter[tuple[str, str]] = Counter()
-        """How many requests came in, by (HTTP method, "group/plural[/subresource]"); the core group is "core"."""
+        """Request counts by (HTTP method, "group/plural[/subresource]"). The core group is "core"."""
         self._runner: web.ServerRunner | None = None
         self.url = ""
 
     async def start(self, sockets: Sequence[socket.socket] = (), *, host: str = "127.0.0.1", port: int = 0) -> None:
-        """Serves on sockets that are bound already, or else on an address."""
+        """Serve on already bound sockets or, without any, on an address."""
         self._create_initial_objects()
-        # A client that goes away ends its watch at once, not at the next event.
+        # End a watch as soon as its client disconnects, not at the next event.
         server = web.Server(self._supervise, request_factory=_make_request, handler_cancellation=True)
         self._runner = web.ServerRunner(server, handle_signals=False, shutdown_timeout=0.5)
         await self._runner.setup()
@@ -85,7 +85,7 @@ class ApiServer:
         }
 
     def compact(self) -> None:
-        """Forgets all history: every resource version handed out so far is too old from now on."""
+        """Discard all history, so that every earlier resourceVersion has expired."""
         self._store.compact()
 
     # -- requests ------------------------------------------------------------------------------------------
@@ -98,12 +98,12 @@ class ApiServer:
             await self.faults.intercept(f"{request.method} {path}")
             return await self._requests.handle(request, target, query)
         except ApiError as refusal:
-            return _refused(refusal)
+            return _error_response(refusal)
         except (asyncio.CancelledError, ConnectionError, web.HTTPException):
             raise
         except Exception as bug:
             LOG.exception("request_failed %s %s", request.method, request.raw_path)
-            return _refused(ApiError(500, f"Internal error occurred: {bug!r}"))
+            return _error_response(ApiError(500, f"Internal error occurred: {bug!r}"))
 
     # -- content -------------------------------------------------------------------------------------------
 
@@ -129,7 +129,7 @@ class ApiServer:
         self._objects.create(services, "default", service, options)
 
 
-def _refused(refusal: ApiError) -> web.Response:
+def _error_response(refusal: ApiError) -> web.Response:
     headers = {"Content-Type": "application/json"}
     if refusal.retry_after is not None:
         headers["Retry-After"] = str(refusal.retry_after)
@@ -137,7 +137,7 @@ def _refused(refusal: ApiError) -> web.Response:
 
 
 def _make_request(message, payload, protocol, writer, task):  # type: ignore[no-untyped-def]
-    """As aiohttp's own factory, but with room for large objects."""
+    """Create a request as aiohttp's default factory does, with a higher size limit."""
     loop = asyncio.get_running_loop()
     return web.BaseRequest(message, payload, protocol, writer, task, loop, client_max_size=MAXIMUM_BODY)
 

@@ -1,7 +1,7 @@
-"""Cluster addresses and node ports of Services.
+"""Allocates the cluster IPs and node ports of Services.
 
-What is in use is derived from the stored Services (the store tells of each change), so a dry run or a refused
-create cannot leak an address.  `objects` calls `allocate` before a Service is validated and stored.
+Usage is derived from the stored Services, so a dry run or a rejected create cannot leak an address. `objects` calls
+`allocate` before a Service is validated and stored.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class ServiceAllocator:
                 self._ports[port] = change.new.uid
 
     def allocate(self, obj: Object, old: Object | None) -> list[Cause]:
-        """Fills in addresses, families and node ports; returns what cannot be granted."""
+        """Fill in addresses, families and node ports. Returns a cause for each request that cannot be met."""
         spec = obj["spec"]
         if spec.get("type") == "ExternalName":
             for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"):

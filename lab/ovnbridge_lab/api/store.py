@@ -1,8 +1,8 @@
 """The versioned object store: one cached JSON text per object, a history per resource, and watchers.
 
-`objects` writes finished objects into a `Collection`; lists are joins of the cached texts; every write becomes
-one `Change` whose event text is built at most once per form and offered to each watcher.  A watcher that does
-not drain its bounded buffer is cut; nothing here ever waits for a client.
+`objects` writes finished objects into a `Collection`, and a list joins the cached texts. Each write becomes one
+`Change`, whose event text is built at most once per format and offered to each watcher. A watcher whose bounded buffer
+overflows is disconnected, so the store never waits for a client.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Entry:
 
 
 class Change:
-    """One write: what the object was and what it is; a deletion has no `new`."""
+    """One write, with the old and the new version of the object. A deletion has no `new`."""
 
     __slots__ = ("gone", "new", "old", "texts", "version")
 
@@ -62,7 +62,7 @@ class Change:
         return entry.key
 
     def departed(self) -> bytes:
-        """The object as it was last, with the version of this change: what a DELETED event carries."""
+        """Return the object for a DELETED event: its last state, with the version of this change."""
         if self.gone is None:
             assert self.old is not None
             obj = self.old.decode()
@@ -71,7 +71,7 @@ class Change:
         return self.gone
 
     def seen_through(self, namespace: str, selector: Selector) -> tuple[str, bytes] | None:
-        """The type and object of the event for a watcher that sees only part of the collection."""
+        """Return the event type and object for a watcher with a namespace or selector, or None if it sees no event."""
         if namespace and self.key[0] != namespace:
             return None
         if selector is EVERYTHING:
@@ -116,7 +116,7 @@ class Watcher:
 
 
 class Collection:
-    """All objects of one resource, whatever API versions it is served in."""
+    """All objects of one resource, shared by the API versions that serve it."""
 
     def __init__(self, store: Store, group: str, plural: str, history: int) -> None:
         self.group = group
@@ -147,7 +147,7 @@ class Collection:
         return entry
 
     def remove(self, key: Key) -> bytes:
-        """Takes the object out and gives its last form, which carries the version of its deletion."""
+        """Remove an object. Returns its last state, with the resourceVersion of the deletion."""
         old = self.objects.pop(key)
         self._keys = None
         change = Change(self._store.next_version(), old, None)
@@ -176,10 +176,10 @@ class Collection:
         return self.select(namespace, EVERYTHING)
 
     def select_at(self, version: int, namespace: str, selector: Selector) -> list[Entry]:
-        """The list as it was at an older version, by undoing the history."""
+        """Return the list at an older version, by undoing the later changes."""
         if version < self.floor:
             raise self.too_old(version)
-        if self._past is None or self._past[0] != version:  # pages of one list ask for the same version
+        if self._past is None or self._past[0] != version:  # the pages of one list request the same version
             entries = dict(self.objects)
             for change in self._since(version):
                 if change.old is None:
@@ -199,7 +199,7 @@ class Collection:
         return self._keys
 
     def _since(self, version: int) -> Iterator[Change]:
-        """The changes after a version, youngest first."""
+        """Yield the changes after a version, newest first."""
         for change in reversed(self.history):
             if change.version <= version:
                 return
@@ -214,7 +214,7 @@ class Collection:
         return expired(f"too old resource version: {version} ({self.floor + 1})")
 
     def finish_watches(self) -> None:
-        """Ends every open watch: the resource is not served any more."""
+        """End every open watch, because the resource is no longer served."""
         for watcher in self.watchers:
             watcher.finished = True
             watcher.wake()
@@ -262,7 +262,7 @@ class Store:
             listener(collection, change)
 
     def compact(self) -> None:
-        """Forgets all history; the version moves on, so that every version handed out before is too old."""
+        """Discard all history and advance the version, so that every earlier resourceVersion has expired."""
         self.version += 1
         self.compacted = self.version
         for collection in self.collections.values():

@@ -1,6 +1,6 @@
-"""The printer columns of builtin kinds, as the real server computes them.
+"""The printer columns of built-in kinds, as the real server computes them.
 
-`tables` renders them.  Only what people look at in the lab is exact; rare columns of rare kinds are left out.
+`tables` renders them. Only the columns commonly used in the lab are implemented.
 """
 
 from __future__ import annotations
@@ -178,7 +178,7 @@ def _controller(obj: Object) -> str:
     return _join(f"{owner['kind']}/{owner['name']}" for owner in obj["metadata"].get("ownerReferences") or ())
 
 
-# -- services and their relatives --------------------------------------------------------------------------
+# -- Services and related kinds
 
 
 def _external(obj: Object) -> str:

@@ -1,4 +1,4 @@
-"""Server-side tables: what `kubectl get` prints."""
+"""Renders the server-side Tables that `kubectl get` prints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The clock of the API server, in the form that objects carry."""
+"""Formats the API server's timestamps and ages."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ def now(after: float = 0.0) -> str:
 
 
 def human_duration(seconds: float) -> str:
-    """A duration as kubectl's columns write it: `45s`, `5m30s`, `17m`, `3h20m`, `2d5h`, `30d`, `2y10d`."""
+    """Format a duration as kubectl's columns do: `45s`, `5m30s`, `17m`, `3h20m`, `2d5h`, `30d`, `2y10d`."""
     whole = int(seconds)
     if whole < 0:
         return "<invalid>" if whole < -1 else "0s"
@@ -34,7 +34,7 @@ def human_duration(seconds: float) -> str:
 
 
 def since(timestamp: object) -> str:
-    """How long ago a timestamp was, for a column."""
+    """Format the age of a timestamp for a table column."""
     if not isinstance(timestamp, str) or not timestamp:
         return "<unknown>"
     try:

@@ -1,7 +1,7 @@
-"""Validation of objects beyond their schema: names and metadata of all kinds, and the builtin rules that matter.
+"""Validation beyond the schema: names and metadata of all kinds, and selected rules of built-in kinds.
 
-Each rule yields the causes of a refusal; `objects` collects them into one 422.  Only rules that a manifest for
-this project can plausibly break are here: shapes come from the schema, and the rest the real server would add.
+Each rule yields causes, which `objects` collects into one 422 response. Only rules that a manifest for this project
+could plausibly break are implemented.
 """
 
 from __future__ import annotations
@@ -187,7 +187,7 @@ def pod_causes(obj: Object, old: Object | None) -> Causes:
 def _pod_frozen(spec: Object, mutable: set[str]) -> Object:
     frozen = {key: value for key, value in spec.items() if key not in mutable and value not in ({}, [])}
     if spec.get("schedulingGates"):
-        # A gated pod may still be steered: its node selector and affinity can be narrowed.
+        # The node selector and affinity of a pod with scheduling gates may still be narrowed.
         frozen.pop("nodeSelector", None)
         frozen.pop("affinity", None)
     for name in ("containers", "initContainers"):

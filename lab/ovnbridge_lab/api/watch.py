@@ -1,6 +1,6 @@
-"""One open watch: initial events, the events that its watcher buffers, bookmarks, and how it ends.
+"""One open watch: its initial events, buffered events, bookmarks and termination.
 
-`requests` opens a `WatchStream`; the store's collection feeds its `Watcher`; `Faults` may expire or cut it.
+`requests` opens a `WatchStream`, the store feeds its `Watcher`, and `Faults` may expire or disconnect it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class WatchQuery:
     namespace: str
     selector: Selector
     version: int | None
-    """Where to resume; None or 0: begin with the present objects."""
+    """The resourceVersion to resume from. None or 0 starts with the current objects."""
     initial_events: bool | None
     bookmarks: bool
     timeout: float
@@ -114,10 +114,10 @@ class WatchStream:
         self._request = request
         try:
             first = b"".join(self._initial())
-        except ApiError as refusal:
-            # The real server answers 200 and says 410 in the stream.
+        except ApiError as error:
+            # The real server responds with 200 and reports the 410 in the stream.
             await response.prepare(request)
-            await response.write(event("ERROR", orjson.dumps(refusal.status())))
+            await response.write(event("ERROR", orjson.dumps(error.status())))
             return response
         self._resource.collection.watchers.add(self._watcher)
         self._faults.opened(self)
@@ -127,7 +127,7 @@ class WatchStream:
                 await response.write(first)
             await self._stream(response)
         except ConnectionResetError:
-            pass  # the client has gone, which is how most watches end
+            pass  # the client disconnected, which is how most watches end
         finally:
             self._resource.collection.watchers.discard(self._watcher)
             self._faults.closed(self)

@@ -1,1 +1,1 @@
-"""The kubelet stand-in: pods become network namespaces by the real CNI plug-in, with processes or small servers."""
+"""The kubelet stand-in. A pod is a network namespace, set up by the real CNI plug-in, with processes or servers."""

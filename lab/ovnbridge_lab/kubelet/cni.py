@@ -1,4 +1,4 @@
-"""The runtime's side of the CNI protocol: runs the plug-ins of the node's network configuration on the node."""
+"""The runtime's side of the CNI protocol: runs the plug-ins of a node's network configuration."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from ovnbridge_lab.namespaces import NETNS_DIRECTORY
 
 _TIMEOUT = 120.0
 _AT_ONCE = 64
-"""So many that those which wait for something do not hold up the rest."""
+"""Concurrent CNI calls; enough that calls which are waiting do not block the others."""
 _DEFAULT_VERSION = "0.3.1"
 
 
 class CniError(RuntimeError):
-    """A plug-in refused, or there is no network configuration yet."""
+    """A plug-in failed, or the node has no network configuration yet."""
 
 
 @dataclass(kw_only=True)
 class Sandbox:
-    """One pod's network namespace and what the plug-ins made of it."""
+    """A pod's network namespace, with its addresses and CNI result."""
 
     container_id: str
     netns: str
@@ -38,21 +38,21 @@ class Sandbox:
 
 
 class Network:
-    """CNI on one node."""
+    """Runs the CNI plug-ins of one node."""
 
     def __init__(self, environment: NodeEnvironment) -> None:
         self._environment = environment
         self._slots = asyncio.Semaphore(_AT_ONCE)
 
     async def add(self, sandbox: Sandbox, pod: Object) -> None:
-        """ADD of every plug-in; fills in the sandbox's addresses."""
+        """Run ADD of every plug-in, and store the sandbox's addresses."""
         async with self._slots:
             await self._add(sandbox, pod)
 
     async def _add(self, sandbox: Sandbox, pod: Object) -> None:
         configuration = self._configuration()
         previous: Object | None = None
-        # The agent leaves out what is not installed; a pod with host ports is to hear of it all the same.
+        # The agent omits plug-ins that are not installed. A pod with host ports must still get the warning.
         skipped = [] if any(plugin.get("type") == "portmap" for plugin in configuration["plugins"]) else ["portmap"]
         for plugin in configuration["plugins"]:
             if self._binary(plugin) is None:
@@ -68,7 +68,7 @@ class Network:
             raise CniError("the plug-in's result has no address")
 
     async def delete(self, sandbox: Sandbox, pod: Object) -> None:
-        """DEL of every plug-in, last one first."""
+        """Run DEL of every plug-in, in reverse order."""
         try:
             configuration = self._configuration()
         except CniError:
@@ -79,7 +79,7 @@ class Network:
 
     @property
     def ready(self) -> bool:
-        """Whether the node has a network configuration."""
+        """Return whether the node has a network configuration."""
         try:
             self._configuration()
         except CniError:
@@ -87,11 +87,11 @@ class Network:
         return True
 
     def check(self) -> None:
-        """Raises when the node has no network configuration yet."""
+        """Raise CniError if the node has no network configuration yet."""
         self._configuration()
 
     def _configuration(self) -> Object:
-        """The first configuration by file name, as every runtime chooses it."""
+        """Return the first configuration by file name, as container runtimes do."""
         for path in sorted(self._environment.cni_configuration.glob("*")):
             if path.suffix not in {".conflist", ".conf", ".json"}:
                 continue
@@ -175,7 +175,7 @@ class Network:
 
 
 def _complaint(out: bytes, error: bytes, status: int) -> str:
-    """The error of the protocol, or whatever there is."""
+    """Return a plug-in's CNI error message or, without one, its other output."""
     with contextlib.suppress(orjson.JSONDecodeError):
         value = orjson.loads(out)
         if isinstance(value, dict) and "msg" in value:

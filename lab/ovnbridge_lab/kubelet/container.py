@@ -1,4 +1,4 @@
-"""One run of one container: a process when its program exists on this machine, a stand-in otherwise."""
+"""One run of one container: a process if its program exists on this host, and otherwise a stand-in server."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ class Running(Protocol):
     """A container that was started."""
 
     async def wait(self) -> int:
-        """Its exit status, once it has ended."""
+        """Wait for the container to exit, and return its exit status."""
 
     async def stop(self, grace: float, hurry: asyncio.Event) -> None:
-        """Ends it: asks first, insists after the grace period or when there is a hurry."""
+        """Stop the container gracefully. Kill it after the grace period, or when `hurry` is set."""
 
 
 def program_of(container: Object) -> str | None:
-    """The path of the container's program on this machine; None when it is not there or the image would decide."""
+    """Return the path of the container's program on this host, or None if it is missing or no command is set."""
     command = container.get("command")
     return shutil.which(command[0]) if command else None
 
@@ -41,7 +41,7 @@ def declared_ports(container: Object) -> list[tuple[str, int]]:
 
 
 def expand(text: str, variables: Mapping[str, str]) -> str:
-    """`$(NAME)` as Kubernetes replaces it in commands; `$$` is a dollar."""
+    """Expand `$(NAME)` as Kubernetes does in commands. `$$` is a literal dollar sign."""
 
     def replace(found: re.Match[str]) -> str:
         name = found.group(1)
@@ -51,7 +51,7 @@ def expand(text: str, variables: Mapping[str, str]) -> str:
 
 
 class ProcessContainer:
-    """A program of this machine in the pod's network namespace; it sees a throw-away copy of this machine's files."""
+    """A host program in the pod's network namespace. It sees a disposable copy of the host's file system."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self._process = process
@@ -73,7 +73,7 @@ class ProcessContainer:
 
     async def wait(self) -> int:
         status = await self._process.wait()
-        self._signal(signal.SIGKILL)  # what it left behind
+        self._signal(signal.SIGKILL)  # kill its remaining children
         return 128 - status if status < 0 else status
 
     async def stop(self, grace: float, hurry: asyncio.Event) -> None:
@@ -88,13 +88,13 @@ class ProcessContainer:
         await self._process.wait()
 
     def _signal(self, number: int) -> None:
-        """To the whole session: a shell's children belong to the container too."""
+        """Signal the whole process group, because a shell's children belong to the container too."""
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._process.pid, number)
 
 
 class StandIn:
-    """Nothing runs; servers answer on the declared ports."""
+    """A container without a process. Stand-in servers listen on its declared ports."""
 
     def __init__(self, server: StandInServer, *, completes: bool) -> None:
         self._server = server

@@ -1,4 +1,4 @@
-"""What the kubelet stand-in of one node works with."""
+"""The resources that the kubelet stand-in of one node uses."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ovnbridge_lab.namespaces import Namespaces
 
 @dataclass(frozen=True, kw_only=True)
 class NodeEnvironment:
-    """One node: its machine, its directories."""
+    """One node's name, addresses, namespaces and directories."""
 
     name: str
     addresses: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""The kubelet stand-in of one node: hands each pod that is bound to the node to a worker of its own."""
+"""The kubelet stand-in of one node. It starts a worker for each pod that is bound to the node."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ovnbridge_lab.tasks import Tasks
 
 
 class Kubelet:
-    """One node."""
+    """Runs the pods of one node."""
 
     def __init__(self, environment: NodeEnvironment, informers: Informers, tasks: Tasks) -> None:
         self._environment = environment
@@ -28,7 +28,7 @@ class Kubelet:
         self._pods.subscribe(self._changed)
 
     def sandboxes(self) -> dict[str, dict[str, object]]:
-        """Where `lab exec` finds each pod."""
+        """Return the network namespace and addresses of each pod, for `lab exec`."""
         return {
             self._keys[uid]: {"node": self._environment.name, "netns": worker.netns, "addresses": worker.addresses}
             for uid, worker in self._workers.items()
@@ -51,7 +51,7 @@ class Kubelet:
         if worker is not None:
             worker.update(new)
             return
-        if uid in self._finished:  # finalizers keep the object of a pod that is gone
+        if uid in self._finished:  # the pod has terminated, but finalizers keep its object
             return
         finished = (new.get("status") or {}).get("phase") in {"Succeeded", "Failed"}
         if finished and not new["metadata"].get("deletionTimestamp"):

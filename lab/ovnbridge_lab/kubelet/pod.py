@@ -1,7 +1,7 @@
-"""One pod on its node, from sandbox to final deletion, in one task.
+"""Runs one pod in one task, from its sandbox to its final deletion.
 
-Fed by the kubelet with each new version of the pod (`update`, `gone`); writes the pod's status and, when it was asked
-to go, deletes it.
+The kubelet passes in each new version of the pod (`update`, `gone`). The worker writes the pod's status, and deletes
+the object once a terminating pod has stopped.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ _NOT_READY_PERIOD = 0.2
 _INIT_LIMIT = 15.0
 _DEFAULT_GRACE = 30.0
 _SLOW = 0.5
-"""After so long without a sandbox the status says that there is none yet; most pods never write it."""
+"""Seconds without a sandbox after which the status reports that. Most pods start sooner and skip this write."""
 
 
 class PodWorker:
-    """One pod, by uid."""
+    """The worker for one pod uid."""
 
     def __init__(
         self, environment: NodeEnvironment, network: Network, client: Client, events: Events, pod: Object
@@ -68,7 +68,7 @@ class PodWorker:
 
     @property
     def netns(self) -> str:
-        """The network namespace of the pod's processes; empty while there is none."""
+        """The network namespace of the pod's processes, or "" while there is none."""
         if self._host_network:
             return self._environment.name
         return self._sandbox.netns if self._sandbox is not None and self._sandbox.addresses else ""
@@ -87,13 +87,13 @@ class PodWorker:
             self._dirty.set()
 
     def gone(self) -> None:
-        """The object was removed without waiting for us."""
+        """Handle a pod object that was deleted without waiting for the kubelet."""
         self._gone = True
         self._deleting.set()
         self._hurry.set()
 
     async def run(self) -> None:
-        """Until the pod is deleted and nothing of it is left."""
+        """Run the pod until it is deleted, and clean up."""
         if self._deleting.is_set():  # it never ran here
             if not self._gone:
                 await self._finish_deletion()
@@ -121,7 +121,7 @@ class PodWorker:
             await self._finish_deletion()
 
     async def _live(self) -> None:
-        """Everything up to the end of a pod that ends; most are cancelled before."""
+        """Create the sandbox and run the containers until they exit. Deletion usually cancels this earlier."""
         await self._make_sandbox()
         context = PodContext(
             environment=self._environment,
@@ -169,7 +169,7 @@ class PodWorker:
         self._dirty.set()
 
     async def _run_init(self, context: PodContext, state: ContainerState) -> bool:
-        """An init container, within a time limit; after that it counts as done. False when the pod has failed."""
+        """Run an init container. After a time limit it counts as done. Returns False if the pod has failed."""
         if program_of(state.spec) is None:
             state.run()
             state.end(0)
@@ -229,11 +229,11 @@ class PodWorker:
         try:
             await asyncio.shield(creation)
         except asyncio.CancelledError:
-            await creation  # a thread is at it: what it makes must be there to be removed
+            await creation  # a thread is creating the namespace; wait so that it can be removed
             raise
 
     async def _remove_sandbox(self) -> None:
-        """DEL until it succeeds, then the namespace goes; a second call does nothing."""
+        """Retry CNI DEL until it succeeds, then remove the namespace. A second call does nothing."""
         sandbox = self._sandbox
         if sandbox is None:
             return
@@ -251,7 +251,7 @@ class PodWorker:
         self._sandbox = None
         if self._state.sandbox:
             self._state.sandbox = False
-            if not self._deleting.is_set():  # the object goes right after this
+            if not self._deleting.is_set():  # a terminating pod's object is deleted next
                 self._dirty.set()
 
     def _grace(self) -> float:
@@ -263,13 +263,13 @@ class PodWorker:
         return float(self._pod["spec"].get("terminationGracePeriodSeconds") or _DEFAULT_GRACE)
 
     async def _finish_deletion(self) -> None:
-        """The last word of a kubelet: the object may go."""
+        """Delete the pod object, as a kubelet does after the pod has stopped."""
         metadata = self._pod["metadata"]
 
         async def delete() -> None:
             await self._client.delete(POD, metadata["namespace"], metadata["name"], uid=metadata["uid"], grace=0)
 
-        await self._insist(delete)
+        await self._retry(delete)
 
     async def _write_status(self) -> None:
         metadata = self._pod["metadata"]
@@ -283,17 +283,17 @@ class PodWorker:
                 continue
 
             async def patch(status: Object = status) -> None:
-                # The uid keeps this from reaching a successor of the same name.
+                # The uid prevents the patch from applying to a new pod of the same name.
                 body = {"metadata": {"uid": metadata["uid"]}, "status": status}
                 await self._client.patch(
                     POD, metadata["namespace"], metadata["name"], body, subresource="status", kind=STRATEGIC
                 )
 
-            await self._insist(patch)
+            await self._retry(patch)
             self._written = {**self._written, **as_stored(status)}
 
-    async def _insist(self, write: Any) -> None:
-        """Repeats a write until it is taken or pointless."""
+    async def _retry(self, write: Any) -> None:
+        """Retry a write until it succeeds or no longer applies."""
         delay = _BACK_OFF_FIRST
         while True:
             try:

@@ -1,4 +1,4 @@
-"""Probes, made from the node as a kubelet does. gRPC ones are TCP connections only: a stand-in speaks no gRPC."""
+"""Container probes, sent from the node as a kubelet does. A gRPC probe only opens a TCP connection."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ovnbridge_lab.kubelet.environment import NodeEnvironment
 
 
 async def probe(environment: NodeEnvironment, netns: str, address: str, container: Object, check: Object) -> bool:
-    """Whether one attempt of a probe succeeds."""
+    """Run a probe once, and return whether it succeeded."""
     timeout = float(check.get("timeoutSeconds") or 1)
     try:
         async with asyncio.timeout(timeout):
@@ -32,7 +32,7 @@ async def probe(environment: NodeEnvironment, netns: str, address: str, containe
 
 
 def port_number(container: Object, port: int | str) -> int | None:
-    """A port by number or by the name that the container gave it."""
+    """Resolve a port number or a container's named port."""
     if isinstance(port, int):
         return port
     for (_, number), declared in zip(declared_ports(container), container.get("ports") or (), strict=True):
@@ -61,7 +61,7 @@ async def _connect(environment: NodeEnvironment, address: str, port: int, reques
 
 async def _execute(environment: NodeEnvironment, netns: str, command: list[str]) -> bool:
     if not command or shutil.which(command[0]) is None:
-        return True  # said in words by the pod
+        return True  # `words.py` reports the missing command
     process = await asyncio.create_subprocess_exec(
         *environment.pod_root.enter(*command, netns=netns),
         stdin=subprocess.DEVNULL,

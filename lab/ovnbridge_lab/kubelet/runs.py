@@ -1,4 +1,4 @@
-"""The life of one container: run, probe, restart with back-off, until the pod's policy or its deletion ends it."""
+"""Runs and probes one container, and restarts it with back-off until its restart policy or a deletion stops that."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _START_ERROR = 128
 
 @dataclass(frozen=True, kw_only=True)
 class PodContext:
-    """What the containers of one pod share."""
+    """The state that the containers of one pod share."""
 
     environment: NodeEnvironment
     client: Client
@@ -36,7 +36,7 @@ class PodContext:
     changed: Callable[[], None]
     grace: Callable[[], float]
     hurry: asyncio.Event
-    """Set when the grace period is over before its time."""
+    """Set when the grace period is cut short."""
 
 
 class ContainerRuns:
@@ -47,7 +47,7 @@ class ContainerRuns:
         self._state = state
 
     async def forever(self) -> int:
-        """Runs it as its restart policy says; returns the last exit status."""
+        """Run and restart the container according to its restart policy. Returns the last exit status."""
         delay = 0.0
         while True:
             status = await self.once()
@@ -64,7 +64,7 @@ class ContainerRuns:
             self._state.restarts += 1
 
     async def once(self) -> int:
-        """One run, from start to end; a cancelled run is stopped with the pod's grace."""
+        """Run the container once. On cancellation it is stopped with the pod's grace period."""
         context, state = self._context, self._state
         try:
             running = await self._start()
@@ -82,7 +82,7 @@ class ContainerRuns:
             status = await running.wait()
         finally:
             probes.cancel()
-            # After a natural end this only closes what is left of it.
+            # If the container has already exited, this only releases its resources.
             await running.stop(context.grace(), context.hurry)
             if "running" in state.state:
                 state.end(await running.wait())
@@ -111,7 +111,7 @@ class ContainerRuns:
         return self._context.environment.logs / f"pod_{metadata['namespace']}_{metadata['name']}_{self._state.name}.log"
 
     async def _probe(self, running: Running) -> None:
-        """Startup first, then readiness and liveness side by side."""
+        """Run the startup probe, then the readiness and liveness probes concurrently."""
         spec = self._state.spec
         if "startupProbe" in spec:
             if not await self._until_success(spec["startupProbe"]):

@@ -1,8 +1,8 @@
-"""What stands in for a program that this machine does not have: a small server on the container's declared ports.
+"""The stand-in for a program that this host lacks: a small server on the container's declared ports.
 
-TCP answers any HTTP request with 200 and one line, `<pod> <namespace> <address> <port>`; anything that is not HTTP
-gets the line alone. UDP sends the line back for each datagram. Sockets are bound in the pod's namespace, served on
-the supervisor's loop: no process for a pod.
+On TCP it answers any HTTP request with 200 and one line, `<pod> <namespace> <address> <port>`, and any other input with
+that line alone. On UDP it replies to each datagram with the line. The sockets are bound in the pod's namespace and
+served on the supervisor's event loop, so a pod needs no process.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class StandInServer:
         self._connections: set[asyncio.StreamWriter] = set()
 
     async def start(self, ports: Sequence[tuple[str, int]], address: str = "::") -> None:
-        """Listens on (protocol, port) pairs; raises OSError when one is taken."""
+        """Listen on (protocol, port) pairs. Raises OSError if a port is in use."""
         loop = asyncio.get_running_loop()
         try:
             for protocol, port in ports:
@@ -55,7 +55,7 @@ class StandInServer:
         return await self._namespaces.listen(self._netns, "0.0.0.0", port, kind)
 
     def stop(self) -> None:
-        """Closes the sockets and the connections, as the end of a process would."""
+        """Close the sockets and connections, as a process's exit would."""
         for server in self._servers:
             server.close()
         for transport in self._datagrams:
@@ -79,7 +79,7 @@ class StandInServer:
             writer.close()
 
     async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
-        """One request; returns whether the connection may carry another."""
+        """Serve one request. Returns whether to keep the connection open."""
         first = await reader.readline()
         if not first:
             return False

@@ -1,4 +1,4 @@
-"""A pod's status as a pure function of what the kubelet stand-in knows; it is sent when it differs from the last."""
+"""Computes a pod's status from the kubelet stand-in's state. The worker sends it when it changes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ovnbridge_lab.moments import now
 
 @dataclass
 class ContainerState:
-    """One container of a pod over all its runs."""
+    """The state of one container across its restarts."""
 
     spec: Object
     init: bool = False
@@ -27,7 +27,7 @@ class ContainerState:
 
     @property
     def sidecar(self) -> bool:
-        """An init container that keeps running."""
+        """Whether this is an init container that keeps running."""
         return self.init and self.spec.get("restartPolicy") == "Always"
 
     @property
@@ -53,7 +53,7 @@ class ContainerState:
         self.ready = self.started = False
 
     def wait(self, reason: str, message: str = "") -> None:
-        """Waiting for another run."""
+        """Set the container's state to waiting."""
         if "terminated" in self.state:
             self.last = self.state
         self.state = {"waiting": {"reason": reason, **({"message": message} if message else {})}}
@@ -74,7 +74,7 @@ class ContainerState:
 
 @dataclass
 class PodState:
-    """What decides a pod's status."""
+    """The state from which a pod's status is computed."""
 
     hosts: tuple[str, ...]
     started: str
@@ -88,7 +88,7 @@ class PodState:
 
 
 def compose(state: PodState, before: Object, gates: list[str]) -> Object:
-    """The whole status; transition times are kept from the status before where nothing changed."""
+    """Return the whole status. Unchanged conditions keep their transition times from `before`."""
     ready = all(container.ready for container in state.containers) and state.phase == "Running"
     others = {condition["type"]: condition["status"] for condition in before.get("conditions") or ()}
     gates_open = all(others.get(gate) == "True" for gate in gates)
@@ -105,7 +105,7 @@ def compose(state: PodState, before: Object, gates: list[str]) -> Object:
     for condition in conditions:
         former = known.get(condition["type"])
         if former is not None and former.get("reason") and "reason" not in condition:
-            condition["reason"] = None  # the patch merges conditions: what is not named stays
+            condition["reason"] = None  # the patch merges conditions, so an omitted field would stay
         same = former is not None and former.get("status") == condition["status"]
         condition["lastTransitionTime"] = former["lastTransitionTime"] if same and former is not None else now()
     status: Object = {
@@ -132,7 +132,7 @@ def _condition(kind: str, true: bool, reason: str = "") -> Object:
 
 
 def as_stored(status: Object) -> Object:
-    """A status as the server keeps it: what was removed by a null is not there."""
+    """Return a status as the server stores it, without the fields that a null removes."""
     conditions = [
         {key: value for key, value in condition.items() if value is not None} for condition in status["conditions"]
     ]

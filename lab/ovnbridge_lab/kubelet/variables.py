@@ -15,7 +15,7 @@ SECRET = Resource("", "v1", "secrets", "Secret", True)
 async def variables_of(
     client: Client, pod: Object, container: Object, addresses: Sequence[str], host: str
 ) -> dict[str, str]:
-    """Resolved in the order of declaration; a later value may use an earlier one as `$(NAME)`."""
+    """Resolve the variables in declaration order. A value may refer to an earlier one as `$(NAME)`."""
     source = _Source(client, pod, addresses, host)
     found: dict[str, str] = {"HOSTNAME": pod["metadata"]["name"]}
     for entry in container.get("envFrom") or ():
@@ -46,7 +46,7 @@ class _Source:
                 selector = reference[kind]
                 data = await self.data(resource, selector["name"], optional=bool(selector.get("optional")))
                 return data.get(selector["key"], "")
-        return "0"  # resourceFieldRef: nothing is limited here
+        return "0"  # resourceFieldRef: the lab applies no limits
 
     async def data(self, resource: Resource, name: str, *, optional: bool) -> dict[str, str]:
         try:

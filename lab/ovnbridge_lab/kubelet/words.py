@@ -1,4 +1,4 @@
-"""What of a pod the lab does not do, in words: for the end of `lab run` and for Events of reason StoodIn."""
+"""Messages about the parts of a pod that the lab simulates or ignores, for `lab run` and for StoodIn Events."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _PROBES = ("startupProbe", "readinessProbe", "livenessProbe")
 
 
 def words_of(pod: Object) -> list[str]:
-    """Everything that is known before the pod runs."""
+    """Return the messages that follow from a pod's spec."""
     spec = pod["spec"]
     found = [sentence for container in spec.get("containers") or () for sentence in _container(container, spec)]
     for container in spec.get("initContainers") or ():
@@ -27,7 +27,7 @@ def words_of(pod: Object) -> list[str]:
 
 
 def skipped_words(pod: Object, plugins: Sequence[str]) -> list[str]:
-    """CNI plug-ins that are not installed; portmap matters only to a pod with host ports."""
+    """Return messages for CNI plug-ins that are not installed. portmap matters only to a pod with host ports."""
     ports = [
         str(port["hostPort"])
         for container in pod["spec"].get("containers") or ()
@@ -36,7 +36,7 @@ def skipped_words(pod: Object, plugins: Sequence[str]) -> list[str]:
     ]
     found = [f"the CNI plug-in {plugin} is not installed and was skipped" for plugin in plugins if plugin != "portmap"]
     if ports and "portmap" in plugins:
-        found.append(f"the CNI plug-in portmap is not installed: host ports {', '.join(ports)} lead nowhere")
+        found.append(f"the CNI plug-in portmap is not installed: host ports {', '.join(ports)} do not work")
     return found
 
 
@@ -57,7 +57,7 @@ def _container(container: Object, spec: Object) -> list[str]:
         if unserved:
             found.append(f"container {name}: nothing answers on {unserved}")
     elif _user(container) or _user(spec):
-        found.append(f"container {name}: its program runs as root, whatever securityContext says")
+        found.append(f"container {name}: its program runs as root, regardless of securityContext")
     for kind in _PROBES:
         probe = container.get(kind) or {}
         if "grpc" in probe:

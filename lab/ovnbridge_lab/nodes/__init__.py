@@ -1,1 +1,1 @@
-"""Real nodes: containerd and the kubelet on each machine, in place of the stand-ins of `ovnbridge_lab.kubelet`."""
+"""Real nodes: containerd and the kubelet on each machine, instead of the stand-ins of `ovnbridge_lab.kubelet`."""

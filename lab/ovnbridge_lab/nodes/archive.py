@@ -1,4 +1,4 @@
-"""Image archives (`docker save`, `podman save`, `ctr export`) taken apart into what the registry serves."""
+"""Unpacks image archives (`docker save`, `podman save`, `ctr export`) into the layout that the registry serves."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _REFERENCE = "org.opencontainers.image.ref.name"
 
 
 def load(archive: Path, layout: Layout) -> list[str]:
-    """Adds the archive's images; returns their names as nodes know them."""
+    """Add an archive's images to a layout. Returns their fully qualified names."""
     try:
         with tarfile.open(archive) as opened:
             files = {member.name.removeprefix("./"): member for member in opened if not member.isdir()}
@@ -31,7 +31,7 @@ def load(archive: Path, layout: Layout) -> list[str]:
 
 
 def full_name(name: str) -> str:
-    """`nginx` is docker.io/library/nginx:latest."""
+    """Qualify an image name: `nginx` becomes docker.io/library/nginx:latest."""
     first, slash, _ = name.partition("/")
     if not slash:
         name = f"docker.io/library/{name}"
@@ -45,7 +45,7 @@ def _oci(opened: tarfile.TarFile, files: dict[str, tarfile.TarInfo], layout: Lay
     for entry in json.load(_content(opened, files["index.json"]))["manifests"]:
         annotations = entry.get("annotations") or {}
         names = (annotations.get(NAME, ""), annotations.get(_REFERENCE, ""))
-        # The second may be a version alone.
+        # The second annotation may hold only a tag.
         name = next((name for name in names if "/" in name or ":" in name), "")
         if name:
             found[full_name(name)] = {key: entry[key] for key in ("mediaType", "digest", "size")}
@@ -57,7 +57,7 @@ def _oci(opened: tarfile.TarFile, files: dict[str, tarfile.TarInfo], layout: Lay
 
 
 def _docker(opened: tarfile.TarFile, files: dict[str, tarfile.TarInfo], layout: Layout) -> dict[str, Descriptor]:
-    """The older format: a configuration and layers under names of their own."""
+    """Load the legacy Docker format, in which `manifest.json` names the configuration and layer files."""
     found: dict[str, Descriptor] = {}
     images: list[dict[str, Any]] = json.load(_content(opened, files["manifest.json"]))
     for image in images:

@@ -1,4 +1,4 @@
-"""All real nodes of a lab, for the supervisor: what they share, their start, and the cluster's DNS."""
+"""Manages all real nodes of a lab for the supervisor: their shared registry, their start-up, and cluster DNS."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _READY_TIMEOUT = 120.0
 
 
 class RealNodes:
-    """Made before the machines; started when those, the API server and the nodes' own addresses are there."""
+    """The real nodes. Create this before the machines, and start it once the API server and node addresses exist."""
 
     def __init__(
         self, options: LabOptions, paths: LabPaths, namespaces: Namespaces, register: Callable[[Component], Component]
@@ -38,7 +38,7 @@ class RealNodes:
         self._binaries = find_node_binaries()
         self._registry = Registry((Layout(paths.images), Layout(self._binaries / "images")))
         tops = lab_groups(options.name)
-        # Written first: whoever ends the lab finds here what to remove.
+        # Write the list first, so that the cgroups are removed however the lab stops.
         paths.groups.write_text("".join(f"{top}\n" for top in tops))
         self._groups: dict[str, NodeGroups] = make_groups(tops, options.node_names)
         self._holders: dict[str, Holder] = {}
@@ -51,7 +51,7 @@ class RealNodes:
         return holder
 
     async def start(self, cluster: RealCluster) -> None:
-        """Returns when every kubelet was started."""
+        """Start the registry, and the kubelet of every node."""
         await self._registry.start(self._namespaces, self._options.node_names, REGISTRY_PORT)
         await self._route()
         await asyncio.gather(
@@ -73,19 +73,22 @@ class RealNodes:
         )
 
     async def _route(self) -> None:
-        """Lets the API server reach pods, for proxies and webhooks; its machine is no node, so through node1."""
+        """Route the API server's traffic to pods through node1, for proxies and webhooks.
+
+        Its own machine is no node.
+        """
         central, first = self._options.central_addresses[0], self._options.node_addresses(1)[0]
         for cidr in self._options.network.pods.split(","):
             if ":" not in cidr:
                 await run("ip", "-netns", CENTRAL, "route", "replace", cidr, "via", first)
-        # Answers come back the same way when they go to node1's own address.
+        # SNAT to node1's address makes the replies take the same path.
         chain = "type nat hook postrouting priority srcnat; policy accept;"
         rule = f'ip saddr {central} oifname "ovn0" masquerade'
         table = f"table ip lab {{\nchain postrouting {{\n{chain}\n{rule}\n}}\n}}\n"
         await run(*self._holders["node1"].enter("nft", "-f", "-"), stdin=table)
 
     async def wait(self, client: Client) -> None:
-        """Waits until the nodes are there and, with OVN, Ready; then marks the first as the master."""
+        """Wait until the nodes are registered and, with OVN, Ready. Then label the first as the master."""
         await wait_ready(lambda: self._missing_nodes(client), _READY_TIMEOUT, self._paths.logs)
         labels = {"node-role.kubernetes.io/control-plane": "", "kube-ovn/role": "master"}
         await client.patch(NODE, "", "node1", {"metadata": {"labels": labels}})
@@ -96,13 +99,13 @@ class RealNodes:
         return set(self._options.node_names) - ready
 
     async def create_dns(self, client: Client) -> None:
-        """CoreDNS; it runs when the network lets it."""
+        """Create CoreDNS. It starts once the pod network works."""
         text = (Path(__file__).parent / "dns.yaml").read_text().replace("DNS_ADDRESS", dns_address(self._options))
         for value in yaml.safe_load_all(text):
             await _create(client, value)
 
     async def wait_dns(self, client: Client) -> None:
-        """Waits until the Service kube-dns has a ready endpoint, so that the first pod can resolve names."""
+        """Wait until the Service kube-dns has a ready endpoint, so that the first pod can resolve names."""
 
         async def missing() -> list[str]:
             found = await client.list(ENDPOINT_SLICE, "kube-system", labelSelector="k8s-app=kube-dns")

@@ -1,7 +1,7 @@
-"""Control groups of real nodes: one group for a lab in each hierarchy, one below it for each node.
+"""The cgroups of real nodes: one for the lab in each hierarchy, with a child for each node.
 
-A node sees only its own group, as the root of everything; whatever else uses control groups on this machine is not
-touched. `ovnbridge_lab.paths` lists the lab's groups in a file, and whoever ends the lab removes them.
+A node sees its own cgroup as the root, so it cannot affect other cgroups of the host. `ovnbridge_lab.paths` lists the
+lab's cgroups in a file, and they are removed when the lab stops.
 """
 
 from __future__ import annotations
@@ -17,29 +17,29 @@ _NEEDED = ("cpu", "cpuset", "memory", "pids")
 
 @dataclass(frozen=True)
 class NodeGroups:
-    """Directories of one node's groups, one in each hierarchy."""
+    """The cgroup directories of one node, one in each hierarchy."""
 
     roots: tuple[Path, ...]
-    """What the node takes for the root of its hierarchies."""
+    """The cgroups that the node sees as its roots."""
     daemons: tuple[Path, ...]
-    """Where its daemons run: in version 2 a group that has processes cannot share out controllers."""
+    """The cgroups of its daemons. In cgroup v2, a group that has processes cannot delegate controllers."""
 
 
 def lab_groups(lab: str) -> list[Path]:
-    """The lab's own group in each hierarchy, to be made: in version 1 below this process's, in version 2 at the top."""
+    """Return the path of the lab's cgroup in each hierarchy: under this process's in v1, at the root in v2."""
     return [parent / f"ovnbridge-lab.{lab}" for parent in _own_groups() or [_version_2()]]
 
 
 def make_groups(tops: list[Path], nodes: tuple[str, ...]) -> dict[str, NodeGroups]:
-    """Makes them, and those of each node below."""
+    """Create the lab's cgroups, and those of each node under them."""
     for top in tops:
         _make(top)
-        if _shares_out(top):
-            _share_out(top)
+        if _delegates(top):
+            _delegate(top)
     groups = {}
     for node in nodes:
         roots = tuple(top / node for top in tops)
-        daemons = tuple(root / "daemons" if _shares_out(root.parent) else root for root in roots)
+        daemons = tuple(root / "daemons" if _delegates(root.parent) else root for root in roots)
         for group in dict.fromkeys((*roots, *daemons)):
             _make(group)
         groups[node] = NodeGroups(roots, daemons)
@@ -47,26 +47,26 @@ def make_groups(tops: list[Path], nodes: tuple[str, ...]) -> dict[str, NodeGroup
 
 
 def joining(groups: tuple[Path, ...]) -> tuple[str, ...]:
-    """The prefix of a command that is to run in these groups; to be entered where the lab's own mounts are."""
+    """Return the prefix that runs a command in these cgroups. It needs the lab's own mounts."""
     script = 'while [ "$1" != -- ]; do echo 0 > "$1/cgroup.procs"; shift; done; shift; exec "$@"'
     return ("sh", "-ec", script, "sh", *map(str, groups), "--")
 
 
 def _make(group: Path) -> None:
     group.mkdir(exist_ok=True)
-    if not _shares_out(group):
-        for path in (group / "cpuset.cpus", group / "cpuset.mems"):  # a new group may use none
+    if not _delegates(group):
+        for path in (group / "cpuset.cpus", group / "cpuset.mems"):  # a new cpuset is empty
             if path.exists():
                 path.write_text((group.parent / path.name).read_text())
 
 
-def _shares_out(group: Path) -> bool:
-    """Whether this is version 2, where a group decides which controllers those below it have."""
+def _delegates(group: Path) -> bool:
+    """Return whether this is a cgroup v2, which must enable controllers for its children."""
     return (group / "cgroup.controllers").exists()
 
 
 def _own_groups() -> list[Path]:
-    """This process's group in each hierarchy of version 1; none where version 2 has the controllers."""
+    """Return this process's cgroup in each v1 hierarchy; none if the controllers are in v2."""
     mounts = [line.split() for line in Path("/proc/self/mountinfo").read_text().splitlines()]
     found = []
     controllers: set[str] = set()
@@ -86,17 +86,17 @@ def _own_groups() -> list[Path]:
 
 
 def _version_2() -> Path:
-    """The root of the one hierarchy: only there may groups share out controllers beside a group with processes."""
+    """Return the cgroup v2 root. Only the root may both have processes and delegate controllers."""
     root = Path("/sys/fs/cgroup")
     available = root / "cgroup.controllers"
     if not available.exists() or not set(_NEEDED) <= set(available.read_text().split()):
         raise LabError(f"real nodes need the control groups {', '.join(_NEEDED)} in {root}, and they are not there")
-    _share_out(root)
+    _delegate(root)
     return root
 
 
-def _share_out(group: Path) -> None:
-    """Lets the groups below have the controllers."""
+def _delegate(group: Path) -> None:
+    """Enable the controllers for a cgroup's children."""
     wanted = [name for name in (group / "cgroup.controllers").read_text().split() if name in (*_NEEDED, "io")]
     try:
         (group / "cgroup.subtree_control").write_text(" ".join(f"+{name}" for name in wanted))

@@ -1,9 +1,9 @@
-"""A directory of container images in OCI layout, and a command that adds one: a layer of a root file system.
+"""A directory of container images in OCI layout, and a command that adds a root file system as an image.
 
     layout.py DIRECTORY ROOT [--entrypoint WORD]… [--command WORD]… [--user UID:GID] [--env NAME=VALUE]… NAME…
 
-`kubernetes/images/build.sh` runs the command and `archive` adds what users bring; `registry` serves such directories.
-Nothing but Python is needed here.
+`kubernetes/images/build.sh` runs the command, `archive` adds users' images, and `registry` serves such directories.
+This module needs only the standard library.
 """
 
 from __future__ import annotations
@@ -29,20 +29,20 @@ Descriptor = dict[str, Any]
 
 
 class Layout:
-    """Images by name, their parts by digest."""
+    """An OCI layout: images by name, and blobs by digest."""
 
     def __init__(self, directory: Path) -> None:
         self.blobs = directory / "blobs" / "sha256"
         self._index = directory / "index.json"
 
     def names(self) -> dict[str, Descriptor]:
-        """The manifest of each image."""
+        """Return the manifest of each image, by name."""
         if not self._index.exists():
             return {}
         return {entry["annotations"][NAME]: entry for entry in json.loads(self._index.read_text())["manifests"]}
 
     def name(self, manifest: Descriptor, names: Iterable[str]) -> None:
-        """Gives an image names; others lose them."""
+        """Tag an image. Any other image with one of these names loses it."""
         known = {**self.names(), **dict.fromkeys(names, manifest)}
         entries = [{**entry, "annotations": {NAME: name}} for name, entry in known.items()]
         partial = self._index.with_suffix(".partial")
@@ -50,7 +50,7 @@ class Layout:
         partial.rename(self._index)
 
     def image(self, configuration: Descriptor, layers: list[Descriptor]) -> Descriptor:
-        """An image of parts that are there."""
+        """Store the manifest of an image whose blobs are already stored."""
         manifest = {"schemaVersion": 2, "mediaType": MANIFEST, "config": configuration, "layers": layers}
         return self.document(manifest, MANIFEST)
 
@@ -69,7 +69,7 @@ class Layout:
         return self._keep(partial, kind)
 
     def tree(self, root: Path) -> Descriptor:
-        """A layer with everything below a directory, owned by root."""
+        """Store a directory tree as a layer, with all files owned by root."""
         self.blobs.mkdir(parents=True, exist_ok=True)
         partial = self.blobs / ".partial"
         with tarfile.open(partial, "w") as archive:

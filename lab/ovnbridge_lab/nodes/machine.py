@@ -1,8 +1,8 @@
-"""What a lab's machine needs beyond a stand-in's to be a real node: a root directory and control groups of its own.
+"""Gives a lab's machine the private root directory and cgroups that a real node needs.
 
-`ovnbridge_lab.machine` runs `ROOT` when it makes the machine. From then on the machine sees this computer's files
-copy-on-write: what the node's programs and pods with host paths write goes to memory, or, where it may be much, to a
-directory on disk that is removed with the lab.
+`ovnbridge_lab.machine` runs `ROOT` when it creates the machine. The machine then sees the host's files copy-on-write.
+Writes by the node's programs and by hostPath volumes go to memory or, for large data, to a directory on disk that is
+removed with the lab.
 """
 
 from __future__ import annotations

@@ -60,7 +60,7 @@ server = "http://127.0.0.1:{port}"
 
 
 def find_node_binaries() -> Path:
-    """The folder that holds everything real nodes run."""
+    """Return the folder with the programs and images of real nodes. Raises LabError if they are not built."""
     found = find_binaries(names=BINARIES)
     if found is None or not (found / "images" / "index.json").exists():
         raise LabError("the programs of real nodes are not built: run `make nodes`")
@@ -69,7 +69,7 @@ def find_node_binaries() -> Path:
 
 @dataclass(frozen=True, kw_only=True)
 class RealNode:
-    """What one node is made of."""
+    """The configuration and daemons of one real node."""
 
     name: str
     number: int
@@ -84,7 +84,7 @@ class RealNode:
     register: Callable[[Component], Component]
 
     async def start(self) -> None:
-        """Returns when containerd answers and the kubelet was started; that registers its Node when it gets to it."""
+        """Start containerd, wait for it, and start the kubelet. The kubelet registers its Node later."""
         self._write_files()
         containerd = self._component("containerd", f"--config={self._directory}/containerd.toml")
         await containerd.start()
@@ -109,7 +109,7 @@ class RealNode:
         name = f"{program}-{self.name}"
         command = (*joining(self.groups.daemons), *self.holder.enter(str(self.binaries / program), *arguments))
         path = f"{self.binaries}:{os.environ.get('PATH', os.defpath)}"
-        # The lab's own environment is no node's: a proxy variable would lead pulls astray.
+        # Clear the proxy variables, which would redirect image pulls.
         environment = {"PATH": path, "HTTP_PROXY": "", "HTTPS_PROXY": "", "http_proxy": "", "https_proxy": ""}
         return self.register(Component(name, command, log=self.paths.log(name), environment=environment))
 
@@ -161,7 +161,7 @@ class RealNode:
             "clusterDomain": "cluster.local",
             "clusterDNS": [dns_address(self.options)],
             "volumePluginDir": "/var/lib/kubelet/volume-plugins",
-            # The disk is shared with everything else on this computer, and may be nearly full.
+            # The disk is shared with the host, and may be nearly full.
             "imageGCHighThresholdPercent": 100,
             "evictionHard": {"memory.available": "100Mi"},
         }
@@ -174,11 +174,11 @@ class RealNode:
             "hostnameOverride": self.name,
             "clientConnection": {"kubeconfig": str(self.paths.nodes_kubeconfig)},
             "clusterCIDR": self.options.network.pods,
-            # Limits of this computer's connection tracking are not a node's to set.
+            # A node must not change the host's conntrack limits.
             "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
         }
 
 
 def dns_address(options: LabOptions) -> str:
-    """The address of the Service kube-dns: the tenth, as everywhere."""
+    """Return the address of the Service kube-dns, by convention the tenth of the Service CIDR."""
     return str(ipaddress.ip_network(options.network.services.split(",")[0])[10])

@@ -1,8 +1,8 @@
-"""The image registry of a lab: what the nodes' containerd asks, whatever registry a manifest names.
+"""The image registry of a lab. The nodes' containerd uses it for every registry that a manifest names.
 
-It serves images in OCI layout: those that `kubernetes/images` made and those that `lab load` brought. In place of any
-other it gives an image of its own with the usual commands, in which `stand_in` takes the place of a program that is
-missing. The supervisor serves it on the loopback address of every node.
+It serves images in OCI layout: those built by `kubernetes/images`, and those added by `lab load`. For any other name it
+serves a fallback image with common commands, in which `stand_in` replaces a missing program. The supervisor serves it
+on the loopback address of every node.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ class Registry:
             await aiohttp.web.SockSite(self._runner, bound).start()
 
     def resolve(self, image: str) -> str:
-        """The digest of the image that a node gets under this name."""
+        """Return the digest of the image that is served under a name."""
         known = self._names()
         if image in known:
             return known[image]
-        # Another version or another registry's copy of an image that we have.
+        # Accept another tag, or another registry's copy, of a known image.
         for name, digest in known.items():
             if _program(name) == _program(image):
                 return digest
@@ -88,5 +88,5 @@ def _refusal(code: str, message: str) -> aiohttp.web.Response:
 
 
 def _program(image: str) -> str:
-    """The last word of an image's name, without its version."""
+    """Return the last path component of an image name, without its tag."""
     return image.rpartition("/")[2].partition(":")[0]

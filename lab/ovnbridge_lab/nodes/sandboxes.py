@@ -1,4 +1,4 @@
-"""Where the pods of a real node live, as containerd tells it: for `lab exec` and the reachability matrix."""
+"""Finds the network namespaces of a real node's pods in containerd's state, for `lab exec` and for probes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _ANNOTATION = "io.kubernetes.cri."
 
 
 def sandboxes(node: str, root: Path, pods: Iterable[Object]) -> dict[str, dict[str, object]]:
-    """The network namespace and addresses of each running pod with a network of its own; `root` is the machine's."""
+    """Return the network namespace and addresses of each running pod that has its own. `root` is the machine's."""
     namespaces = _network_namespaces(root)
     found: dict[str, dict[str, object]] = {}
     for pod in pods:
@@ -27,12 +27,12 @@ def sandboxes(node: str, root: Path, pods: Iterable[Object]) -> dict[str, dict[s
 
 
 def _network_namespaces(root: Path) -> dict[str, str]:
-    """By the pod's uid: a path that leads to its namespace from outside the machine too."""
+    """Return each sandbox's network namespace by pod uid, as a path that also works outside the machine."""
     found = {}
     for path in (root / _BUNDLES).glob("*/config.json"):
         try:
             specification = orjson.loads(path.read_bytes())
-        except (OSError, orjson.JSONDecodeError):  # it ends, or is being written
+        except (OSError, orjson.JSONDecodeError):  # it is being removed or written
             continue
         annotations = specification.get("annotations") or {}
         if annotations.get(f"{_ANNOTATION}container-type") != "sandbox":

@@ -1,7 +1,7 @@
-"""Puts the server of the lab in place of a program that a container's image does not have.
+"""Replaces a program that a container's image lacks with the lab's stand-in server.
 
-containerd runs a small shell script as its runtime (see `SCRIPT`), which calls this before a container of the lab's own
-image is made: `stand_in.py BUNDLE KUBECTL KUBECONFIG`. A program that the image has runs as the manifest says.
+containerd uses a small shell script as its runtime (`SCRIPT`). Before a container of the fallback image is created, the
+script runs `stand_in.py BUNDLE KUBECTL KUBECONFIG`. A program that the image has runs unchanged.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def main(bundle: Path, kubectl: str, kubeconfig: str) -> None:
 
 
 def instead(spec: dict[str, Any], name: str) -> list[str]:
-    """What runs for a container: a server on its ports, or nothing where the pod waits for an end."""
+    """Return a container's replacement command: a server on its ports, or `true` if the pod waits for it to exit."""
     first = spec.get("initContainers") or []
     container = next(one for one in (*first, *spec["containers"]) if one["name"] == name)
     if container in first and container.get("restartPolicy") != "Always":

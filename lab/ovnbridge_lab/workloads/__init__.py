@@ -30,6 +30,6 @@ _ALL: tuple[type[Reconciler], ...] = (
 
 
 def start_workloads(informers: Informers, tasks: Tasks) -> None:
-    """Adds all stand-ins to the informers and starts their tasks."""
+    """Register all stand-ins with the informers, and start their tasks."""
     for reconciler in [kind(informers) for kind in _ALL]:
         tasks.start(reconciler.name, reconciler.run())

@@ -1,4 +1,4 @@
-"""The ServiceAccount stand-in: every namespace has one called default."""
+"""The stand-in for the ServiceAccount controller."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ovnbridge_lab.workloads.reconciler import Reconciler
 
 
 class ServiceAccounts(Reconciler):
-    """Made once for each namespace."""
+    """Creates the ServiceAccount `default` once in each namespace."""
 
     name = "serviceaccount-controller"
 

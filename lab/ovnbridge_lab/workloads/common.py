@@ -1,4 +1,4 @@
-"""What the workload stand-ins share: pods from templates, readiness, status writes when something differs."""
+"""Helpers for the workload stand-ins: pods from templates, readiness, and status updates."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from ovnbridge_lab.informer import Informer
 from ovnbridge_lab.moments import now, parse
 
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
-"""As Kubernetes: no vowels, so no words."""
+"""Kubernetes' alphabet for generated names. It has no vowels, so no words can form."""
 
 
 def hash_of(value: object, length: int = 10) -> str:
-    """A short name for a value."""
+    """Return a short hash of a value, for use in names."""
     number = int.from_bytes(hashlib.sha256(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)).digest()[:12], "big")
     digits = []
     for _ in range(length):
@@ -41,7 +41,7 @@ def owner_reference(owner: Object, resource: Resource) -> Object:
 
 
 def pod_of(owner: Object, resource: Resource, template: Object, labels: Object, name: str = "") -> Object:
-    """A pod from a template; named by the server from the owner's name unless a name is given."""
+    """Build a pod from a template. Without `name`, the server generates one from the owner's name."""
     metadata = template.get("metadata") or {}
     made: Object = {
         "namespace": owner["metadata"]["namespace"],
@@ -60,7 +60,7 @@ def pod_of(owner: Object, resource: Resource, template: Object, labels: Object, 
 
 
 def active(pod: Object) -> bool:
-    """Neither done nor going away."""
+    """Return whether a pod is neither finished nor terminating."""
     return not pod["metadata"].get("deletionTimestamp") and phase(pod) not in {"Succeeded", "Failed"}
 
 
@@ -73,7 +73,7 @@ def ready(pod: Object) -> bool:
 
 
 def available_in(pod: Object, seconds: float) -> float | None:
-    """0 when it has been ready for so long, the time that is missing, or None when it is not ready."""
+    """Return the time until a pod has been ready for `seconds`: 0 if it has, and None if it is not ready."""
     since = _ready_since(pod)
     if since is None:
         return None
@@ -98,7 +98,7 @@ def condition_of(value: Object, kind: str) -> Object | None:
 
 
 def condition(value: Object, kind: str, status: bool, reason: str, message: str) -> Object:
-    """A condition that keeps its times while nothing changes."""
+    """Build a condition. An unchanged one keeps its timestamps."""
     former = condition_of(value, kind)
     made: Object = {"type": kind, "status": "True" if status else "False", "reason": reason, "message": message}
     if former is not None and all(former.get(key) == text for key, text in made.items()):
@@ -110,7 +110,7 @@ def condition(value: Object, kind: str, status: bool, reason: str, message: str)
 
 
 def share(value: int | str | None, total: int, *, up: bool) -> int:
-    """A number or a percentage of the total."""
+    """Resolve a number, or a percentage of `total`."""
     if isinstance(value, str):
         part = total * int(value.rstrip("%")) / 100
         return math.ceil(part) if up else math.floor(part)
@@ -118,7 +118,7 @@ def share(value: int | str | None, total: int, *, up: bool) -> int:
 
 
 async def create_pods(client: Client, pods: Informer, wanted: Sequence[Object]) -> None:
-    """Creates them at the same time; what was created counts even when another was refused."""
+    """Create pods concurrently. Those that succeed are cached even if another is rejected."""
     results = await asyncio.gather(*(client.create(POD, pod) for pod in wanted), return_exceptions=True)
     for result in results:
         if not isinstance(result, BaseException):
@@ -129,7 +129,7 @@ async def create_pods(client: Client, pods: Informer, wanted: Sequence[Object]) 
 
 
 async def delete_pod(client: Client, pods: Informer, pod: Object) -> None:
-    """Asks for the deletion of exactly this pod."""
+    """Delete a pod, with its uid as a precondition."""
     metadata = pod["metadata"]
     try:
         answer = await client.delete(POD, metadata["namespace"], metadata["name"], uid=metadata["uid"])
@@ -144,7 +144,7 @@ async def delete_pod(client: Client, pods: Informer, pod: Object) -> None:
 
 
 async def write_status(client: Client, informer: Informer, value: Object, status: Object) -> None:
-    """Patches the fields that differ, if any."""
+    """Patch the status fields that differ, if any."""
     before = value.get("status") or {}
     # A server may leave out a zero.
     changed = {key: field for key, field in status.items() if (before.get(key) or 0) != (field or 0)}

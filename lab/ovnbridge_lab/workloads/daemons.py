@@ -1,4 +1,4 @@
-"""The DaemonSet stand-in: a pod on every node that takes it."""
+"""The DaemonSet stand-in: one pod on every eligible node."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _TOLERATED = ("not-ready", "unreachable", "disk-pressure", "memory-pressure", "p
 
 
 class DaemonSets(Reconciler):
-    """Binds its pods itself: each names its node."""
+    """Reconciles DaemonSets. It sets each pod's node itself, without the scheduler."""
 
     name = "daemonset-controller"
 

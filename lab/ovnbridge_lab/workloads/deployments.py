@@ -1,4 +1,4 @@
-"""The Deployment stand-in: a ReplicaSet for each template, from the old to the new within surge and unavailability."""
+"""The Deployment stand-in: a ReplicaSet for each template, rolled out within maxSurge and maxUnavailable."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _HASH = "pod-template-hash"
 
 
 class Deployments(Reconciler):
-    """Creates and scales ReplicaSets, tells how far the rollout is."""
+    """Creates and scales ReplicaSets, and reports the progress of a rollout."""
 
     name = "deployment-controller"
 
@@ -27,7 +27,9 @@ class Deployments(Reconciler):
         self._pods.subscribe(self._pod_changed)
 
     def _pod_changed(self, old: Object | None, new: Object | None) -> None:
-        """`Recreate` waits for the end of the old pods, which no ReplicaSet counts while they terminate."""
+        """Requeue a Deployment when a pod is removed. `Recreate` waits for terminating pods, which no ReplicaSet
+        counts.
+        """
         if new is None and old is not None:
             for reference in old["metadata"].get("ownerReferences") or ():
                 owner = self._sets.get(f"{old['metadata']['namespace']}/{reference['name']}")
@@ -69,12 +71,12 @@ class Deployments(Reconciler):
         return new
 
     async def _shrink(self, new: Object, old: list[Object], minimum: int) -> None:
-        """Takes replicas from the old sets as far as enough pods stay available."""
+        """Scale the old ReplicaSets down, as long as enough pods stay available."""
         every = [*old, new]
         missing_new = _replicas(new) - _available(new)
         room = sum(_replicas(one) for one in every) - minimum - missing_new
         for one in sorted(old, key=lambda one: one["metadata"]["creationTimestamp"]):
-            # Those that are not available cost nothing.
+            # Unavailable replicas can be removed first.
             spare = max(0, min(room, _replicas(one) - _available(one)))
             room -= spare
             if spare:
@@ -90,7 +92,7 @@ class Deployments(Reconciler):
     async def _ensure(
         self, value: Object, name: str, digest: str, new: Object | None, old: list[Object], replicas: int
     ) -> Object:
-        """The ReplicaSet of the present template, at a size, with the highest revision."""
+        """Create or update the current template's ReplicaSet, with the given size and the highest revision."""
         highest = max((_revision(one) for one in old), default=0)
         if new is None:
             new = await self.client.create(REPLICA_SET, self._replica_set(value, name, digest, replicas, highest + 1))

@@ -19,7 +19,7 @@ Ports = tuple[tuple[str, str, int], ...]
 
 
 class EndpointSlices(Reconciler):
-    """One slice for each address family and set of ports; names are derived, so that nothing is made twice."""
+    """Keeps one slice for each address family and set of ports. Names are deterministic, to prevent duplicates."""
 
     name = "endpointslice-controller"
 
@@ -31,7 +31,7 @@ class EndpointSlices(Reconciler):
         self._pods.subscribe(self._pod_changed)
 
     def _pod_changed(self, old: Object | None, new: Object | None) -> None:
-        if old is not None and new is not None and _facts(old) == _facts(new):
+        if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
             return
         value = new or old or {}
         for service in self._services.in_namespace(value["metadata"]["namespace"]):
@@ -164,8 +164,8 @@ def _selects(service: Object, pod: Object) -> bool:
     return bool(selector) and selector.items() <= (pod["metadata"].get("labels") or {}).items()
 
 
-def _facts(pod: Object) -> tuple[object, ...]:
-    """What of a pod an endpoint depends on."""
+def _relevant_fields(pod: Object) -> tuple[object, ...]:
+    """Return the fields of a pod on which its endpoints depend."""
     metadata = pod["metadata"]
     addresses = (pod.get("status") or {}).get("podIPs")
     ends = (bool(metadata.get("deletionTimestamp")), phase(pod) in {"Succeeded", "Failed"})
@@ -173,7 +173,7 @@ def _facts(pod: Object) -> tuple[object, ...]:
 
 
 def _plain(value: object) -> object:
-    """Without the nulls and empty fields that a server may leave out."""
+    """Remove the nulls and empty fields that a server may omit."""
     if isinstance(value, dict):
         return {key: _plain(field) for key, field in value.items() if field not in (None, "")}
     if isinstance(value, list):

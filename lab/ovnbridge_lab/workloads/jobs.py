@@ -1,4 +1,4 @@
-"""The Job stand-in: pods until enough have succeeded or too many have failed."""
+"""The Job stand-in: creates pods until enough have succeeded or too many have failed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ovnbridge_lab.workloads.reconciler import Reconciler
 
 
 class Jobs(Reconciler):
-    """Counts the pods that exist: a Job's pods are kept until the Job goes."""
+    """Reconciles Jobs by counting their pods, which are kept until the Job is deleted."""
 
     name = "job-controller"
 

@@ -1,8 +1,7 @@
-"""Names of Services for the programs in pods, in their /etc/hosts: there is no DNS server in a lab.
+"""Publishes Service names in the pods' /etc/hosts, because a lab with stand-ins has no DNS server.
 
-A Service without an address of its own (headless) leads to its first ready pod, and each of its named pods has its
-name. Where two namespaces have a Service of the same name, the short one is that of `default`, or of the first
-namespace.
+A headless Service resolves to its first ready pod, and each of its named pods gets an entry. If two namespaces have a
+Service of the same name, the short name refers to the one in `default`, or else in the first namespace.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ class ServiceNames(Reconciler):
 
 
 def hosts_lines(services: Iterable[Object], slices: Iterable[Object]) -> list[str]:
-    """The lines, in a stable order; `default` comes first, and a resolver takes the first match."""
+    """Return the hosts lines in a stable order. `default` comes first, because a resolver uses the first match."""
     by_service: dict[str, list[Object]] = {}
     for value in slices:
         service = (value["metadata"].get("labels") or {}).get("kubernetes.io/service-name", "")

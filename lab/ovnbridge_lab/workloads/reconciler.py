@@ -1,4 +1,4 @@
-"""The loop that all stand-ins share: keys that need a look, looked at a few at a time, again after a failure."""
+"""The work queue that all stand-ins share: it reconciles a few keys at a time, and retries failures with back-off."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _BACK_OFF_LAST = 5.0
 
 
 class Reconciler(ABC):
-    """Makes the world fit one kind of object. A key is never worked on by two workers at once."""
+    """The base class of a controller for one kind. Two workers never process the same key at once."""
 
     name = ""
 
@@ -34,10 +34,10 @@ class Reconciler(ABC):
 
     @abstractmethod
     async def reconcile(self, key: str) -> None:
-        """Looks at the cache and acts; called again after any change."""
+        """Bring one object to its desired state, reading from the cache. Called again after any change."""
 
     def add(self, key: str) -> None:
-        """This key needs a look."""
+        """Queue a key for reconciliation."""
         if key in self._working:
             self._again.add(key)
         elif key not in self._waiting:
@@ -48,13 +48,13 @@ class Reconciler(ABC):
         asyncio.get_running_loop().call_later(seconds, self.add, key)
 
     def follow(self, resource: Resource) -> Informer:
-        """Every change of this kind is a look at the object itself."""
+        """Watch a kind, and queue each object that changes."""
         informer = self.informers[resource]
         informer.subscribe(lambda old, new: self.add(key_of(new or old or {})))
         return informer
 
     def follow_owned(self, resource: Resource, kind: str) -> Informer:
-        """Every change of this kind is a look at its controller of the kind given."""
+        """Watch a kind, and queue the controlling owner of each changed object if it is a `kind`."""
         informer = self.informers[resource]
 
         def changed(old: Object | None, new: Object | None) -> None:

@@ -1,4 +1,4 @@
-"""The ReplicaSet stand-in: as many pods as wanted."""
+"""The ReplicaSet stand-in."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ovnbridge_lab.workloads.reconciler import Reconciler
 
 
 class ReplicaSets(Reconciler):
-    """Creates and deletes pods, counts them."""
+    """Creates and deletes pods to match the desired replicas, and reports their counts."""
 
     name = "replicaset-controller"
 
@@ -38,7 +38,7 @@ class ReplicaSets(Reconciler):
             pod = pod_of(value, REPLICA_SET, value["spec"]["template"], {})
             await create_pods(self.client, self._pods, [pod] * missing)
         elif missing < 0:
-            # First what is not ready, then the youngest.
+            # Delete unready pods first, then the newest.
             order = sorted(living, key=lambda pod: pod["metadata"]["creationTimestamp"], reverse=True)
             order.sort(key=ready)
             await asyncio.gather(*(delete_pod(self.client, self._pods, pod) for pod in order[:-missing]))

@@ -1,4 +1,4 @@
-"""The scheduler stand-in: filters by nodeName, selector, affinity, taints and ports; spreads what remains."""
+"""The scheduler stand-in. It filters nodes by nodeName, selector, affinity, taints and ports, then spreads pods."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Scheduler(Reconciler):
         self._nodes = informers[NODE]
         self._pods = informers[POD]
         self._chosen: dict[str, str] = {}
-        self._told: dict[str, str] = {}
+        self._reported: dict[str, str] = {}
         self._pods.subscribe(self._pod_changed)
         self._nodes.subscribe(lambda _old, _new: self._retry())
 
@@ -33,14 +33,14 @@ class Scheduler(Reconciler):
             value = new or old or {}
             self._chosen.pop(value["metadata"]["uid"], None)
             if new is None:
-                self._told.pop(value["metadata"]["uid"], None)
-                self._retry()  # it may have made room
+                self._reported.pop(value["metadata"]["uid"], None)
+                self._retry()  # the deletion may have made a node feasible
         elif _wants(new):
             self.add(key_of(new))
 
     def _retry(self) -> None:
         for value in self._pods.objects.values():
-            if value["metadata"]["uid"] in self._told and not value["spec"].get("nodeName"):
+            if value["metadata"]["uid"] in self._reported and not value["spec"].get("nodeName"):
                 self.add(key_of(value))
 
     async def reconcile(self, key: str) -> None:
@@ -51,8 +51,8 @@ class Scheduler(Reconciler):
         uid, metadata = pod["metadata"]["uid"], pod["metadata"]
         if not nodes:
             message = f"0/{len(self._nodes.objects)} nodes are available: {why}"
-            if self._told.get(uid) != message:
-                self._told[uid] = message
+            if self._reported.get(uid) != message:
+                self._reported[uid] = message
                 self.events.record(pod, "FailedScheduling", message, warning=True)
             return
         node = self._best(pod, nodes)
@@ -68,15 +68,15 @@ class Scheduler(Reconciler):
         except BaseException:
             self._chosen.pop(uid, None)
             raise
-        self._told.pop(uid, None)
+        self._reported.pop(uid, None)
         self.events.record(pod, "Scheduled", f"Successfully assigned {key} to {node}")
 
     def _feasible(self, pod: Object) -> tuple[list[str], str]:
-        """Nodes that may run the pod, or what speaks against each."""
+        """Return the nodes that may run a pod, and a summary of why the others may not."""
         against: Counter[str] = Counter()
         found = []
         for name, node in self._nodes.objects.items():
-            reason = _refusal(pod, node) or self._pod_refusal(pod, name)
+            reason = _rejection(pod, node) or self._pod_rejection(pod, name)
             if reason:
                 against[reason] += 1
             else:
@@ -89,8 +89,8 @@ class Scheduler(Reconciler):
             if where == node and (pod.get("status") or {}).get("phase") not in {"Succeeded", "Failed"}:
                 yield pod
 
-    def _pod_refusal(self, pod: Object, node: str) -> str:
-        """Host ports that are taken, and required anti-affinity by host name."""
+    def _pod_rejection(self, pod: Object, node: str) -> str:
+        """Return why other pods exclude a node: a used host port, or required anti-affinity by host name."""
         wanted = _host_ports(pod)
         terms = _anti_affinity(pod)
         namespace = pod["metadata"]["namespace"]
@@ -105,7 +105,7 @@ class Scheduler(Reconciler):
         return ""
 
     def _best(self, pod: Object, nodes: list[str]) -> str:
-        """The node with the fewest pods of the same owner, then the fewest pods."""
+        """Return the node with the fewest pods of the same owner, and then the fewest pods."""
         owner = controller_of(pod)
         siblings: Counter[str] = Counter()
         everything: Counter[str] = Counter()
@@ -128,7 +128,7 @@ def _wants(pod: Object) -> bool:
     )
 
 
-def _refusal(pod: Object, node: Object) -> str:
+def _rejection(pod: Object, node: Object) -> str:
     spec = pod["spec"]
     labels = node["metadata"].get("labels") or {}
     if node["spec"].get("unschedulable"):
@@ -146,7 +146,7 @@ def _refusal(pod: Object, node: Object) -> str:
 
 
 def tolerated(spec: Object, node: Object) -> bool:
-    """Whether every taint that keeps pods away has a toleration."""
+    """Return whether a pod tolerates all NoSchedule and NoExecute taints of a node."""
     return all(
         any(_tolerates(toleration, taint) for toleration in spec.get("tolerations") or ())
         for taint in node["spec"].get("taints") or ()

@@ -8,7 +8,7 @@ from ovnbridge_lab.client import Object
 
 
 def matches(selector: Object | None, labels: Mapping[str, str] | None) -> bool:
-    """metav1.LabelSelector; None selects nothing, an empty one everything."""
+    """Evaluate a metav1.LabelSelector. None selects nothing, and an empty selector everything."""
     if selector is None:
         return False
     found = labels or {}
@@ -18,7 +18,7 @@ def matches(selector: Object | None, labels: Mapping[str, str] | None) -> bool:
 
 
 def node_matches(selector: Object, node: Object) -> bool:
-    """v1.NodeSelector: one of its terms."""
+    """Evaluate a v1.NodeSelector, which matches if any of its terms does."""
     labels = node["metadata"].get("labels") or {}
     fields = {"metadata.name": node["metadata"]["name"]}
     return any(

@@ -35,7 +35,7 @@ class StatefulSets(Reconciler):
         await self._count(value, revision)
 
     async def _order(self, value: Object, revision: str) -> None:
-        """One step; the change that it makes leads to the next."""
+        """Take one step towards the desired pods. The resulting change triggers the next step."""
         spec, name = value["spec"], value["metadata"]["name"]
         parallel = spec.get("podManagementPolicy") == "Parallel"
         first = (spec.get("ordinals") or {}).get("start", 0)
