@@ -1,8 +1,9 @@
-"""`python -m bench`: what the controller costs, each figure beside a floor measured in the same run.
+"""`python -m bench`: measures the controller's cost, each value next to a baseline ("floor") from the same run.
 
-`stack` starts an API server, an OVN NB database and the controller under test as processes of their own; `generate`
-makes synthetic clusters by seed; `floor` is what the bare API server and the bare ovsdb-server allow; the scenarios
-(`burst`, `restart`, `change`, `committer`) measure; `report` prints the table and writes `build/bench.json`.
-Nothing here looks into the controller: it is watched through /proc, its database, its API server and its /metrics, so
-that `--controller-command` measures another controller with the same driver.
+`stack` starts an API server, an OVN NB database and the controller as separate processes. `generate` builds synthetic
+clusters from a seed. `floor` measures what the bare API server and ovsdb-server allow. The scenarios (`burst`,
+`restart`, `change`, `committer` and others) measure, and `report` prints the table and writes `build/bench.json`.
+
+The controller is observed only from outside, through /proc, its database, its API server and its /metrics.
+`--controller-command` can therefore measure another controller with the same driver.
 """

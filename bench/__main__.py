@@ -1,4 +1,4 @@
-"""`python -m bench [burst|restart|change|committer …]`: measure, print, save."""
+"""Runs benchmark scenarios, prints their results and saves them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from bench.settings import Settings, profiled
 from bench.stack import DEFAULT_COMMAND
 
 LONGEST = 1200.0
-"""Seconds after which a scenario is given up."""
+"""Timeout for one scenario, in seconds."""
 HEADLINES = ("ratio", "cpu_ms_per_pod", "p50_share", "loop_lag_p99_ms")
 
 
@@ -30,7 +30,7 @@ async def _burst(settings: Settings, directory: Path) -> list[Figure]:
         place = directory / kind
         place.mkdir()
         figures += await burst.run(settings, place, kind)
-    # The names without the kind are those of the real API server where there is one.
+    # Names without the API kind refer to the real API server, if it was measured.
     prefixes = {figure.name.partition(f"_{settings.apis[-1]}_")[0] for figure in figures}
     headlines = [
         _renamed(figure, f"{prefix}_{what}")
@@ -63,10 +63,10 @@ SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Figure]]]] = {
 
 
 def main() -> int:
-    """Entry point. Status 1 when a scenario failed; missed targets are reported and are no failure."""
+    """Run the scenarios. Returns status 1 if one failed; a missed target is reported but is not a failure."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; all by default")
-    parser.add_argument("--scale", choices=("small", "full"), default="full", help="small: within a minute")
+    parser.add_argument("--scale", choices=("small", "full"), default="full", help="small finishes within a minute")
     parser.add_argument("--api", choices=("auto", "embedded", "real"), default="auto", help="API server to measure on")
     parser.add_argument("--seed", type=int, default=1, help="seed of the synthetic clusters")
     parser.add_argument("--counts", default="", help="sizes of bursts, comma separated")
@@ -76,7 +76,7 @@ def main() -> int:
         default=DEFAULT_COMMAND,
         help="another controller; {kubeconfig}, {nb}, {sb} and {port} (of /metrics) are filled in",
     )
-    parser.add_argument("--ready-marker", default=None, help="text in its log once it writes; default for others: none")
+    parser.add_argument("--ready-marker", default=None, help="text that the controller logs when it starts to write")
     parser.add_argument("--profile", type=Path, help="sample our controller's stacks into this file (see bench.hook)")
     parser.add_argument("--output", type=Path, default=Path("build/bench.json"))
     parser.add_argument("--keep", action="store_true", help="keep the directory with logs")

@@ -1,8 +1,8 @@
-"""The embedded API server as a process of its own: `python -m bench.api_process KUBECONFIG CONTROL`.
+"""Runs the embedded API server as a separate process: `python -m bench.api_process KUBECONFIG CONTROL`.
 
-On the unix socket CONTROL it takes one JSON command a line and answers with one: `seed` puts a generated cluster
-straight into the store (creating 100,000 objects through HTTP would take minutes), `writes` gives the counters of
-requests, `compact` forgets history. The bench measures it as the API server; the controller sees nothing but HTTP.
+The unix socket CONTROL takes one JSON command per line, and replies with one line. `seed` writes a generated cluster
+directly into the store, because creating 100,000 objects over HTTP would take minutes. `writes` returns the request
+counters, and `compact` discards the history. The controller uses only the HTTP API.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ WRITES = ("POST", "PUT", "PATCH", "DELETE")
 
 
 class Control:
-    """Commands of the bench."""
+    """The commands of the control socket."""
 
     def __init__(self, server: ApiServer) -> None:
         self._server = server
 
     def seed(self, **sizes: int) -> dict[str, int]:
-        """Put a cluster into the store as if it had always been there."""
+        """Write a generated cluster directly into the store."""
         registry, count, size = self._server._registry, 0, 0
         gc.disable()
         for group, version, plural, obj in everything(Cluster(**sizes)):
@@ -45,12 +45,12 @@ class Control:
         return {"objects": count, "bytes": size}
 
     def writes(self) -> list[list[Any]]:
-        """Writing requests so far: [method, resource, count]."""
+        """Return the write requests so far, as [method, resource, count]."""
         counted = self._server.requests.items()
         return [[method, label, count] for (method, label), count in counted if method in WRITES]
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """One connection."""
+        """Serve one control connection."""
         while line := await reader.readline():
             command, arguments = json.loads(line)
             reply = getattr(self, command)(**arguments)

@@ -1,8 +1,8 @@
-"""Bursts: thousands of pods created at once, then deleted at once; the bare client and the controller, measured alike.
+"""Creates thousands of pods at once and then deletes them, with the bare client and with the controller.
 
-A pod's latency runs from the moment its POST is sent to the moment a watch shows it annotated. Throughput runs from the
-first POST to the last annotation, deletion from the first DELETE to the last IP object (and port) gone. CPU is counted
-until the controller has nothing left to do, statuses and events included.
+A pod's latency runs from its POST until a watch shows its annotations. Throughput is measured from the first POST to
+the last annotation. Deletion is measured from the first DELETE until the last IP object and port are gone. CPU time is
+counted until the controller is idle, so it includes statuses and events.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from bench.settings import Settings
 from bench.stack import Api, Controller, api_server, create_base, databases, quantile
 
 CONCURRENCY = 32
-"""Requests in flight: of the driver, of the bare client, and of the controller's writer."""
+"""Concurrent requests of the driver, the bare client and the controller's writer."""
 
 
 @dataclasses.dataclass(slots=True)
 class Outcome:
-    """One burst."""
+    """The measurements of one burst."""
 
     count: int
     seconds: float = 0.0
@@ -50,7 +50,7 @@ class Outcome:
         return self.count / self.seconds
 
     def __add__(self, other: Outcome) -> Outcome:
-        """Two runs as one: rates and costs are means."""
+        """Combine two runs. Rates and costs become means."""
         return Outcome(
             count=self.count + other.count,
             seconds=self.seconds + other.seconds,
@@ -65,7 +65,7 @@ class Outcome:
 
 
 class Meter(NamedTuple):
-    """What was used before a burst."""
+    """The counters at the start of a burst."""
 
     cpu: float
     lag: Counter[str]
@@ -74,7 +74,7 @@ class Meter(NamedTuple):
 
 
 class Driver:
-    """Creates and deletes pods and sees what becomes of them."""
+    """Creates and deletes pods, and watches for the results."""
 
     def __init__(self, api: Api, cluster: Cluster, controller: Controller, ports: Ports | None) -> None:
         self._api = api
@@ -86,7 +86,7 @@ class Driver:
         self._leases: dict[str, float | None] = {}
 
     async def run(self, tasks: asyncio.TaskGroup) -> list[asyncio.Task[None]]:
-        """Watch pods and IP objects from now on."""
+        """Start watching pods and IP objects."""
         watched = (("", "pods", self._pod), ("kubeovn.io", "ips", self._ip))
         opened = []
         for group, plural, seen in watched:
@@ -107,7 +107,7 @@ class Driver:
         self._leases[meta["name"]] = time.monotonic() if kind == "DELETED" else None
 
     async def create(self, first: int, count: int, deadline: float) -> Outcome:
-        """A burst of new pods."""
+        """Create a burst of pods, and wait for their addresses."""
         names = {
             f"{namespace_name(self._cluster, i)}/{pod_name(self._cluster, i)}" for i in range(first, first + count)
         }
@@ -131,7 +131,7 @@ class Driver:
         return await self._finish(outcome, meter)
 
     async def delete(self, first: int, count: int, deadline: float) -> Outcome:
-        """The same pods go."""
+        """Delete the pods of a burst, and wait until their addresses are released."""
         owners = {owner(self._cluster, i) for i in range(first, first + count)}
         body = orjson.dumps({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0})
 
@@ -175,13 +175,13 @@ class Driver:
         outcome.lag = (meter.lag, await self._controller.lag())
         quiet = await self._controller.quiet(60)
         outcome.cpu = quiet.cpu - meter.cpu
-        # The driver's own writes are one for each pod.
+        # Subtract the driver's own write for each pod.
         outcome.kube_writes = (await self._api.writes() - meter.writes).total() - outcome.count
         return outcome
 
 
 async def run(settings: Settings, directory: Path, kind: str) -> list[Figure]:
-    """Both bursts on one kind of API server."""
+    """Measure the creation and deletion bursts on one kind of API server."""
     counts = settings.counts
     cluster = Cluster(pods=3 * sum(counts), nodes=10, namespaces=20, seed=settings.seed)
     async with api_server(kind, directory) as api, databases(directory, settings.command) as (nb, sb):

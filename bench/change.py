@@ -1,9 +1,8 @@
-"""What one change costs in a small and in a large cluster: a pod, a policy, one more like it, a label of a namespace.
+"""Measures the cost of one change in a small and a large cluster. It must not grow with the cluster.
 
-Three policies select every pod in both.
-
-Changes are made one at a time, each with a window of its own, and what the controller uses in as many idle windows is
-subtracted. Operations and bytes are what the taps saw. A change must not cost more because more else exists.
+The changes are a new pod, a new policy, a second policy with the same selectors, and a namespace label. In both
+clusters, three policies select each pod. Each change has its own time window, and the cost of idle windows is
+subtracted. Operations and bytes are counted by the taps.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from bench.stack import quantile
 
 POLICIES = {200: 2, 1000: 10, 50_000: 500}
 WINDOW = 1.3
-"""Longer than the interval at which subnets' counts are published, so that each change pays for its own."""
+"""Longer than the interval for publishing subnet usage, so that each change includes its own status update."""
 GROWTH = 1.3
 
 
@@ -47,9 +46,9 @@ class Cost:
 
 
 async def windows(found: World, count: int, change: Callable[[int], Awaitable[None]]) -> Cost:
-    """Totals over `count` windows, with one change at the beginning of each.
+    """Return the total cost of `count` windows, each of which begins with one change.
 
-    CPU is the median window's, as if all were like it: leases renewed and garbage collected now and then do not count.
+    CPU time is extrapolated from the median window, to exclude occasional Lease renewals and garbage collection.
     """
     spent: list[float] = []
     writes = await found.api.writes()
@@ -72,7 +71,7 @@ async def windows(found: World, count: int, change: Callable[[int], Awaitable[No
 
 
 def mean(total: Cost, idle: Cost, count: int, idle_count: int, own_writes: int) -> Cost:
-    """One change's part: without what idle windows cost, and without the writes of the bench itself."""
+    """Return the mean cost of one change, excluding idle cost and the bench's own writes."""
     per = Cost()
     for field in dataclasses.fields(Cost):
         if field.name != "latency_ms":
@@ -83,7 +82,7 @@ def mean(total: Cost, idle: Cost, count: int, idle_count: int, own_writes: int) 
 
 
 class Changes:
-    """The changes, made through one connection."""
+    """Makes the changes, through one connection."""
 
     def __init__(self, found: World, client: Rest) -> None:
         self._cluster = found.cluster
@@ -91,10 +90,10 @@ class Changes:
         self.latencies: list[float] = []
 
     async def nothing(self, _: int) -> None:
-        """An idle window."""
+        """Make no change, for an idle window."""
 
     async def pod(self, number: int) -> None:
-        """A new pod; returns when it has its address."""
+        """Create a pod, and wait for its address."""
         cluster, index = self._cluster, self._cluster.pods + number
         where = rest.path("", "v1", "pods", namespace_name(cluster, index), pod_name(cluster, index))
         began = time.monotonic()
@@ -107,18 +106,18 @@ class Changes:
         self.latencies.append(1000 * (time.monotonic() - began))
 
     async def policy(self, number: int) -> None:
-        """A new policy."""
+        """Create a policy."""
         obj = posted(policy(self._cluster, self._cluster.policies + number))
         await rest.create(self._client, "networking.k8s.io", "v1", "networkpolicies", obj)
 
     async def same_policy(self, number: int) -> None:
-        """A policy that selects what another one does."""
+        """Create a policy with the same selectors as an existing one."""
         obj = posted(policy(self._cluster, 0))
         obj["metadata"]["name"] = f"same-{number}"
         await rest.create(self._client, "networking.k8s.io", "v1", "networkpolicies", obj)
 
     async def label(self, number: int) -> None:
-        """Another value of a label of one namespace: its pods become, and cease to be, peers of others' policies."""
+        """Change a namespace's label, so that its pods join or leave the peers of other namespaces' policies."""
         body = orjson.dumps({"metadata": {"labels": {"team": f"team-{number % 10}"}}})
         await self._client.request(
             "PATCH", rest.path("", "v1", "namespaces", "", namespace_name(self._cluster, 0)), body, MERGE
@@ -132,7 +131,7 @@ async def _measure(settings: Settings, directory: Path, pods: int) -> tuple[dict
     async with world(settings, directory, cluster) as found, rest.connection(found.address) as client:
         await start(found, 60 + pods / 400)
         changes, machine = Changes(found, client), Machine()
-        for _ in range(30):  # statuses and leases of the first start may still be on their way
+        for _ in range(30):  # the first start may still be writing statuses and IP objects
             last = await windows(found, 1, changes.nothing)
             if not (last.kube_writes or last.nb_operations):
                 break
@@ -154,13 +153,13 @@ async def _measure(settings: Settings, directory: Path, pods: int) -> tuple[dict
 
 
 def worst_lag(before: Counter[str], after: Counter[str]) -> float | None:
-    """The worst loop lag between two looks, in milliseconds (a bound of the histogram)."""
+    """Return the worst event loop lag between two scrapes, as a histogram bound in milliseconds."""
     worst = quantile(before, after, 1.0)
     return None if worst is None else 1000 * worst
 
 
 async def run(settings: Settings, directory: Path) -> list[Figure]:
-    """Both sizes, and the growth between them."""
+    """Measure both cluster sizes, and the growth between them."""
     small, large = (200, 1000) if settings.small else (1000, 50_000)
     if settings.sizes_wanted:
         small, large = min(settings.sizes_wanted), max(settings.sizes_wanted)

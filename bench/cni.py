@@ -1,7 +1,7 @@
-"""How long connecting a pod takes, beside the same operations of kernel, Open vSwitch and OVN done bare.
+"""Measures CNI ADD and DEL, against the same kernel, Open vSwitch and OVN operations done by a bare client.
 
-A lab with one node and one pod. A process on the node (`cni_rounds.py`) connects and disconnects new sandboxes of that
-pod, in turns through the plug-in and by itself, so that both see the same machine.
+It uses a lab with one node and one pod. A process on the node (`cni_rounds.py`) connects and disconnects new sandboxes
+of that pod. It alternates between the plug-in and the bare client, so that both see the same load.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ POD = {
 
 
 async def run(settings: Settings, directory: Path) -> list[Figure]:
-    """200 ADDs and DELs each way (small: 50)."""
+    """Measure 200 ADDs and DELs with each method (50 at small scale)."""
     rounds = 50 if settings.small else 200
     async with Lab(nodes=1) as lab:
         await lab.apply(json.dumps(POD))
@@ -72,5 +72,5 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
 
 
 def _share(seconds: list[float], percent: int) -> float:
-    """A percentile, in milliseconds."""
+    """Return a percentile in milliseconds."""
     return round(1000 * sorted(seconds)[len(seconds) * percent // 100], 2)

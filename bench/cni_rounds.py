@@ -1,8 +1,8 @@
-"""Runs on a node of the lab: connects a pod to OVN through the plug-in, then bare, and so on; prints the seconds.
+"""Runs on a lab node. Connects a pod to OVN alternately through the plug-in and a bare client, and prints the times.
 
-Bare is what cannot be left out: a veth pair with its addresses and its route, a port of Open vSwitch with the pod's
-`iface-id`, OVN's word that its flows are there, and an answer of the gateway. Messages to the kernel go out in one
-batch, and the connection to the database is open already.
+The bare client does only the necessary steps: a veth pair with its addresses and route, an OVS port with the pod's
+`iface-id`, the wait for `ovn-installed`, and a ping to the gateway. It sends its netlink messages in one batch, and
+keeps its database connection open.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ ECHO = b"\x08\x00\xf7\xfe\x00\x01\x00\x00"
 
 
 class Bare:
-    """A client that does only what connecting takes."""
+    """A client that does only the necessary steps to connect a sandbox."""
 
-    def __init__(self, raw: Raw, facts: dict[str, Any]) -> None:
+    def __init__(self, raw: Raw, parameters: dict[str, Any]) -> None:
         self._raw = raw
-        self._facts = facts
+        self._parameters = parameters
         self._installed = asyncio.Event()
         raw.on_update = lambda params: self._look(params[1])
 
     async def start(self) -> None:
-        """Begin to hear of interfaces."""
+        """Start monitoring the Interface table."""
         wanted = {"Interface": {"columns": ["name", "external_ids"]}}
         await self._raw.send("monitor", orjson.dumps(["Open_vSwitch", "bare", wanted]))
 
@@ -54,23 +54,23 @@ class Bare:
 
     async def add(self, path: str) -> None:
         """Connect the sandbox."""
-        facts = self._facts
+        parameters = self._parameters
         self._installed.clear()
         with Netlink() as outside, netns.entered(path) as target:
-            outside.apply([netlink.new_veth("bare", peer="eth0", netns_fd=target, mac=facts["mac"], mtu=1400)])
+            outside.apply([netlink.new_veth("bare", peer="eth0", netns_fd=target, mac=parameters["mac"], mtu=1400)])
             index = socket.if_nametoindex("eth0")
             with Netlink() as inside, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
                 netns.disable_tx_checksum(control, "eth0")
                 inside.apply(
                     [
                         netlink.change_link(index, up=True),
-                        netlink.new_address(index, facts["address"]),
-                        netlink.replace_route(index, "0.0.0.0/0", gateway=facts["gateway"]),
+                        netlink.new_address(index, parameters["address"]),
+                        netlink.replace_route(index, "0.0.0.0/0", gateway=parameters["gateway"]),
                     ]
                 )
             echo = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
         with echo:
-            interface = {"name": "bare", "external_ids": ["map", [["iface-id", facts["port"]]]]}
+            interface = {"name": "bare", "external_ids": ["map", [["iface-id", parameters["port"]]]]}
             port = {"name": "bare", "interfaces": ["named-uuid", "i"]}
             await self._transact(
                 {"op": "insert", "table": "Interface", "uuid-name": "i", "row": interface},
@@ -84,14 +84,14 @@ class Bare:
         loop = asyncio.get_running_loop()
         echo.setblocking(False)
         while True:
-            echo.sendto(ECHO, (self._facts["gateway"], 0))
+            echo.sendto(ECHO, (self._parameters["gateway"], 0))
             with suppress(TimeoutError):
                 async with asyncio.timeout(0.1):
                     await loop.sock_recv(echo, 100)
                     return
 
     async def delete(self) -> None:
-        """Disconnect it."""
+        """Disconnect the sandbox."""
         found = await self._transact(
             {"op": "select", "table": "Port", "where": [["name", "==", "bare"]], "columns": ["_uuid"]}
         )
@@ -105,9 +105,9 @@ def _ports(verb: str, port: list[str]) -> dict[str, Any]:
     return {"op": "mutate", "table": "Bridge", "where": [["name", "==", BRIDGE]], "mutations": mutations}
 
 
-def plugin(facts: dict[str, Any], command: str, path: str) -> None:
-    """One call of the plug-in, as a runtime makes it."""
-    arguments = f"K8S_POD_NAMESPACE=default;K8S_POD_NAME=p;K8S_POD_UID={facts['uid']}"
+def plugin(parameters: dict[str, Any], command: str, path: str) -> None:
+    """Call the plug-in once, as a container runtime does."""
+    arguments = f"K8S_POD_NAMESPACE=default;K8S_POD_NAME=p;K8S_POD_UID={parameters['uid']}"
     environment = {
         "CNI_COMMAND": command,
         "CNI_CONTAINERID": path.rpartition("-")[2],
@@ -116,21 +116,26 @@ def plugin(facts: dict[str, Any], command: str, path: str) -> None:
         "CNI_ARGS": arguments,
         "CNI_PATH": "/opt/cni/bin",
     }
-    configuration = {"cniVersion": "0.3.1", "name": "kube-ovn", "type": "kube-ovn", "server_socket": facts["socket"]}
+    configuration = {
+        "cniVersion": "0.3.1",
+        "name": "kube-ovn",
+        "type": "kube-ovn",
+        "server_socket": parameters["socket"],
+    }
     text = json.dumps(configuration).encode()
-    done = subprocess.run([facts["plugin"]], input=text, env=environment, capture_output=True, check=False)
+    done = subprocess.run([parameters["plugin"]], input=text, env=environment, capture_output=True, check=False)
     if done.returncode:
         sys.exit(f"{command}: {done.stdout.decode()}")
 
 
 async def main() -> None:
-    """Read the facts, print the seconds."""
-    facts = json.load(sys.stdin)
+    """Read the pod's parameters from stdin, and print the measured times."""
+    parameters = json.load(sys.stdin)
     seconds: dict[str, list[float]] = {"add": [], "del": [], "add_bare": [], "del_bare": []}
-    raw = Raw(*await asyncio.open_unix_connection(facts["switch"], limit=1 << 24))
-    bare = Bare(raw, facts)
+    raw = Raw(*await asyncio.open_unix_connection(parameters["switch"], limit=1 << 24))
+    bare = Bare(raw, parameters)
     await bare.start()
-    for number in range(facts["rounds"] * 2):
+    for number in range(parameters["rounds"] * 2):
         name = f"bench-{uuid.uuid4().hex}"
         subprocess.run(["ip", "netns", "add", name], check=True)
         path = str(Path("/run/netns") / name)
@@ -140,9 +145,9 @@ async def main() -> None:
             middle = time.perf_counter()
             await bare.delete()
         else:
-            plugin(facts, "ADD", path)
+            plugin(parameters, "ADD", path)
             middle = time.perf_counter()
-            plugin(facts, "DEL", path)
+            plugin(parameters, "DEL", path)
         ended = time.perf_counter()
         kind = "_bare" * (number % 2)
         seconds[f"add{kind}"].append(middle - began)

@@ -1,9 +1,9 @@
-"""The committer against the raw ceiling: ports inserted a second into a switch that has many already.
+"""Measures how many ports per second the committer inserts into a large switch, against a raw client.
 
-The raw client sends transactions of 100 ports that were written out beforehand, while nobody monitors the database
-(`monitored_ratio`: while it is told of all ports itself, as whoever keeps a replica is); the committer starts from
-desired rows and has its replica to keep. All add the same number of ports to the same database, in turns, and they are
-taken away again in between.
+The raw client sends pre-serialised transactions of 100 ports, while no client monitors the database. For
+`monitored_ratio` it also monitors all ports, as a client with a replica must. The committer starts from desired rows
+and maintains its replica. Each in turn adds the same number of ports to the same database, and the ports are removed in
+between.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ from ovnbridge.ovsdb.replica import Replica
 TARGETS = {10_000: 0.8, 50_000: 0.6}
 BATCH, WINDOW = 100, 4
 ROUNDS = 4
-"""The best of each counts: what the least disturbed machine allows."""
+"""The best round of each client counts, because it had the least interference."""
 Port = tuple[str, str, str]
 
 
 async def run(settings: Settings, directory: Path) -> list[Figure]:
-    """All sizes."""
+    """Measure all switch sizes."""
     sizes = settings.sizes_wanted or ((1000,) if settings.small else (10_000, 50_000))
     figures: list[Figure] = []
     for existing in sizes:
@@ -84,7 +84,7 @@ async def _compare(directory: Path, existing: int, fresh: int, seed: int) -> lis
 
 
 async def _remove(nb: Ovsdb, ports: list[Port]) -> None:
-    """Take ports out of the switch, which makes them go."""
+    """Remove ports from the switch, which garbage-collects them."""
     async with connect(nb) as raw:
         for begin in range(0, len(ports), 1000):
             names = [name for name, _, _ in ports[begin : begin + 1000]]
@@ -119,7 +119,7 @@ def _row(port: Port) -> Row:
 
 
 async def _committed(nb: Ovsdb, base: list[Port], added: list[Port]) -> tuple[float, float]:
-    """Ports a second by the committer, and its CPU microseconds a port."""
+    """Return the committer's ports per second, and its CPU microseconds per port."""
     columns = {t.name: [c for c in t.columns if c not in t.write_only] for t in NORTHBOUND.values()}
     database = Database(name="OVN_Northbound", remotes=[nb.remote], columns=columns)
     replica, desired = Replica(database, NORTHBOUND), DesiredStore()

@@ -1,9 +1,9 @@
-"""What the bare servers allow: the floors that the controller's figures are compared with.
+"""The baselines ("floors") for the controller's measurements: what the bare servers allow.
 
-`python -m bench.floor KUBECONFIG CONCURRENCY` is a process that does nothing but the writes that nobody can avoid: it
-watches pods, creates one IP object and patches one pod for each new pod, and deletes the IP object of each deleted one.
-It knows no network, no database and no state, and its HTTP client is as bare as can be; the same driver measures it in
-the controller's place. `read_everything` is what a restart cannot avoid: reading all objects and all rows once.
+`python -m bench.floor KUBECONFIG CONCURRENCY` makes only the unavoidable writes. For each new pod it creates one IP
+object and patches the pod, and for each deleted pod it deletes the IP object. It has no network logic, database or
+state, and a minimal HTTP client. The same driver measures it in place of the controller. `read_everything` is the
+baseline of a restart: it reads all objects and rows once.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _TEMPLATE = Cluster(pods=0)
 
 
 class Minimal:
-    """The process: a queue of jobs, filled by a watch and emptied by connections that each do one at a time."""
+    """The baseline writer. A watch fills a queue of jobs, and each connection processes one job at a time."""
 
     def __init__(self, address: Address, concurrency: int) -> None:
         self._address = address
@@ -39,7 +39,7 @@ class Minimal:
         self._seen: set[str] = set()
 
     async def run(self) -> None:
-        """Until killed."""
+        """Run until killed."""
         async with asyncio.TaskGroup() as tasks:
             for _ in range(self._concurrency):
                 tasks.create_task(self._work())
@@ -87,7 +87,7 @@ class Minimal:
 
 
 class Reading(NamedTuple):
-    """What reading everything once took."""
+    """The cost of reading everything once."""
 
     seconds: float
     cpu: float
@@ -95,7 +95,7 @@ class Reading(NamedTuple):
 
 
 async def read_everything(address: Address, nb: Ovsdb) -> Reading:
-    """All pods, IP objects, nodes and namespaces in pages of 500, all rows of the big NB tables, decoded, dropped."""
+    """Read, decode and discard all pods, IP objects, nodes and namespaces in pages of 500, and the large NB tables."""
     started, cpu, size = time.monotonic(), time.process_time(), 0
     async with rest.connection(address) as client:
         collections = (("", "nodes"), ("", "namespaces"), ("kubeovn.io", "ips"), ("", "pods"))
@@ -118,9 +118,9 @@ async def read_everything(address: Address, nb: Ovsdb) -> Reading:
 async def insert_rate(
     nb: Ovsdb, switch: str, ports: list[tuple[str, str, str]], batch: int, window: int, *, monitor: bool = False
 ) -> float:
-    """Ports a second that the server takes from a client that has everything written out beforehand.
+    """Return the ports per second that the server accepts from pre-serialised transactions.
 
-    With `monitor` the client is told of all ports, as one that keeps a replica is; it decodes that and drops it.
+    With `monitor`, the client also receives all ports, as one with a replica does, and decodes and discards them.
     """
     texts = []
     for start in range(0, len(ports), batch):
@@ -142,13 +142,13 @@ async def insert_rate(
 
 
 async def reading(kubeconfig: Path, nb: Ovsdb) -> Reading:
-    """`read_everything` by a process of its own: beside the bench's other objects it takes up to half as long again."""
+    """Run `read_everything` in a separate process. In the bench's own heap it takes up to 50 % longer."""
     command = (sys.executable, "-m", "bench.floor", kubeconfig, nb.file.parent)
     return Reading(*orjson.loads(await asyncio.to_thread(subprocess.check_output, command)))
 
 
 def main() -> None:
-    """Write like a controller with so many connections, or read everything of the databases in a directory."""
+    """Run the baseline writer with a number of connections, or read everything from the databases in a directory."""
     address, what = Address(Path(sys.argv[1])), sys.argv[2]
     if what.isdigit():
         asyncio.run(Minimal(address, int(what)).run())

@@ -1,7 +1,7 @@
-"""Distributed gateways of many subnets on many nodes, in Kube-OVN's form and with `--gateway-groups=node`.
+"""Measures distributed gateways of many subnets on many nodes, in Kube-OVN's form and with `--gateway-groups=node`.
 
-Compiled in this process, without servers: how many rows each form wants, what it costs to compile them from nothing,
-and what the next node and the next subnet cost. The floor of the node form is the same figure in Kube-OVN's form.
+It compiles in this process, without servers, and reports the rows of each form, the CPU time of a full compile, and
+that of one more node and subnet. Kube-OVN's form is the baseline.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ TABLES = ("Port_Group", "Logical_Router_Policy")
 
 
 async def run(settings: Settings, directory: Path) -> list[Figure]:
-    """100 subnets on 500 nodes (small: 10 on 50)."""
+    """Measure 100 subnets on 500 nodes (10 on 50 at small scale)."""
     nodes, subnets = (50, 10) if settings.small else (500, 100)
     before, after = _measure(PER_SUBNET, nodes, subnets), _measure(PER_NODE, nodes, subnets)
     units = {"rows": "rows"}
@@ -61,7 +61,7 @@ def _measure(form: str, nodes: int, subnets: int) -> dict[str, float]:
 
 
 def _settled(engine: Engine) -> float:
-    """CPU milliseconds until nothing is left to evaluate."""
+    """Settle the engine, and return the CPU milliseconds."""
     began = time.process_time()
     while engine.settle(1000):
         pass

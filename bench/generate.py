@@ -1,8 +1,7 @@
-"""Synthetic clusters by seed: the same seed and sizes give the same objects, byte for byte. Pure.
+"""Generates synthetic clusters. The same seed and sizes give identical objects.
 
-Objects are of realistic size (a pod of about 5 KB with spec, status and managedFields, as `kubectl get pod -o json`
-gives), and as the controller would have left them: annotated, with their IP objects. Used by `api_process` (seeding in
-bulk), by the scenarios (single objects) and by `committer` (rows).
+Objects have realistic sizes: a pod is about 5 KB with spec, status and managedFields. They are in their reconciled
+state, with annotations and IP objects. `api_process` uses them in bulk, the scenarios singly, and `committer` for rows.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ CIDR = ipaddress.IPv4Network("10.16.0.0/16")
 GATEWAY = "10.16.0.1"
 ROUTER = "ovn-cluster"
 FIRST = 16
-"""The first pod's address within the subnet."""
+"""The offset of the first pod's address in the subnet."""
 CREATED = "2026-01-01T00:00:00Z"
 ALLOCATED = "ovn.kubernetes.io/allocated"
 ADDRESS = "ovn.kubernetes.io/ip_address"
@@ -28,7 +27,7 @@ ADDRESS = "ovn.kubernetes.io/ip_address"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Cluster:
-    """Sizes of a cluster and the seed of everything that is arbitrary in it."""
+    """The sizes of a cluster, and the seed for its arbitrary choices."""
 
     pods: int
     nodes: int = 0
@@ -38,16 +37,16 @@ class Cluster:
 
     @property
     def node_count(self) -> int:
-        """About 100 pods on a node, at least 3."""
+        """The number of nodes: by default one per 100 pods, and at least 3."""
         return self.nodes or max(3, self.pods // 100)
 
     @property
     def namespace_count(self) -> int:
-        """About 100 pods in a namespace, at least 2."""
+        """The number of namespaces: by default one per 100 pods, and at least 2."""
         return self.namespaces or max(2, self.pods // 100)
 
     def draw(self, what: str, index: int) -> int:
-        """An arbitrary number that depends on nothing but the seed and its arguments."""
+        """Return a pseudo-random number that depends only on the seed and the arguments."""
         text = f"{self.seed}/{what}/{index}"
         return int.from_bytes(hashlib.blake2s(text.encode(), digest_size=6).digest(), "big")
 
@@ -110,7 +109,7 @@ def pod_name(cluster: Cluster, index: int) -> str:
 
 
 def owner(cluster: Cluster, index: int) -> str:
-    """Name of the pod's IP object and of its switch port."""
+    """Return the name of a pod's IP object and switch port."""
     return f"{pod_name(cluster, index)}.{namespace_name(cluster, index)}"
 
 
@@ -129,7 +128,7 @@ def labels(cluster: Cluster, index: int) -> dict[str, str]:
 
 
 def pod_annotations(cluster: Cluster, index: int) -> dict[str, str]:
-    """What a controller leaves on a pod in the default subnet."""
+    """Return the annotations that the controller sets on a pod in the default subnet."""
     return {
         ALLOCATED: "true",
         ADDRESS: address(index),
@@ -144,7 +143,7 @@ def pod_annotations(cluster: Cluster, index: int) -> dict[str, str]:
 
 
 def new_pod(cluster: Cluster, index: int) -> Object:
-    """A pod as it is posted: scheduled already, not seen by any controller."""
+    """Return a new pod that is already scheduled, and not yet annotated."""
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -161,7 +160,7 @@ def new_pod(cluster: Cluster, index: int) -> Object:
 
 
 def pod(cluster: Cluster, index: int) -> Object:
-    """A running pod as the API server holds it, annotated."""
+    """Return a running, annotated pod as the API server stores it."""
     posted = new_pod(cluster, index)
     name, space = pod_name(cluster, index), namespace_name(cluster, index)
     meta = _meta(cluster, "pod", index, name, space, labels=posted["metadata"]["labels"])
@@ -262,7 +261,7 @@ def _status(index: int) -> Object:
 
 
 def ip_body(cluster: Cluster, index: int, text: str, hardware: str) -> Object:
-    """An IP object as it is posted."""
+    """Return the request body that creates an IP object."""
     where = node_name(cluster, cluster.draw("node", index))
     return {
         "apiVersion": "kubeovn.io/v1",
@@ -295,7 +294,7 @@ def ip_body(cluster: Cluster, index: int, text: str, hardware: str) -> Object:
 
 
 def ip(cluster: Cluster, index: int) -> Object:
-    """The IP object of a running pod."""
+    """Return the stored IP object of a running pod."""
     body = ip_body(cluster, index, address(index), mac(cluster, index))
     meta = _meta(cluster, "ip", index, owner(cluster, index), labels=body["metadata"]["labels"], generation=1)
     meta["managedFields"] = [_managed("kube-ovn-controller")]
@@ -306,11 +305,11 @@ def ip(cluster: Cluster, index: int) -> Object:
 
 
 def policy(cluster: Cluster, index: int) -> Object:
-    """A NetworkPolicy with one peer.
+    """Return a NetworkPolicy with one peer.
 
-    Those of the cluster come in threes that select every pod of one namespace, each in words of its own; with three
-    times as many policies as namespaces, three select each pod. Every third one's peers are in other namespaces. Those
-    that come later select a fiftieth of a namespace's pods.
+    The cluster's initial policies come in threes that select all pods of one namespace, each with a different selector.
+    With three policies per namespace, three select each pod. Every third policy has peers in other namespaces. Later
+    policies select a fiftieth of a namespace's pods.
     """
     draw = cluster.draw("policy", index)
     tiers = ["web", "db", "cache"]
@@ -341,13 +340,13 @@ def policy(cluster: Cluster, index: int) -> Object:
 
 
 def posted(obj: Object) -> Object:
-    """The same object as a client would create it."""
+    """Return an object without the metadata that the server sets."""
     kept = {name: obj["metadata"][name] for name in ("name", "namespace", "labels") if name in obj["metadata"]}
     return {**obj, "metadata": kept}
 
 
 def everything(cluster: Cluster) -> Iterator[tuple[str, str, str, Object]]:
-    """(group, version, plural, object) of the whole cluster, parents first."""
+    """Yield (group, version, plural, object) for the whole cluster, parents first."""
     for index in range(cluster.node_count):
         yield "", "v1", "nodes", node(cluster, index)
     for index in range(cluster.namespace_count):

@@ -1,9 +1,8 @@
-"""The controller with a sampling profiler around it: `BENCH_PROFILE=FILE python -m bench.hook --role=controller …`.
+"""Runs the controller under a sampling profiler: `BENCH_PROFILE=FILE python -m bench.hook --role=controller …`.
 
-Every 4 ms of CPU the kernel's profiling timer interrupts whatever Python code runs (SIGPROF; nothing is slowed down but
-the samples themselves); at the end FILE gets one collapsed stack a line with its number of samples, as flame graph
-tools read it. `python -m bench.hook FILE` prints the tables: by function alone, with callees, and the callers of both.
-Not used by measurements: run the bench with `--profile` to get it.
+SIGPROF samples the Python stack every 4 ms of CPU time, so only the samples add overhead. At exit, FILE receives one
+collapsed stack per line with its sample count, the input format of flame graph tools. `python -m bench.hook FILE`
+prints tables of the samples by function. Normal measurements do not use it; pass `--profile` to the bench.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ INTERVAL = 0.004
 
 
 class Sampler:
-    """Stacks and how often they were seen."""
+    """Counts the sampled stacks."""
 
     def __init__(self) -> None:
         self.stacks: Counter[tuple[str, ...]] = Counter()
@@ -30,9 +29,9 @@ class Sampler:
         self._began = 0.0
 
     def start(self) -> None:
-        """Begin; main thread only."""
+        """Start sampling. Call this from the main thread."""
         self._began = time.process_time()
-        wakeup = signal.set_wakeup_fd  # the loop's pipe is full while the loop is blocked: not worth a word
+        wakeup = signal.set_wakeup_fd  # the loop's wakeup pipe fills while the loop is blocked; suppress the warning
         signal.set_wakeup_fd = lambda fd: wakeup(fd, warn_on_full_buffer=False)  # type: ignore[assignment,misc]
         signal.signal(signal.SIGPROF, self._sample)
         signal.siginterrupt(signal.SIGPROF, False)
@@ -51,7 +50,7 @@ class Sampler:
         self.stacks[tuple(reversed(stack))] += 1
 
     def write(self, file: Path) -> None:
-        """Stop and save."""
+        """Stop sampling and save the stacks."""
         signal.setitimer(signal.ITIMER_PROF, 0)
         seconds = time.process_time() - self._began
         file.write_text(
@@ -60,7 +59,7 @@ class Sampler:
 
 
 def tables(file: Path, top: int = 45) -> str:
-    """The profile as text."""
+    """Format a profile as text."""
     alone: Counter[str] = Counter()
     inside: Counter[str] = Counter()
     total = 0
@@ -82,7 +81,7 @@ def tables(file: Path, top: int = 45) -> str:
 
 
 async def _lag(blocks: list[float]) -> None:
-    """How much later than asked for the loop comes back, every 10 ms."""
+    """Record the event loop's lag every 10 ms."""
     loop = asyncio.get_running_loop()
     while True:
         due = loop.time() + 0.01

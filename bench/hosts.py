@@ -1,8 +1,8 @@
-"""The host's rules of 5,000 Services: how long one changed endpoint takes to reach the kernel, beside kube-proxy.
+"""Measures how long one endpoint change takes to reach the kernel's rules, with 5,000 Services, against kube-proxy.
 
-Our node agent and kube-proxy in nftables mode, one after the other, each in a network namespace of its own with an API
-server that has the same objects (`python -m bench.hosts WHO DIRECTORY SERVICES` is such a run). The time is from the
-request that changes the EndpointSlice to the kernel's notification that names the new address.
+The node agent and kube-proxy in nftables mode run one after the other. Each has its own network namespace and an API
+server with the same objects (`python -m bench.hosts WHO DIRECTORY SERVICES` is one such run). The time runs from the
+request that changes the EndpointSlice to the netlink notification that contains the new address.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ PROXY, AGENT = "kube_proxy", "agent"
 _NETFILTER, _NFTABLES_GROUP = 12, 1 << 6
 _RCVBUFFORCE = 33
 _CALM_SECONDS = 5.0
-"""Without a word of the kernel: everything is loaded."""
+"""The rules count as loaded after this long without a netlink notification."""
 _LOAD_SECONDS = 240.0
 _NODE = {
     "ovn.kubernetes.io/ip_address": "100.64.0.2",
@@ -44,11 +44,11 @@ _NODE = {
     "ovn.kubernetes.io/cidr": "100.64.0.0/16",
     "ovn.kubernetes.io/gateway": "100.64.0.1",
 }
-"""What the controller tells a node: the agent begins when it has its address."""
+"""The annotations that the controller sets on a node. The agent waits for them."""
 
 
 async def run(settings: Settings, directory: Path) -> list[Figure]:
-    """5,000 Services with 10 endpoints each (small: 500)."""
+    """Measure 5,000 Services with 10 endpoints each (500 at small scale)."""
     count = 500 if settings.small else 5000
     machine = Machine()
     found: dict[str, dict[str, float]] = {}
@@ -71,7 +71,7 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
 
 
 async def _measure(who: str, directory: Path, count: int) -> dict[str, float]:
-    """In a network namespace of its own."""
+    """Measure one implementation. This process must have its own network namespace."""
     for command in ("link set lo up", "link add ovn0 type veth peer name eth0", "link set eth0 up"):
         subprocess.check_call(("ip", *command.split()))
     subprocess.check_call(("ip", "address", "add", "172.20.0.10/24", "dev", "eth0"))
@@ -90,7 +90,7 @@ async def _measure(who: str, directory: Path, count: int) -> dict[str, float]:
             async with rest.connection(Address(api.kubeconfig)) as client:
                 for number in range(CHANGES):
                     times.append(1000 * await _change(client, kernel, number * count // CHANGES, number))
-                    await asyncio.sleep(2)  # kube-proxy waits a second between two looks
+                    await asyncio.sleep(2)  # kube-proxy syncs at most once a second
             spent = _cpu(child) - cpu
         finally:
             await child.stop()
@@ -125,13 +125,13 @@ def _command(who: str, directory: Path, kubeconfig: Path, switch: str) -> list[s
 
 
 def _cpu(child: Child) -> float:
-    """CPU seconds with those of the programs that it has run (`nft`)."""
+    """Return a child's CPU seconds, including those of its subprocesses (`nft`)."""
     fields = Path(f"/proc/{child.pid}/stat").read_text().rpartition(")")[2].split()
     return sum(map(int, fields[11:15])) / 100
 
 
 class Kernel:
-    """What the kernel says of changed rules."""
+    """Receives the kernel's nftables notifications."""
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER)
@@ -140,17 +140,17 @@ class Kernel:
         self._socket.setblocking(False)
 
     async def _next(self, seconds: float) -> bytes:
-        """A notification; b"" when there was none."""
+        """Return the next notification, or b"" on timeout."""
         try:
             async with asyncio.timeout(seconds):
                 return await asyncio.get_running_loop().sock_recv(self._socket, 1 << 20)
         except TimeoutError:
             return b""
-        except OSError:  # there were more than the buffer holds
+        except OSError:  # the socket buffer overflowed
             return b"lost"
 
     async def calm(self, child: Child) -> float:
-        """When the last rules were loaded."""
+        """Wait until the rules stop changing. Returns the time of the last change."""
         last, ends = 0.0, time.monotonic() + _LOAD_SECONDS
         while time.monotonic() < ends:
             child.check()
@@ -162,7 +162,7 @@ class Kernel:
         raise BenchError(f"the rules are not loaded after {_LOAD_SECONDS:g} s")
 
     async def names(self, address: str) -> None:
-        """Wait until the kernel speaks of an address."""
+        """Wait for a notification that contains an address."""
         wanted = ipaddress.ip_address(address).packed
         async with asyncio.timeout(60):
             while wanted not in await self._next(60):
@@ -170,7 +170,7 @@ class Kernel:
 
 
 async def _change(client: Rest, kernel: Kernel, service: int, number: int) -> float:
-    """Seconds until the kernel has another endpoint of a Service."""
+    """Replace one endpoint of a Service, and return the seconds until the kernel has it."""
     address = f"10.19.250.{number + 1}"
     endpoints = [_endpoint(address), *(_endpoint(_address(service, n)) for n in range(1, ENDPOINTS))]
     where = rest.path("discovery.k8s.io", "v1", "endpointslices", "default", f"s{service}")
@@ -181,7 +181,7 @@ async def _change(client: Rest, kernel: Kernel, service: int, number: int) -> fl
 
 
 async def _create(client: Rest, service: int | None) -> None:
-    """A Service and its endpoints, or the node."""
+    """Create a Service with its endpoints, or the Node if `service` is None."""
     if service is None:
         status = {"addresses": [{"type": "InternalIP", "address": "172.20.0.10"}]}
         node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "annotations": _NODE}, "status": status}

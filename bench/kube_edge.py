@@ -1,9 +1,9 @@
-"""What the Kubernetes edge costs by itself: `python -m bench.kube_edge [--pods N …] [--writes N]`.
+"""Measures the Kubernetes client layer alone: `python -m bench.kube_edge [--pods N …] [--writes N]`.
 
-`list`: a reflector lists and keeps N pods as large as a real server has them, managedFields included: seconds, CPU,
-memory kept, and how long the event loop was held. `write`: for each of N pods an IP object is created and the pod is
-annotated, by the writer with its caches and watches running, and by a bare aiohttp loop that sends the same two
-requests and looks at nothing. The API server is the embedded one, in its own process; CPU is that of this one alone.
+`list`: a reflector lists and caches N pods of realistic size, including managedFields. It reports wall time, CPU,
+retained memory and event loop lag. `write`: an IP object is created and the pod annotated for each of N pods, once by
+the writer with its caches and watches, and once by a bare aiohttp loop. The embedded API server runs in another
+process, whose CPU time is not counted.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ CONCURRENCY = 32
 
 
 def pod(number: int) -> dict[str, Any]:
-    """A pod as a Deployment makes it and a kubelet reports it."""
+    """Return a pod as a Deployment creates it and a kubelet reports it."""
     name = f"web-7c5ddbdf54-{number:05d}"
     return {
         "apiVersion": "v1",
@@ -102,18 +102,18 @@ def pod(number: int) -> dict[str, Any]:
 
 
 def place(number: int) -> tuple[str, str]:
-    """Namespace and name of a pod."""
+    """Return the namespace and name of a pod."""
     return f"team-{number % 50}", f"web-7c5ddbdf54-{number:05d}"
 
 
 def pod_annotations(number: int) -> dict[str, str]:
-    """What is written on a pod: some of it is new."""
+    """Return the desired annotations of a pod, some of which it already has."""
     found: dict[str, str] = pod(number)["metadata"]["annotations"]
     return {**found, "ovn.kubernetes.io/vpc": "ovn-cluster", "ovn.kubernetes.io/mac_address": "0a:58:0a:10:00:03"}
 
 
 def address(number: int) -> dict[str, Any]:
-    """The IP object of a pod."""
+    """Return the IP object of a pod."""
     namespace, name = place(number)
     return {
         "apiVersion": IPS.api_version,
@@ -139,7 +139,7 @@ def address(number: int) -> dict[str, Any]:
 
 
 async def serve() -> None:
-    """The server's process: seeds as many pods as it is told on stdin, says its address, ends with stdin."""
+    """Run the server process: read the number of pods to seed from stdin, print the address, and exit at EOF."""
     from ovnbridge_lab.api import ApiServer
 
     server = ApiServer()
@@ -161,7 +161,7 @@ async def serve() -> None:
 
 
 class Server:
-    """The server's process, from here."""
+    """Starts the server process and connects to it."""
 
     def __init__(self, pods: int) -> None:
         self._pods = pods
@@ -199,7 +199,7 @@ def _kubeconfig(url: str) -> dict[str, Any]:
 
 
 class World:
-    """The simplest sink and desired store: pods must be annotated, and have an IP object."""
+    """A minimal sink and desired store, in which each pod needs annotations and an IP object."""
 
     def __init__(self, wanted: int = 0) -> None:
         self.tables: dict[str, dict[str, Any]] = {}
@@ -237,12 +237,12 @@ class World:
 
 
 def memory() -> int:
-    """Resident bytes."""
+    """Return the resident memory in bytes."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
 async def measure_list(pods: int) -> dict[str, float]:
-    """One list of so many pods."""
+    """Measure one list of `pods` pods."""
     async with Server(pods) as connection:
         world = World()
         reflector = Reflector(connection=connection, resource=POD, decoder=Pod, sink=world)
@@ -277,7 +277,7 @@ async def measure_list(pods: int) -> dict[str, float]:
 
 
 async def create(connection: Connection, count: int) -> None:
-    """Pods through the front door, so that they are defaulted and may be patched."""
+    """Create pods through the API, so that they get defaults and can be patched."""
     for number in range(min(count, 50)):
         name = place(number)[0]
         await connection.create(NAMESPACE, "", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
@@ -293,7 +293,7 @@ async def create(connection: Connection, count: int) -> None:
 
 
 async def measure_writer(count: int) -> dict[str, float]:
-    """The writer, with its caches."""
+    """Measure the writer, with its caches."""
     async with Server(0) as connection:
         await create(connection, count)
         world = World(count)
@@ -327,7 +327,7 @@ async def measure_writer(count: int) -> dict[str, float]:
 
 
 async def measure_bare(count: int) -> dict[str, float]:
-    """The same requests with nothing around them."""
+    """Measure the same requests from a bare client."""
     async with Server(0) as connection, aiohttp.ClientSession() as session:
         await create(connection, count)
         numbers = iter(range(count))
@@ -353,7 +353,7 @@ async def measure_bare(count: int) -> dict[str, float]:
 
 
 async def run(sizes: Sequence[int], writes: int, rounds: int) -> None:
-    """Measure and print one JSON object a line."""
+    """Run the measurements, and print one JSON object per line."""
     for size in sizes:
         print(json.dumps({"list": _rounded(await measure_list(size))}), flush=True)
     for _ in range(rounds):

@@ -1,7 +1,7 @@
-"""An ovsdb-server process, a bare client of it, and what its database file says about writes.
+"""An ovsdb-server process, a bare client, and write counts from the database file.
 
-The file of a standalone database is a log with one record for each transaction that changed something: counting
-records counts writes exactly, at no cost for the server and for whoever writes.
+The file of a standalone database is a log with one record per transaction that changed something. Counting the records
+is exact, and adds no load to the server or the writer.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LIMIT = 1 << 30
 
 
 class Ovsdb:
-    """One standalone ovsdb-server on a database of its own; an async context manager."""
+    """One standalone ovsdb-server with its own database, as an async context manager."""
 
     def __init__(self, directory: Path, name: str = "OVN_Northbound") -> None:
         self.name = name
@@ -61,17 +61,17 @@ class Ovsdb:
         return False
 
     def cpu(self) -> float:
-        """CPU seconds of the server."""
+        """Return the server's CPU seconds."""
         assert self._child is not None
         return self._child.cpu()
 
     def mark(self) -> tuple[int, int]:
-        """A position in the log, for `written`."""
+        """Return the current position in the log, for `written`."""
         stat = self.file.stat()
         return stat.st_ino, stat.st_size
 
     def written(self, since: tuple[int, int]) -> Counter[str]:
-        """What was committed since: `transactions`, `bytes`, and rows by table."""
+        """Count the `transactions`, `bytes` and rows by table that were committed since a mark."""
         if self.file.stat().st_ino != since[0]:
             raise BenchError(f"{self.file} was compacted meanwhile: writes cannot be counted")
         with self.file.open("rb") as log:
@@ -80,7 +80,10 @@ class Ovsdb:
 
 
 def log_counts(log: bytes) -> Counter[str]:
-    """Transactions, bytes and changed rows by table in a piece of an OVSDB log. A record cut off at the end is left."""
+    """Count transactions, bytes and changed rows by table in part of an OVSDB log.
+
+    A truncated last record is ignored.
+    """
     counts: Counter[str] = Counter()
     place = 0
     while (end := log.find(b"\n", place)) >= 0:
@@ -100,7 +103,7 @@ def log_counts(log: bytes) -> Counter[str]:
 
 
 class Raw:
-    """A bare JSON-RPC connection: requests may be in flight together, replies come in order of their ids."""
+    """A bare JSON-RPC connection that allows concurrent requests."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -124,7 +127,7 @@ class Raw:
                     future.set_exception(BenchError("OVSDB connection lost"))
 
     def _documents(self, buffer: bytes) -> bytes:
-        """Handle all complete documents; what is left over."""
+        """Handle all complete JSON documents, and return the remaining bytes."""
         while buffer:
             end = _document_end(buffer)
             try:
@@ -147,25 +150,25 @@ class Raw:
                 future.set_exception(BenchError(f"OVSDB error {message['error']}"))
 
     def send(self, method: str, params: bytes) -> asyncio.Future[Any]:
-        """Send a request whose parameters are JSON already."""
+        """Send a request whose parameters are already encoded."""
         number = next(self._ids)
         future = self._waiting[number] = asyncio.get_running_loop().create_future()
         self._writer.write(b'{"method":"%s","id":%d,"params":%s}' % (method.encode(), number, params))
         return future
 
     async def transact(self, *operations: Any) -> list[Any]:
-        """One transaction."""
+        """Run one transaction."""
         results: list[Any] = await self.send("transact", orjson.dumps(["OVN_Northbound", *operations]))
         return checked(results)
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         self._task.cancel()
         self._writer.transport.abort()
 
 
 def checked(results: list[Any]) -> list[Any]:
-    """The results, or what they complain about."""
+    """Return the results of a transaction. Raises BenchError if one is an error."""
     for result in results:
         if isinstance(result, dict) and "error" in result:
             raise BenchError(f"OVSDB transaction failed: {result}")
@@ -173,9 +176,9 @@ def checked(results: list[Any]) -> list[Any]:
 
 
 def _document_end(buffer: bytes) -> int:
-    """Where the first JSON document ends. Documents follow each other without anything between them."""
+    """Return the end of the first JSON document. Documents have no separator."""
     glued = buffer.find(b"}{")
-    while glued >= 0:  # inside a string this is no boundary: what would be cut off there does not parse
+    while glued >= 0:  # inside a string this is no boundary, and the prefix fails to parse
         try:
             msgspec.json.decode(buffer[: glued + 1], type=msgspec.Raw)
         except msgspec.DecodeError:
@@ -187,7 +190,7 @@ def _document_end(buffer: bytes) -> int:
 
 @contextlib.asynccontextmanager
 async def connect(server: Ovsdb) -> AsyncIterator[Raw]:
-    """A bare connection for a block."""
+    """Open a bare connection for the duration of a block."""
     raw = Raw(*await asyncio.open_unix_connection(str(server.socket), limit=LIMIT))
     try:
         yield raw
@@ -196,14 +199,14 @@ async def connect(server: Ovsdb) -> AsyncIterator[Raw]:
 
 
 class Ports:
-    """How many pod ports the database has, from a monitor of their names alone."""
+    """Counts the database's pod ports, by monitoring only their names."""
 
     def __init__(self) -> None:
         self.names: set[str] = set()
         self._uuids: dict[str, str] = {}
 
     async def watch(self, raw: Raw) -> None:
-        """Begin."""
+        """Start monitoring."""
         raw.on_update = lambda params: self._apply(params[1])
         request = {"Logical_Switch_Port": {"columns": ["name"]}}
         self._apply(await raw.send("monitor", orjson.dumps(["OVN_Northbound", "ports", request])))
@@ -218,7 +221,7 @@ class Ports:
 
 
 def insert_ports(switch: str, ports: list[tuple[str, str, str]]) -> list[dict[str, Any]]:
-    """The operations that add ports (name, MAC, address) to a switch: merged as a good client does."""
+    """Return the operations that add ports (name, MAC, address) to a switch, merged as an efficient client would."""
     operations: list[dict[str, Any]] = []
     for number, (name, mac, address) in enumerate(ports):
         namespace = name.rpartition(".")[2]

@@ -1,7 +1,7 @@
-"""What the first load and a resynchronisation cost: `python -m bench.ovsdb_load --ports 50000`.
+"""Measures the first load and a resynchronisation: `python -m bench.ovsdb_load --ports 50000`.
 
-CPU, wall time, memory, and the longest times for which the event loop stood still, of a `Database` with a `Replica` on
-every northbound column that the controller uses. (Writes: `python -m bench committer`.)
+It reports CPU, wall time, memory and the longest event loop stalls of a `Database` with a `Replica` of every NB column
+that the controller uses. `python -m bench committer` measures writes.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ _BATCH = 5000
 
 
 def resident() -> float:
-    """MiB."""
+    """Return the resident memory in MiB."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE") / 2**20
 
 
 def batches(ports: int) -> Iterator[list[dict[str, Any]]]:
-    """Transactions that fill one switch with ports like those of pods."""
+    """Yield transactions that fill one switch with pod-like ports."""
     yield [{"op": "insert", "table": "Logical_Switch", "row": {"name": "ls"}}]
     for begin in range(0, ports, _BATCH):
         uuids = [f"{n:08x}-0000-4000-8000-000000000000" for n in range(begin, min(begin + _BATCH, ports))]

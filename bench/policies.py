@@ -1,7 +1,7 @@
-"""What policies cost the compiler: CPU, rows, and what one more pod costs. `python -m bench.policies [pods]`.
+"""Measures the CPU time and rows of policies, and the cost of one more pod: `python -m bench.policies [pods]`.
 
-A cluster in memory: 10,000 pods in 100 namespaces, 1,000 policies of which every fifth selects all pods of its
-namespace and lets in all namespaces of a team, the others one application of ten. Nothing is written anywhere.
+The cluster is in memory, with 10,000 pods in 100 namespaces and 1,000 policies. Every fifth policy selects all pods of
+its namespace and admits all namespaces of a team. The others select one of ten applications. Nothing is written.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _READY = {"ovn.kubernetes.io/allocated": "true", "ovn.kubernetes.io/routed": "tr
 
 
 def put_pod(world: World, number: int) -> None:
-    """A pod that has its address."""
+    """Add a pod that has its address."""
     space, name = f"s{number % SPACES}", f"p{number}"
     labels = {"app": f"a{number // SPACES % 10}", "tier": "x" if number % 3 else "y"}
     meta = ObjectMeta(name=name, namespace=space, labels=labels, annotations=_READY)
@@ -45,14 +45,14 @@ def put_pod(world: World, number: int) -> None:
 
 
 def put_policy(world: World, number: int, spec: dict[str, object]) -> None:
-    """A policy in one of the namespaces."""
+    """Add a policy to one of the namespaces."""
     meta = {"name": f"q{number}", "namespace": f"s{number % SPACES}"}
     policy = msgspec.convert({"metadata": meta, "spec": spec}, NetworkPolicy)
     world.put("NetworkPolicy", policy.metadata.key, policy)
 
 
 def usual(number: int) -> dict[str, object]:
-    """Of the ten policies of a namespace two are for all its pods."""
+    """Return a typical policy spec. Two of a namespace's ten policies select all its pods."""
     number //= SPACES
     if number % 5 == 0:
         peers: list[object] = [{"namespaceSelector": {"matchLabels": {"team": f"t{number % 10}"}}}]
@@ -63,7 +63,7 @@ def usual(number: int) -> dict[str, object]:
 
 
 def cluster(pods: int, policies: int) -> Engine:
-    """A cluster of which nothing is compiled yet."""
+    """Return an engine with a cluster that is not compiled yet."""
     world = World(FEATURES.indexes)
     world.put("Options", "", Options())
     world.put("Vpc", "ovn-cluster", Vpc(metadata=ObjectMeta(name="ovn-cluster")))
@@ -80,20 +80,20 @@ def cluster(pods: int, policies: int) -> Engine:
 
 
 def settled(engine: Engine) -> float:
-    """CPU seconds until everything is compiled."""
+    """Settle the engine, and return the CPU seconds."""
     began = time.process_time()
     engine.settle()
     return time.process_time() - began
 
 
 def rows(engine: Engine) -> str:
-    """How many rows policies want."""
+    """Describe the number of desired policy rows, by table."""
     found = Counter(table for table, _ in engine.desired.row_keys() if table in ("ACL", "Address_Set", "Port_Group"))
     return ", ".join(f"{count} {table}" for table, count in sorted(found.items()))
 
 
 def main(pods: int = 10_000) -> None:
-    """Print one line for each figure."""
+    """Print one line for each measurement."""
     for policies in (0, 10, 1000):
         engine = cluster(pods, policies)
         print(f"{pods} pods, {policies} policies: {settled(engine):.2f} s of CPU; {rows(engine)}")

@@ -1,7 +1,6 @@
-"""Child processes and what they cost: CPU and memory from /proc, and how busy everybody else kept the machine.
+"""Child processes with their CPU and memory use from /proc, and the load that other processes put on the host.
 
-Children ask the kernel for a SIGKILL at the death of their parent (setpriv), write their output to a file, and are
-ended by pid.
+Each child has a parent-death signal (setpriv), writes its output to a file, and is stopped by pid.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ _TICKS = os.sysconf("SC_CLK_TCK")
 
 
 class BenchError(RuntimeError):
-    """The bench itself could not go on; the message says why."""
+    """The bench cannot continue."""
 
 
 class Child:
@@ -45,33 +44,33 @@ class Child:
 
     @property
     def pid(self) -> int:
-        """The process's id: setpriv executes the command in its place."""
+        """The process id. setpriv execs the command, so this is the command's."""
         return self._process.pid
 
     def check(self) -> None:
-        """Raise when the process has ended."""
+        """Raise BenchError if the process has exited."""
         if self._process.poll() is not None:
             raise BenchError(f"{self.name} ended with {self._process.returncode}:\n{self.output()[-3000:]}")
 
     def output(self) -> str:
-        """What it has printed since it was started."""
+        """Return the process's output since it started."""
         with self.log.open("rb") as log:
             log.seek(self._offset)
             return log.read().decode(errors="replace")
 
     def cpu(self) -> float:
-        """CPU seconds used so far by all threads, user and system, to the nanosecond."""
+        """Return the user and system CPU seconds of all threads."""
         return cpu_seconds(self.pid)
 
     def memory(self, field: str = "VmRSS") -> float:
-        """Resident memory in MiB; `VmHWM` is the peak."""
+        """Return the resident memory in MiB; `VmHWM` gives the peak."""
         for line in Path(f"/proc/{self.pid}/status").read_text().splitlines():
             if line.startswith(field + ":"):
                 return int(line.split()[1]) / 1024
         return 0.0
 
     async def stop(self, number: int = signal.SIGTERM, patience: float = 10.0) -> None:
-        """End it; insists after a while."""
+        """Send a signal, and SIGKILL after `patience` seconds."""
         for signum, wait in ((number, patience), (signal.SIGKILL, 10.0)):
             if self._process.poll() is not None:
                 return
@@ -87,7 +86,7 @@ async def _true(value: Any) -> Any:
 
 
 def cpu_seconds(pid: int) -> float:
-    """CPU seconds of a process: live threads to the nanosecond, ended ones are counted by the kernel's ticks only."""
+    """Return the CPU seconds of a process. Live threads are exact; exited ones have only tick resolution."""
     total = 0
     try:
         for task in os.listdir(f"/proc/{pid}/task"):
@@ -101,7 +100,7 @@ def cpu_seconds(pid: int) -> float:
 async def until(
     condition: Callable[[], Awaitable[Any]], what: str, deadline: float = 30.0, interval: float = 0.05
 ) -> Any:
-    """Wait for something outside this process; a bounded time."""
+    """Poll an external condition until it holds. Raises BenchError at the deadline."""
     ends = time.monotonic() + deadline
     while not (result := await condition()):
         if time.monotonic() > ends:
@@ -111,7 +110,7 @@ async def until(
 
 
 def free_port() -> int:
-    """A TCP port that nobody uses at the moment."""
+    """Return a currently unused TCP port."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port: int = probe.getsockname()[1]
@@ -119,7 +118,7 @@ def free_port() -> int:
 
 
 class Machine:
-    """How much of the machine others used meanwhile: the noise in the figures."""
+    """Measures the CPU use of unrelated processes, which adds noise to the results."""
 
     def __init__(self) -> None:
         self._busy = _busy_seconds()
@@ -127,7 +126,7 @@ class Machine:
         self._ours = _ours()
 
     def foreign(self) -> float:
-        """Share of the machine's CPUs that was used by neither this process nor its children since the beginning."""
+        """Return the fraction of the host's CPUs that other processes used since this object was created."""
         elapsed = max(time.monotonic() - self._time, 1e-3) * (os.cpu_count() or 1)
         ours = _ours() - self._ours
         return max(0.0, (_busy_seconds() - self._busy - ours) / elapsed)
@@ -139,7 +138,7 @@ def _busy_seconds() -> float:
 
 
 def _ours() -> float:
-    """CPU seconds of this process, its living children and theirs, and of those that were waited for."""
+    """Return the CPU seconds of this process and all its descendants, including reaped ones."""
     parents: dict[int, int] = {}
     used: dict[int, float] = {}
     for entry in os.listdir("/proc"):
@@ -162,7 +161,7 @@ def _ours() -> float:
 
 
 def calibrate() -> float:
-    """Milliseconds that a fixed piece of Python takes here and now: compares machines and moments."""
+    """Return the milliseconds that a fixed Python workload takes, to compare hosts and runs."""
     started = time.thread_time()
     table: dict[str, int] = {}
     for number in range(200_000):

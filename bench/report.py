@@ -1,7 +1,7 @@
-"""Figures: a value, what the bare servers allow (floor), the target, and the command that measures it again.
+"""Measurement results: a value, its baseline (floor), its target, and the command that repeats it.
 
-`build/bench.json` is one flat object: `NAME` is the value, `NAME.floor`, `NAME.ratio`, `NAME.target`, `NAME.met`,
-`NAME.unit` and `NAME.command` say the rest.
+`build/bench.json` is one flat object. `NAME` is the value, and `NAME.floor`, `NAME.ratio`, `NAME.target`, `NAME.met`,
+`NAME.unit` and `NAME.command` describe it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Number: TypeAlias = int | float | None
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Figure:
-    """One measured value. `most`/`least` are targets; `floor` is the same thing done by bare servers and clients."""
+    """One measurement. `most` and `least` are targets; `floor` is the same operation with bare servers and clients."""
 
     name: str
     value: Number
@@ -30,14 +30,14 @@ class Figure:
 
     @property
     def ratio(self) -> Number:
-        """Value to floor."""
+        """The value divided by the floor."""
         if self.value is None or not self.floor:
             return None
         return self.value / self.floor
 
     @property
     def met(self) -> bool | None:
-        """Whether the target is met; None when there is none, or nothing was measured."""
+        """Whether the target is met; None without a target or a value."""
         if self.value is None or (self.most is None and self.least is None):
             return None
         return (self.most is None or self.value <= self.most) and (self.least is None or self.value >= self.least)
@@ -51,7 +51,7 @@ class Figure:
 
 
 class Report:
-    """All figures of a run, in order."""
+    """All measurements of a run, in order."""
 
     def __init__(self, command: str) -> None:
         self.command = command
@@ -59,7 +59,7 @@ class Report:
         self.commands: dict[str, str] = {}
 
     def add(self, scenario: str, figures: Iterable[Figure]) -> None:
-        """Take the figures of a scenario, and print them."""
+        """Record and print the measurements of a scenario."""
         fresh = list(figures)
         for figure in fresh:
             self.figures[figure.name] = figure
@@ -68,11 +68,11 @@ class Report:
         print(table(fresh), flush=True)
 
     def missed(self) -> list[Figure]:
-        """Figures whose targets are not met."""
+        """The measurements that miss their targets."""
         return [figure for figure in self.figures.values() if figure.met is False]
 
     def flat(self) -> dict[str, str | Number | bool]:
-        """The JSON object."""
+        """Return the measurements as a flat JSON object."""
         found: dict[str, str | Number | bool] = {
             "machine": f"{platform.machine()}, {os.cpu_count()} CPUs, Linux {platform.release()}",
             "python": platform.python_version(),
@@ -91,7 +91,7 @@ class Report:
         return found
 
     def write(self, file: Path) -> None:
-        """Save as JSON; figures of earlier runs that were not measured this time stay."""
+        """Save the report as JSON. Earlier measurements that this run did not repeat are kept."""
         file.parent.mkdir(parents=True, exist_ok=True)
         before: dict[str, object] = {}
         if file.exists():
@@ -105,14 +105,14 @@ class Report:
 
 
 def rounded(value: Number) -> Number:
-    """Four significant digits; counts stay exact."""
+    """Round to four significant digits. Integers stay exact."""
     if value is None or isinstance(value, int):
         return value
     return float(f"{value:.4g}")
 
 
 def table(figures: Iterable[Figure]) -> str:
-    """Figures as lines of text."""
+    """Format measurements as a table."""
     rows = [("figure", "value", "floor", "ratio", "target", "")]
     for figure in figures:
         value = "none" if figure.value is None else f"{rounded(figure.value):,} {figure.unit}".strip()

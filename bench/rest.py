@@ -1,7 +1,7 @@
-"""A bare Kubernetes client: as little as HTTP/1.1 needs, so that a floor measures the server and not its client.
+"""A minimal HTTP/1.1 Kubernetes client, so that a baseline measures the server and not the client.
 
-Used by the load driver and by `floor`. One `Rest` is one connection and one request at a time; parallel work uses
-several (`pool`). `Address` reads a kubeconfig (plain HTTP, or TLS with certificates in the file).
+The load driver and `floor` use it. A `Rest` is one connection with one request at a time, and `pool` runs several.
+`Address` reads a kubeconfig for plain HTTP, or for TLS with embedded certificates.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LIMIT = 64 << 20
 
 
 class Refused(RuntimeError):
-    """The server's answer was not 2xx."""
+    """The response status was not 2xx."""
 
     def __init__(self, code: int, text: bytes) -> None:
         super().__init__(f"{code}: {text[:300]!r}")
@@ -32,7 +32,7 @@ class Refused(RuntimeError):
 
 
 class Address:
-    """Where the API server is and how it is reached."""
+    """The API server's address and TLS settings."""
 
     def __init__(self, kubeconfig: Path) -> None:
         config = yaml.safe_load(kubeconfig.read_text())
@@ -58,7 +58,7 @@ class Rest:
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
     async def request(self, method: str, path: str, body: bytes = b"", content_type: str = "application/json") -> bytes:
-        """Body of the reply; Refused unless 2xx."""
+        """Send a request and return the response body. Raises Refused unless the status is 2xx."""
         reader = await self._send(method, path, body, content_type)
         code, headers = await _head(reader)
         if b"chunked" in headers.get(b"transfer-encoding", b""):
@@ -70,7 +70,7 @@ class Rest:
         return reply
 
     async def lines(self, path: str) -> AsyncIterator[bytes]:
-        """The lines of a watch, until the server ends it."""
+        """Yield the lines of a watch until the server closes it."""
         reader = await self._send("GET", path, b"", "application/json")
         code, _ = await _head(reader)
         if code != 200:
@@ -95,7 +95,7 @@ class Rest:
         return reader
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         if self._streams is not None:
             self._streams[1].transport.abort()
             self._streams = None
@@ -115,7 +115,7 @@ async def _chunks(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
 
 @contextlib.asynccontextmanager
 async def connection(address: Address) -> AsyncIterator[Rest]:
-    """One connection for a block."""
+    """Open one connection for the duration of a block."""
     rest = Rest(address)
     try:
         yield rest
@@ -124,7 +124,7 @@ async def connection(address: Address) -> AsyncIterator[Rest]:
 
 
 async def pool(address: Address, jobs: Iterable[Any], work: Callable[[Rest, Any], Awaitable[None]], size: int) -> None:
-    """Do all jobs on `size` connections, each one request at a time."""
+    """Run all jobs on `size` connections, each with one request at a time."""
     queue = iter(jobs)
 
     async def worker() -> None:
@@ -138,14 +138,17 @@ async def pool(address: Address, jobs: Iterable[Any], work: Callable[[Rest, Any]
 
 
 async def version(address: Address, where: str) -> str:
-    """The resourceVersion of a collection now."""
+    """Return the current resourceVersion of a collection."""
     async with connection(address) as rest:
         page = orjson.loads(await rest.request("GET", f"{where}?limit=1"))
     return str(page["metadata"]["resourceVersion"])
 
 
 async def watch(address: Address, where: str, since: str) -> AsyncIterator[tuple[str, Any]]:
-    """(type, object) of all events after a version, for ever: the real server ends watches of slow readers."""
+    """Yield (type, object) for all events after a version.
+
+    It reconnects, because the real server drops slow watchers.
+    """
     while True:
         async with connection(address) as rest:
             async for line in rest.lines(f"{where}?watch=1&resourceVersion={since}&timeoutSeconds=3000"):
@@ -157,14 +160,14 @@ async def watch(address: Address, where: str, since: str) -> AsyncIterator[tuple
 
 
 def path(group: str, version: str, plural: str, namespace: str = "", name: str = "") -> str:
-    """Path of a collection or of one object in it."""
+    """Return the path of a collection or of one of its objects."""
     root = f"/apis/{group}/{version}" if group else f"/api/{version}"
     middle = f"/namespaces/{namespace}" if namespace and plural != "namespaces" else ""
     return f"{root}{middle}/{plural}" + (f"/{name}" if name else "")
 
 
 async def create(rest: Rest, group: str, version: str, plural: str, obj: Any) -> bytes:
-    """Post one object; one that exists is left as it is."""
+    """Create an object unless it exists."""
     where = path(group, version, plural, obj["metadata"].get("namespace", ""))
     try:
         return await rest.request("POST", where, orjson.dumps(obj))

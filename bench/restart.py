@@ -1,8 +1,8 @@
-"""Restarts with nothing changed: wall, CPU, memory and writes until the controller has nothing left to do.
+"""Measures a restart without changes: wall time, CPU, memory and writes until the controller is idle.
 
-A cluster is seeded as a controller left it, a first start brings the database up to it (and is reported as `rebuild`),
-the second start is measured, through taps that count what it sends. A third one is met by a pod that is created in the
-same moment. The floor is a client that reads all objects and rows once and does nothing with them.
+The cluster is seeded in its reconciled state. The first start fills the database, and is reported as `rebuild`. The
+second start is measured, through taps that count its traffic. During a third start, a pod is created. The baseline is a
+client that reads all objects and rows once and discards them.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from bench.tap import Tap
 
 TARGETS = {"10k": 3.0, "50k": 8.0}
 IDLE_SECONDS = {True: 4.0, False: 15.0}
-"""By whether the scale is small."""
+"""Keyed by whether the scale is small."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -48,13 +48,13 @@ class World:
 
     @property
     def address(self) -> Address:
-        """The API server without the tap."""
+        """The API server's address, bypassing the tap."""
         return Address(self.api.kubeconfig)
 
 
 @contextlib.asynccontextmanager
 async def world(settings: Settings, directory: Path, cluster: Cluster) -> AsyncIterator[World]:
-    """A cluster in which everything is as it should be but the NB database, which is empty."""
+    """Start the servers with a reconciled cluster and an empty NB database."""
     kind = "real" if settings.api == "real" else "embedded"
     async with api_server(kind, directory) as api, databases(directory, settings.command) as (nb, sb):
         seeded = await api.seed(cluster)
@@ -87,7 +87,7 @@ def _through(tap: Tap, kubeconfig: Path) -> Path:
 
 @dataclasses.dataclass(slots=True)
 class Start:
-    """One start of the controller, until it had nothing left to do."""
+    """The measurements of one controller start, until it is idle."""
 
     ready: float
     quiet: float
@@ -102,7 +102,7 @@ class Start:
 
 
 async def start(found: World, deadline: float) -> Start:
-    """Start the controller and wait until it has nothing left to do."""
+    """Start the controller and wait until it is idle."""
     machine, mark, writes = Machine(), found.nb.mark(), await found.api.writes()
     operations, transactions = found.nb_tap.writes, found.nb_tap.transactions
     found.controller.start()
@@ -126,14 +126,14 @@ async def start(found: World, deadline: float) -> Start:
 
 
 async def idle_cpu(controller: Controller, seconds: float) -> float:
-    """CPU seconds that the controller uses in a minute while nothing happens."""
+    """Return the CPU seconds per minute of the idle controller."""
     before = controller.child.cpu()
     await asyncio.sleep(seconds)
     return (controller.child.cpu() - before) * 60 / seconds
 
 
 async def first_pod(found: World, deadline: float) -> tuple[float, float]:
-    """Seconds from a start to ready, and to the address of a pod that is created in the same moment."""
+    """Start the controller and create a pod at once. Returns the seconds until ready, and until the pod's address."""
     cluster, index = found.cluster, found.cluster.pods
     namespace, name = namespace_name(cluster, index), pod_name(cluster, index)
     async with rest.connection(found.address) as client:
@@ -153,7 +153,7 @@ async def first_pod(found: World, deadline: float) -> tuple[float, float]:
 
 
 async def run(settings: Settings, directory: Path) -> list[Figure]:
-    """All sizes."""
+    """Measure all cluster sizes."""
     figures: list[Figure] = []
     for pods in settings.sizes:
         place = directory / str(pods)
@@ -162,7 +162,7 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
         try:
             async with world(settings, place, Cluster(pods=pods, seed=settings.seed)) as found:
                 figures += await _restarts(found, size, small=settings.small)
-        except* BenchError as errors:  # the other sizes are worth knowing
+        except* BenchError as errors:  # continue with the other sizes
             print(f"\n   {pods} pods: FAILED", *errors.exceptions, sep="\n   ")
             figures.append(Figure(name=f"restart_{size}_cpu_s", value=None, most=TARGETS.get(size)))
             figures.append(Figure(name=f"restart_{size}_failed", value=1, most=0))

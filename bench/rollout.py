@@ -1,8 +1,8 @@
-"""A rolling update of 500 pods behind 50 Services: what it writes, and how soon the last VIP is right.
+"""Measures a rolling update of 500 pods behind 50 Services: its writes, and the delay until the last VIP is correct.
 
-All Services roll at once, one pod each at a time, as their Deployments would: a new pod, once it has its address an
-endpoint instead of an old one, which ends. API server and database are real processes, pods and kubelets are not; that
-no request fails meanwhile is for packets to show (`tests/cluster/test_service_packets.py`, rolling update).
+All Services roll at once, each one pod at a time, as their Deployments would. A new pod replaces an old endpoint once
+it has its address. The API server and the database are real processes; pods and kubelets are not. The rolling update
+test in `tests/cluster/test_service_packets.py` checks that no request fails.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LONGEST = 60.0
 
 
 async def run(settings: Settings, directory: Path) -> list[Figure]:
-    """50 Services with 10 pods each (small: 10 Services)."""
+    """Measure 50 Services with 10 pods each (10 Services at small scale)."""
     services = 10 if settings.small else 50
     cluster = Cluster(pods=services * REPLICAS, namespaces=1, seed=settings.seed)
     async with world(settings, directory, cluster) as found, connect(found.nb) as raw:
@@ -65,23 +65,23 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
 
 
 class Vips:
-    """What NB's load balancers say now."""
+    """The current VIPs of NB's load balancers."""
 
     def __init__(self) -> None:
         self._rows: dict[str, dict[str, str]] = {}
 
     def take(self, update: Any) -> None:
-        """An update of the monitor."""
+        """Apply a monitor update."""
         for uuid, change in update.get("Load_Balancer", {}).items():
             self._rows[uuid] = dict(change["new"]["vips"][1]) if "new" in change else {}
 
     def backends(self, vip: str) -> set[str]:
-        """Where a VIP leads."""
+        """Return the backends of a VIP."""
         return {backend for row in self._rows.values() for backend in row.get(vip, "").split(",") if backend}
 
 
 def _without_the_driver(writes: Counter[str]) -> Counter[str]:
-    """Pods and their endpoints are the driver's; annotations of pods are the controller's."""
+    """Remove the driver's writes, which are pods and endpoints. Pod annotations are the controller's."""
     return Counter(
         {what: count for what, count in writes.items() if "endpointslices" not in what and what not in _DRIVER}
     )
@@ -95,7 +95,7 @@ def _service_ip(number: int) -> str:
 
 
 async def _create(client: Rest, cluster: Cluster, number: int) -> None:
-    """A Service with the pods that are there already."""
+    """Create a Service for existing pods."""
     ip = _service_ip(number)
     meta = {"name": f"service-{number}", "namespace": namespace_name(cluster, 0)}
     ports = [{"name": "http", "port": PORT, "targetPort": TARGET, "protocol": "TCP"}]
@@ -123,7 +123,7 @@ def _endpoint(cluster: Cluster, index: int, ip: str, *, ends: bool = False) -> d
 
 
 async def _roll(found: World, vips: Vips, number: int) -> float:
-    """Replace all pods of a Service; the seconds from its last change to the VIP that says so."""
+    """Replace all pods of a Service. Returns the seconds from the last change until the VIP reflects it."""
     cluster = found.cluster
     space = namespace_name(cluster, 0)
     running = {index: address(index) for index in range(number * REPLICAS, (number + 1) * REPLICAS)}
@@ -153,11 +153,11 @@ async def _roll(found: World, vips: Vips, number: int) -> float:
 
 
 async def _address(client: Rest, where: str) -> str:
-    """Of a new pod, once it has one."""
+    """Wait for a new pod's address, and return it."""
     ends = time.monotonic() + LONGEST
     while time.monotonic() < ends:
-        notes = orjson.loads(await client.request("GET", where))["metadata"].get("annotations", {})
-        if ADDRESS in notes:
-            return str(notes[ADDRESS])
+        annotations = orjson.loads(await client.request("GET", where))["metadata"].get("annotations", {})
+        if ADDRESS in annotations:
+            return str(annotations[ADDRESS])
         await asyncio.sleep(0.01)
     raise BenchError(f"no address for {where} after {LONGEST:g} s")

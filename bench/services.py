@@ -1,7 +1,7 @@
-"""Services: what they cost to compile, in the controller and for a node without kube-proxy.
+"""Measures the CPU time to compile Services, in the controller and on a node without kube-proxy.
 
-Compiled in this process, without servers: from nothing, then one changed endpoint of a Service with ten endpoints and
-of one with 5,000. The pods behind the Services have their IP objects, so that Services find their VPC as they do live.
+It runs in this process, without servers: a full compile, then one endpoint change in a Service with ten endpoints and
+in one with 5,000. The backend pods have IP objects, so Services find their VPC as in a live cluster.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ COMPILE_SECONDS = 5.0
 
 
 async def run(settings: Settings, directory: Path) -> list[Figure]:
-    """5,000 Services with 10 endpoints each (small: 500), and one with 5,000."""
+    """Measure 5,000 Services with 10 endpoints each (500 at small scale), and one with 5,000."""
     count = 500 if settings.small else 5000
     figures: list[Figure] = []
     for place, features in (("controller", FEATURES), ("node", WITHOUT_KUBE_PROXY)):
@@ -52,7 +52,7 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
 
 
 def _entries(touched: Any) -> int:
-    """Entries and rows that would be looked at."""
+    """Return the number of entries and rows that would be compared."""
     return sum(1 if members is None else len(members) for members in touched.rows.values())
 
 
@@ -68,7 +68,7 @@ def _engine(features: Features, count: int) -> Engine:
         size = LARGE if number == count else ENDPOINTS
         for part in range(0, size, SLICE):
             _put_slice(engine, number, part, min(size - part, SLICE))
-        if features is FEATURES:  # the first endpoint says where the Service is
+        if features is FEATURES:  # the first endpoint determines the Service's VPC
             lease = {"subnet": "ovn-default", "v4IpAddress": _address(number, 0), "macAddress": "02:00:00:00:00:01"}
             _put(engine, IP, {"name": f"p{number}-0.app"}, spec=lease)
     engine.world.put("Options", "", Options())
@@ -82,7 +82,7 @@ def _address(service: int, endpoint: int) -> str:
 
 
 def _put_slice(engine: Engine, service: int, start: int, size: int, gone: int = 0) -> None:
-    """Endpoints from `start` on; the last `gone` of them are not ready."""
+    """Add a slice with the endpoints from `start` on. The last `gone` of them are not ready."""
     endpoints = [
         {
             "addresses": [_address(service, start + number)],
@@ -103,7 +103,7 @@ def _put(engine: Engine, of: type[Any], meta: dict[str, Any], **fields: Any) -> 
 
 
 def _settled(engine: Engine) -> float:
-    """CPU milliseconds until nothing is left to evaluate."""
+    """Settle the engine, and return the CPU milliseconds."""
     began = time.process_time()
     while engine.settle(1000):
         pass

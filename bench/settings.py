@@ -1,4 +1,4 @@
-"""What a run of the bench was asked for."""
+"""The options of a bench run."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from bench.stack import DEFAULT_COMMAND, real_available
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """Passed to every scenario."""
+    """The options that every scenario receives."""
 
     small: bool = True
     seed: int = 1
@@ -46,7 +46,7 @@ class Settings:
 
     @property
     def command_line(self) -> str:
-        """The command that measures a scenario again, with a place for the scenario's name."""
+        """The command that repeats a scenario, with a placeholder for its name."""
         parts = ["python -m bench {scenario}", f"--scale {'small' if self.small else 'full'}", f"--seed {self.seed}"]
         if self.api != "auto":
             parts.append(f"--api {self.api}")
@@ -60,7 +60,7 @@ class Settings:
 
 
 def profiled(file: Path) -> str:
-    """Our controller under the sampling profiler of `hook`."""
+    """Return the command that runs the controller under the profiler of `hook`."""
     return DEFAULT_COMMAND.replace(
         f"{sys.executable} -m ovnbridge", f"env BENCH_PROFILE={shlex.quote(str(file))} {sys.executable} -m bench.hook"
     )

@@ -1,4 +1,4 @@
-"""What is measured, as processes: an API server (embedded or real), an NB database, the controller under test."""
+"""The processes under measurement: an API server (embedded or real), an NB database and the controller."""
 
 from __future__ import annotations
 
@@ -37,20 +37,20 @@ _LAG = re.compile(r'^ovnbridge_loop_lag_seconds_bucket\{[^}]*le="([^"]+)"[^}]*\}
 
 
 class Api(Protocol):
-    """An API server, as scenarios see it."""
+    """The interface of an API server for scenarios."""
 
     kind: str
     kubeconfig: Path
 
     async def seed(self, cluster: Cluster) -> dict[str, int]:
-        """Make the cluster exist as if it had always been there."""
+        """Create the objects of a generated cluster."""
 
     async def writes(self) -> Counter[str]:
-        """Writing requests so far by "METHOD resource", leases left out."""
+        """Return the write requests so far, by "METHOD resource", excluding Leases."""
 
 
 class EmbeddedApi:
-    """`bench.api_process`."""
+    """The embedded API server, run by `bench.api_process`."""
 
     kind = "embedded"
 
@@ -86,7 +86,7 @@ class RealApi:
         self.kubeconfig = kubeconfig
 
     async def seed(self, cluster: Cluster) -> dict[str, int]:
-        """By ordinary requests: objects come without status, uids are the server's. For a few thousand pods."""
+        """Create the objects through the API, without status and with new uids. Suitable for a few thousand pods."""
         count = 0
 
         async def post(client: Rest, job: tuple[str, str, str, Any]) -> None:
@@ -121,7 +121,7 @@ class RealApi:
 
 @contextlib.asynccontextmanager
 async def api_server(kind: str, directory: Path) -> AsyncIterator[Api]:
-    """An API server with our CRDs."""
+    """Start an API server with ovnbridge's CRDs."""
     if kind == "real":
         flags = ("--enable-priority-and-fairness=false", "--max-requests-inflight=0")
         plane = RealControlPlane(
@@ -150,7 +150,7 @@ async def api_server(kind: str, directory: Path) -> AsyncIterator[Api]:
 
 
 def real_available() -> bool:
-    """Whether `make kube` has been run here."""
+    """Return whether `make kube` has built the real control plane."""
     return find_binaries() is not None
 
 
@@ -174,7 +174,7 @@ async def _install_crds(api: Api) -> None:
 
 
 async def create_base(api: Api, cluster: Cluster) -> None:
-    """Nodes and namespaces of a cluster by requests."""
+    """Create a cluster's nodes and namespaces through the API."""
     async with rest.connection(Address(api.kubeconfig)) as client:
         for index in range(cluster.node_count):
             obj = node(cluster, index)
@@ -184,7 +184,7 @@ async def create_base(api: Api, cluster: Cluster) -> None:
 
 
 class Quiet(NamedTuple):
-    """When the controller had nothing left to do: seconds since its start, and its CPU seconds until then."""
+    """The wall and CPU seconds from the controller's start until it was idle."""
 
     at: float
     cpu: float
@@ -196,7 +196,7 @@ class Controller:
     def __init__(
         self, command: str, directory: Path, *, kubeconfig: Path, nb: str, sb: str = "", marker: str = "leading"
     ) -> None:
-        """`marker` is what its log says when it has begun to write; empty for controllers that say no such thing."""
+        """`marker` is the text that the controller logs when it starts to write, or "" if it has none."""
         self.marker = marker
         self.port = free_port()
         values = {"kubeconfig": kubeconfig, "nb": nb, "sb": sb or "unix:/nonexistent", "port": self.port}
@@ -211,16 +211,16 @@ class Controller:
         return self._child
 
     def start(self) -> None:
-        """Start it; `ready` and `quiet` tell how far it is."""
+        """Start the controller. Use `ready` and `quiet` to wait for it."""
         self._child = Child("controller", self._command, self._log)
 
     async def stop(self) -> None:
-        """End it as a rolling update does: SIGTERM, upon which it gives its lease back."""
+        """Stop the controller with SIGTERM, as a rolling update does, so that it releases its Lease."""
         if self._child is not None:
             await self._child.stop(patience=20)
 
     async def ready(self, deadline: float = 120.0) -> float:
-        """Seconds from its start to the line that says that it writes from now on."""
+        """Wait until the controller logs the marker. Returns the seconds since its start."""
 
         async def said() -> bool:
             self.child.check()
@@ -231,7 +231,7 @@ class Controller:
         return time.monotonic() - self.child.started
 
     async def quiet(self, deadline: float = 300.0, window: float = 1.3, share: float = 0.04) -> Quiet:
-        """Wait until it has used less than `share` of a CPU for a whole window; the beginning of that window."""
+        """Wait until the controller uses less than `share` of a CPU for a whole window. Returns that window's start."""
         samples: list[tuple[float, float]] = []
         ends = time.monotonic() + deadline
         while time.monotonic() < ends:
@@ -246,7 +246,7 @@ class Controller:
         raise BenchError(f"the controller is still busy after {deadline:g} s")
 
     async def lag(self) -> Counter[str]:
-        """Buckets of its event loop's lag, cumulative; empty when it does not export any."""
+        """Return the cumulative buckets of the event loop lag, or nothing if the controller does not export them."""
         return await asyncio.to_thread(_scrape, f"http://127.0.0.1:{self.port}/metrics")
 
 
@@ -259,7 +259,7 @@ def _scrape(url: str) -> Counter[str]:
 
 
 def quantile(before: Mapping[str, int], after: Mapping[str, int], share: float) -> float | None:
-    """Upper bound of the bucket that holds the quantile of what was observed in between; None for nothing."""
+    """Return the upper bound of the bucket with a quantile of the samples between two scrapes, or None."""
     bounds = sorted((float(bound), count - before.get(bound, 0)) for bound, count in after.items())
     if not bounds or bounds[-1][1] <= 0:
         return None
@@ -269,7 +269,7 @@ def quantile(before: Mapping[str, int], after: Mapping[str, int], share: float) 
 
 @contextlib.asynccontextmanager
 async def databases(directory: Path, command: str) -> AsyncIterator[tuple[Ovsdb, str]]:
-    """The NB database, and the remote of an SB one if the command wants it."""
+    """Start the NB database, and an SB database if the command needs one. Yields NB and SB's remote."""
     async with contextlib.AsyncExitStack() as stack:
         nb = await stack.enter_async_context(Ovsdb(directory))
         sb = ""

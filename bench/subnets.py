@@ -16,8 +16,10 @@ _TYPES = {kind.resource.kind: kind.type for kind in FEATURES.kinds}
 
 
 def objects(subnets: int, vpcs: int, nodes: int) -> list[dict[str, Any]]:
-    """A cluster of that size: one subnet in ten is in the default VPC, the rest spread over the others; nodes have
-    their join addresses."""
+    """Return the objects of a cluster.
+
+    Every tenth subnet is in the default VPC, and the others are spread over custom VPCs. Nodes have join addresses.
+    """
     found: list[dict[str, Any]] = [{"kind": "Vpc", "metadata": {"name": f"vpc-{i}"}} for i in range(vpcs)]
     found.append({"kind": "Vpc", "metadata": {"name": "ovn-cluster"}})
     for i in range(nodes):
@@ -31,7 +33,7 @@ def objects(subnets: int, vpcs: int, nodes: int) -> list[dict[str, Any]]:
 
 
 def subnet(number: int, vpcs: int) -> dict[str, Any]:
-    """The subnet with that number."""
+    """Return the subnet with a given number."""
     vpc = "ovn-cluster" if number % 10 == 0 else f"vpc-{number % vpcs}"
     return _subnet(f"subnet-{number}", f"10.{64 + number // 256}.{number % 256}.0/24", vpc)
 
@@ -41,18 +43,18 @@ def _subnet(name: str, cidr: str, vpc: str) -> dict[str, Any]:
 
 
 def put(engine: Engine, obj: dict[str, Any]) -> None:
-    """Let the engine hear of an object."""
+    """Put an object into the engine's World."""
     engine.world.put(obj["kind"], obj["metadata"]["name"], convert(obj, _TYPES[obj["kind"]]))
 
 
 def cpu() -> float:
-    """CPU seconds of this process."""
+    """Return the CPU seconds of this process."""
     usage = resource.getrusage(resource.RUSAGE_SELF)
     return usage.ru_utime + usage.ru_stime
 
 
 def measure(subnets: int, vpcs: int, nodes: int) -> dict[str, float]:
-    """Figures of one size."""
+    """Measure one cluster size."""
     given = objects(subnets, vpcs, nodes)
     engine = Engine(World(FEATURES.indexes), FEATURES.units)
     start = cpu()

@@ -1,7 +1,7 @@
-"""A proxy that counts: put between the controller and a server to see operations and bytes, whatever they are.
+"""A proxy between the controller and a server that counts operations and bytes.
 
-It copies bytes and looks only at what the controller sends (OVSDB operations by name). Used where few bytes flow
-(restart, single changes), never where throughput is measured.
+It copies bytes, and inspects only the controller's requests, for OVSDB operations. It is used where traffic is low
+(restarts, single changes), and never where throughput is measured.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _TAIL = 64
 
 
 class Tap:
-    """One proxy; an async context manager. Listens on a unix socket, or on a TCP port when that is None."""
+    """One proxy, as an async context manager. It listens on a unix socket or, without one, on a TCP port."""
 
     def __init__(self, connect: Callable[[], Awaitable[Streams]], listen: Path | None = None) -> None:
         self._connect = connect
@@ -46,12 +46,12 @@ class Tap:
 
     @property
     def writes(self) -> int:
-        """OVSDB operations that write."""
+        """The number of OVSDB write operations."""
         return sum(self.counts[f"op:{name}"] for name in _WRITES)
 
     @property
     def transactions(self) -> int:
-        """OVSDB transactions, whether or not they had an effect."""
+        """The number of OVSDB transactions, including those without effect."""
         return self.counts["transact"]
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -80,6 +80,6 @@ class Tap:
     def _count(self, tail: bytes, data: bytes) -> bytes:
         text = tail + data
         for match in _OPERATION.finditer(text):
-            if match.end() > len(tail):  # else seen in the piece before
+            if match.end() > len(tail):  # otherwise it was counted in the previous chunk
                 self.counts["transact" if match[2] else f"op:{match[1].decode()}"] += 1
         return text[-_TAIL:]

@@ -19,7 +19,7 @@ from typing import Any
 
 OUTPUT = Path(__file__).parent.parent / "lab/ovnbridge_lab/api/data/openapi.json.gz"
 
-# What the lab, its tests and the examples use; nothing else of the real API is served.
+# The resources that the lab, its tests and the examples use. No others are served.
 GROUPS: dict[str, list[str]] = {
     "v1": [
         "configmaps", "endpoints", "events", "namespaces", "nodes", "persistentvolumeclaims", "persistentvolumes",
@@ -66,10 +66,11 @@ def module_directory(version: str) -> Path:
 
 
 def reduce_schema(schema: Any) -> Any:
-    """Drops what nobody reads and writes a reference as `{"$ref": name}`, with the default beside it."""
+    """Drop unused keywords, and write each reference as `{"$ref": name}` with its default beside it."""
     if not isinstance(schema, dict):
         return schema
-    if "allOf" in schema and len(schema["allOf"]) == 1:  # how the real document gives a reference a default
+    # the real document wraps a reference like this to give it a default
+    if "allOf" in schema and len(schema["allOf"]) == 1:
         schema = {**schema["allOf"][0], **{k: v for k, v in schema.items() if k != "allOf"}}
     kept: dict[str, Any] = {k: v for k, v in schema.items() if k in KEEP}
     if "$ref" in schema:

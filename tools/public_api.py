@@ -27,7 +27,7 @@ from unittest import mock
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "tests" / "compatibility" / "data"
 METRIC = re.compile(r"(ovnbridge|kube_ovn|pinger|rest_client|workqueue)(_[a-z0-9]+){2,}")
-METRIC_CALLS = {"count", "gauge", "observe", "family", "Figure"}
+METRIC_CALLS = {"count", "gauge", "observe", "family", "Figure", "Sample"}
 P = inspect.Parameter
 
 

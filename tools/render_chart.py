@@ -29,7 +29,7 @@ RBAC_KINDS: Final = ("ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Rol
 
 
 def header() -> str:
-    """The first line, for the chart as it is now."""
+    """Return the first line of each file, with the digest of the current chart."""
     digest = hashlib.sha256()
     for path in sorted(path for path in CHART.glob("**/*") if path.is_file()):
         digest.update(path.relative_to(CHART).as_posix().encode() + b"\0" + path.read_bytes())
@@ -39,7 +39,7 @@ def header() -> str:
 
 
 def render(*arguments: str | Path) -> str:
-    """The chart's objects. Raises CalledProcessError, with helm's words in `stderr`."""
+    """Render the chart's objects. Raises CalledProcessError, with helm's message in `stderr`."""
     command = [ROOT / "tools" / "helm", "template", "ovnbridge", CHART, "--namespace", "kube-system", *arguments]
     text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     return re.sub(r"^(# Source: .*| *)\n", "", text, flags=re.MULTILINE)

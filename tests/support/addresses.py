@@ -1,4 +1,4 @@
-"""Objects of address management, as users and workload controllers write them, and what a cluster says of them."""
+"""Builders for IPAM-related objects, as users and workload controllers write them, and readers for the results."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ DUAL = subnet("s2", cidrBlock="10.22.0.0/24,fd22::/112", namespaces=["b"])
 
 
 def ready(*objects: Json, **options: Any) -> Cluster:
-    """A settled cluster with two nodes, s1 (namespace a), s2 (dual-stack, namespace b) and these objects."""
+    """Return a settled cluster with two nodes, s1 (namespace a), s2 (dual-stack, namespace b) and these objects."""
     cluster = Cluster(**options)
     cluster.apply(*BASE, S1, DUAL, *objects).run()
     return cluster
@@ -74,7 +74,7 @@ def with_notes(obj: Json, notes: Mapping[str, str]) -> Json:
 
 
 def address(cluster: Cluster, name: str) -> str:
-    """What an IP object says, "" when there is none."""
+    """Return the address in an IP object, or "" if there is no such object."""
     found = cluster.api.objects.get(("IP", name))
     return str(found["spec"]["ipAddress"]) if found else ""
 

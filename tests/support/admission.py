@@ -1,4 +1,4 @@
-"""The judge in tests: objects that it has seen, reviews in, and what the response must say."""
+"""Helpers for testing the webhook's validator: its known objects, admission reviews, and assertions on responses."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TYPES = {kind.resource.kind: kind.type for kind in FEATURES.kinds}
 
 
 def judge(*objects: Json) -> Judge:
-    """A judge that has seen a default VPC with ovn-default and join, and these objects."""
+    """Return a validator that knows the default VPC, ovn-default, join, and these objects."""
     found = Judge(Options())
     basics = (
         vpc("ovn-cluster"),
@@ -55,7 +55,7 @@ def review(at: Judge, operation: str, obj: Json | None = None, old: Json | None 
 
 
 def refused(response: dict[str, Any], field: str, *words: str) -> None:
-    """The write is refused because of this field or a part of it, and the message holds these words."""
+    """Assert that the write is rejected because of this field or a part of it, with these words in the message."""
     assert not response["allowed"]
     status = response["status"]
     assert any(cause["field"].startswith(field) for cause in status["details"]["causes"]), status
@@ -65,7 +65,7 @@ def refused(response: dict[str, Any], field: str, *words: str) -> None:
 
 
 def warned(response: dict[str, Any], *words: str) -> None:
-    """The write is admitted with a warning that holds these words."""
+    """Assert that the write is admitted with a warning that contains these words."""
     assert response["allowed"], response
     for word in words:
         assert word in " ".join(response["warnings"]), response

@@ -1,8 +1,8 @@
-"""Objects that nobody should write, for whoever must stand them: the pure controller and the running one.
+"""Generates hostile objects, for the in-memory controller and for the running one.
 
-Every kind and annotation that the controller reads, with values that are as the schema says and no sane person writes:
-junk where an address belongs, other objects' names, control characters, digits of other scripts, a hundred thousand
-characters, JSON nested without end, dates, numbers at the edge of what fits, selectors that mean nothing.
+They cover every kind and annotation that the controller reads. The values satisfy the schema but make no sense: junk
+instead of addresses, other objects' names, control characters, non-ASCII digits, a hundred thousand characters, deeply
+nested JSON, dates, numbers at their limits, and meaningless selectors.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ LABELS = ("ip_reserved", "subnet", "external-gw", "vpc_external", "node-name")
 
 
 def hostile(kind: Any, rng: random.Random) -> Any:
-    """A value of the type, as JSON, that no sane person writes."""
+    """Return a hostile JSON value of a type."""
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if origin is typing.Annotated:
         return hostile(arguments[0], rng)
@@ -133,14 +133,17 @@ def _custom(rng: random.Random, kind: str, name: str, number: int) -> Json:
         "IPPool": {"subnet": "healthy", "ips": [f"10.30.0.{100 + number % 100}"]},
     }
     if kind in sane and rng.random() < 0.7:
-        # Most of it makes sense, so that more than the first check is met.
+        # Keep most fields valid, so that the object gets past the first check.
         keep = rng.sample(sorted(spec), k=min(rng.randrange(5), len(spec)))
         spec = {field: spec[field] for field in keep} | sane[kind]
     return {"kind": kind, "metadata": _meta(rng, name), "spec": spec}
 
 
 def army(seed: int, count: int) -> Iterator[Json]:
-    """So many objects, always the same for a seed; they name each other, the healthy ones, and nobody."""
+    """Yield `count` objects, determined by the seed.
+
+    They refer to each other, to healthy objects and to missing ones.
+    """
     rng = random.Random(seed)
     kinds = [*sorted(SPECS), "Pod", "Pod", "Namespace", "NetworkAttachmentDefinition", "Node"]
     for number in range(count):

@@ -1,6 +1,6 @@
-"""Random objects that people might write: mostly sane, each field now and then wrong in a way that somebody could mean.
+"""Generates plausible objects that are mostly valid, with an occasional realistic mistake in a field.
 
-For tests that compare what two readers of the same object say of it. `stage` is the cluster that they are written into.
+Tests use them to compare the verdicts of two validators. `stage` is the cluster in which they are created.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from tests.support.hostile import pool, vip
 
 KINDS = ("Subnet", "Vpc", "IPPool", "Vip", "Vlan", "Pod")
 LATER = "2027-01-01T00:00:00Z"
-"""When a candidate is created: after everything that is on the stage."""
+"""The creation time of a candidate, later than all existing objects."""
 NAME = "c"
 
 

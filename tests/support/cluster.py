@@ -1,7 +1,7 @@
-"""A controller without a process: the real state and reactor, an NB database and a Kubernetes API in memory.
+"""An in-process controller: the real state and reactor, with an in-memory NB database and Kubernetes API.
 
-`Api` holds objects as a server would and lets the test decide when the World hears of them; `Cluster` wires it to a
-`ControllerState` and a `Memory` database. Builders make objects as users write them.
+`Api` stores objects as a server would, and lets the test decide when their events reach the World. `Cluster` connects
+it to a `ControllerState` and a `Memory` database. The builders create objects as users write them.
 """
 
 from __future__ import annotations
@@ -112,11 +112,11 @@ def key_of(obj: Json) -> tuple[str, str]:
 
 
 class Conflict(Exception):
-    """The object exists, or is not the one that was meant."""
+    """The object already exists, or its uid does not match."""
 
 
 class Api:
-    """Objects of a Kubernetes server; `events` is what its watchers have not been told."""
+    """The objects of an API server. `events` holds the watch events that are not delivered yet."""
 
     def __init__(self) -> None:
         self.objects: dict[tuple[str, str], Json] = {}
@@ -177,7 +177,7 @@ def merged(obj: Any, patch: Any) -> Any:
 
 
 class _Touched:
-    """Both sinks: what was touched, in order."""
+    """A row and object sink that records the touched keys in order."""
 
     def __init__(self) -> None:
         self.rows: dict[RowKey, None] = {}
@@ -207,7 +207,7 @@ class _Objects:
 
 
 class Cluster:
-    """One controller: everything that it hears and writes is in the test's hands."""
+    """One controller, whose events and writes the test drives step by step."""
 
     def __init__(
         self,
@@ -225,7 +225,7 @@ class Cluster:
         self.start()
 
     def start(self) -> None:
-        """A new process: lists everything, compiles, compares everything once."""
+        """Simulate a process start: list all objects, compile, and compare everything once."""
         self.database._listeners.clear()
         self.state = ControllerState(self.database, self.southbound, now=lambda: self.now)
         self.world, self.engine = self.state.world, self.state.engine
@@ -244,21 +244,21 @@ class Cluster:
             rows=_Rows(self.touched), objects=_Objects(self.touched), actual_rows=self.state.owned_rows
         )
 
-    # -- the world outside
+    # -- external changes
 
     def apply(self, *objects: Json) -> Cluster:
-        """What users and kubelets write."""
+        """Create or update objects, as users and kubelets do."""
         for obj in objects:
             self.api.apply(obj)
         return self
 
     def delete(self, kind: str, key: str) -> Cluster:
-        """What users and kubelets delete."""
+        """Delete an object, as users and kubelets do."""
         self.api.delete(kind, key)
         return self
 
     def pass_time(self, seconds: float) -> Cluster:
-        """The clock goes on, and whoever waits for it has its turn."""
+        """Advance the clock, and fire the timers that expire."""
         self.now += seconds
         self.state.overdue.expire()
         return self
@@ -266,7 +266,7 @@ class Cluster:
     # -- steps
 
     def hear(self, count: int = 0) -> None:
-        """Deliver events to the World, all or the oldest ones, and compile."""
+        """Deliver all pending events, or the oldest `count`, to the World, and compile."""
         events = self.api.events[: count or None]
         del self.api.events[: len(events)]
         for kind, key, obj in events:
@@ -274,7 +274,7 @@ class Cluster:
         self.state.reactor.settle()
 
     def plan(self, kind: str, key: str) -> tuple[Write, ...]:
-        """What the writer would send for an object now."""
+        """Return the writes that the writer would now send for an object."""
         reactor, actual = self.state.reactor, self.world.get(kind, key)
         body = reactor.lease_body(kind, key)
         return plan_writes(
@@ -288,7 +288,7 @@ class Cluster:
         )
 
     def write(self, kind: str, key: str) -> bool:
-        """One turn of the writer for one object; the World hears of it later. Returns whether anything was sent."""
+        """Send the pending writes of one object. Their events are delivered later. Returns whether any was sent."""
         writes = self.plan(kind, key)
         for write in writes:
             try:
@@ -299,7 +299,7 @@ class Cluster:
                 else:
                     self.api.delete(kind, key)
             except Conflict:
-                self.touched.objects[(kind, key)] = None  # looked at again when the World knows more
+                self.touched.objects[(kind, key)] = None  # retry after more events have been delivered
                 return False
             self.written.append(((kind, key), write))
         return bool(writes)
@@ -319,7 +319,7 @@ class Cluster:
         return changes
 
     def run(self, *, batch: int = 200, each: Callable[[], None] = lambda: None, rounds: int = 50) -> list[Change]:
-        """Everything until nothing is left to do. Returns the changes of rows."""
+        """Deliver events, commit rows and write objects until nothing changes. Returns the row changes."""
         changes: list[Change] = []
         for _ in range(rounds):
             self.hear()
@@ -333,7 +333,7 @@ class Cluster:
         raise AssertionError(f"does not settle: {list(self.touched.objects)[:5]} {self.written[-5:]}")
 
     def get(self, kind: str, key: str) -> Json:
-        """An object as the server has it."""
+        """Return an object as the server stores it."""
         return self.api.objects[(kind, key)]
 
     def row(self, table: str, key: Key) -> dict[str, Any]:
@@ -354,7 +354,7 @@ def conditions(cluster: Cluster, name: str) -> dict[str, tuple[str, str]]:
 
 
 def settled(*objects: Json, options: Options | None = None, database: MemoryDatabase | None = None) -> Cluster:
-    """A cluster with these objects that has nothing left to write."""
+    """Return a fully reconciled cluster with these objects."""
     cluster = Cluster(options=options, database=database)
     cluster.apply(*objects).run()
     return cluster

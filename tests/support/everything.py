@@ -26,7 +26,7 @@ def made(kind: str, key: str, notes: dict[str, str] | None = None, /, **spec: An
 
 
 def noted(obj: Json, notes: dict[str, str]) -> Json:
-    """Return the object with further annotations."""
+    """Return the object with annotations added."""
     found: Json = merged(obj, {"metadata": {"annotations": notes}})
     return found
 
@@ -106,7 +106,7 @@ WORKLOADS: tuple[Json, ...] = (
 
 
 def everything(tenancy: str = "strict") -> Cluster:
-    """Return a cluster with all these objects that has nothing left to write."""
+    """Return a fully reconciled cluster with all these objects."""
     cluster = Cluster(options=options(tenancy))
     cluster.apply(*NETWORKS).run()
     cluster.apply(*WORKLOADS).run()

@@ -1,4 +1,4 @@
-"""Fields of custom resources: which there are, where their effects are looked for, and objects that show them."""
+"""Lists the fields of custom resources, and provides readers and objects for testing their effects."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from ovnbridge.model.crd.kinds import KINDS
 from tests.support.cluster import Cluster, Json, ip, merged, namespace, node, pod, subnet, underlay, vpc
 
 BUILT: Final = ("Vpc", "Subnet", "IP", "IPPool", "Vip", "Vlan", "ProviderNetwork")
-"""Kinds of which the control plane is built."""
+"""The kinds that the controller implements."""
 
 Look = Callable[[Cluster], Any]
 ABSENT: Final = "absent"
 
-# -- which there are
+# -- fields
 
 
 def _structs(kind: Any) -> Iterator[type[msgspec.Struct]]:
@@ -44,7 +44,7 @@ def part(kind: str, name: str) -> type[msgspec.Struct]:
     return found
 
 
-# -- where to look
+# -- readers
 
 
 def keys(table: str, start: Any = None) -> Look:
@@ -70,7 +70,10 @@ def column(table: str, key: Any, name: str, entry: str = "") -> Look:
 
 
 def field(kind: str, key: str, path: str) -> Look:
-    """What an object says, by dots (annotations: `ovn.kubernetes.io/` is `@`); `ABSENT` when it does not."""
+    """Return a reader for an object's field by dotted path; `@` stands for `ovn.kubernetes.io/`.
+
+    It may give `ABSENT`.
+    """
 
     def look(cluster: Cluster) -> Any:
         value: Any = cluster.api.objects.get((kind, key), {})

@@ -1,13 +1,13 @@
-"""A fresh start on what is there, to compare a running cluster with: has it forgotten its past?
+"""Compares a running cluster with a fresh start on the same objects, to show that its history left no trace.
 
-`beginning` is what the users of a cluster have written, as it is now, with what cannot be the same by nature taken over
-explicitly; nothing else of what the controller wrote is there, and the database is empty. What stands by rule:
+`beginning` returns what users have written, without the controller's writes and with an empty database. By design,
+these depend on history and are carried over:
 
-- addresses that were given: IP objects, Vips, and what pods were told of their addresses;
+- allocated addresses: IP objects, Vips, and the address annotations of pods;
 - the active gateway while it is ready: `status.activateGateway`;
 - the order in which a namespace lists its subnets (docs/differences.md): the annotation `logical_switch`;
-- MAC addresses of router ports, and of DHCP servers: `rows` replaces them by those of the fresh start;
-- members of a node's group that only one of two rules wants (docs/differences.md): `rows` leaves them out.
+- MAC addresses of router ports and DHCP servers, which `rows` replaces with those of the fresh start;
+- members of a node's group that only one of two rules adds (docs/differences.md), which `rows` omits.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from ovnbridge.model.ovn import Ref
 from tests.support.cluster import Api, Cluster, Json
 from tests.support.memory import MemoryDatabase
 
-_TOLD = tuple(annotation(suffix, "") for suffix in ("allocated", "ip_address", "mac_address"))
+_ALLOCATION = tuple(annotation(suffix, "") for suffix in ("allocated", "ip_address", "mac_address"))
 _LISTED = annotation("logical_switch")
 _UNORDERED = ("subnets", "vlans", "readyNodes", "notReadyNodes")
 
 
 def restarted(cluster: Cluster, given: Mapping[tuple[str, str], Json]) -> Cluster:
-    """A settled cluster that started on the same objects; `given`: metadata and status as their users wrote them."""
+    """Return a settled cluster started on the same objects. `given` holds the metadata and status that users wrote."""
     api = Api()
     api.objects = beginning(cluster, given)
     fresh = Cluster(api, MemoryDatabase(cluster.database.schema), cluster.options)
@@ -39,13 +39,13 @@ def restarted(cluster: Cluster, given: Mapping[tuple[str, str], Json]) -> Cluste
 
 
 def publish(cluster: Cluster) -> None:
-    """Counts are published in intervals, by a clock that there is none of here."""
+    """Publish subnet usage. The controller does this on a timer, which does not run here."""
     cluster.state.reactor.allocator.publish_usage()
     cluster.run()
 
 
 def beginning(cluster: Cluster, given: Mapping[tuple[str, str], Json]) -> dict[tuple[str, str], Json]:
-    """See the module's docstring."""
+    """Return the objects as users wrote them, with only the state that is carried over by design."""
     found = {}
     for (kind, key), stored in cluster.api.objects.items():
         now = copy.deepcopy(stored)
@@ -71,11 +71,11 @@ def beginning(cluster: Cluster, given: Mapping[tuple[str, str], Json]) -> dict[t
 
 
 def _stands(kind: str, name: str) -> bool:
-    return name == _LISTED if kind == "Namespace" else kind == "Pod" and name.endswith(_TOLD)
+    return name == _LISTED if kind == "Namespace" else kind == "Pod" and name.endswith(_ALLOCATION)
 
 
 def statements(cluster: Cluster) -> dict[str, Any]:
-    """What every object says, comparable: UUIDs of DHCP rows, and lists whose order says nothing, are made equal."""
+    """Return each object's content in comparable form, with DHCP row UUIDs and unordered lists normalised."""
     found = {}
     for (kind, key), obj in cluster.api.objects.items():
         meta = obj["metadata"]
@@ -84,16 +84,18 @@ def statements(cluster: Cluster) -> dict[str, Any]:
         status |= {name: sorted(status[name]) for name in _UNORDERED if isinstance(status.get(name), list)}
         if "conditions" in status:
             status["conditions"] = sorted(status["conditions"], key=lambda c: (c["type"], c.get("node", "")))
-        said = {name: meta.get(name) for name in ("annotations", "labels", "finalizers")}
-        # What a pod started with depends on when that was.
-        notes = {name: text for name, text in (said["annotations"] or {}).items() if not name.endswith(CONNECTED_CIDR)}
-        said["annotations"] = notes
-        found[f"{kind} {key}"] = _without_zeros({**said, "spec": obj.get("spec"), "status": status})
+        content = {name: meta.get(name) for name in ("annotations", "labels", "finalizers")}
+        # The CIDR that a pod started with depends on when it started.
+        notes = {
+            name: text for name, text in (content["annotations"] or {}).items() if not name.endswith(CONNECTED_CIDR)
+        }
+        content["annotations"] = notes
+        found[f"{kind} {key}"] = _without_zeros({**content, "spec": obj.get("spec"), "status": status})
     return found
 
 
 def _without_zeros(value: Any) -> Any:
-    """A field that nobody set is no other than one that says nothing."""
+    """Remove zero values, so that an unset field equals an empty one."""
     if isinstance(value, dict):
         kept = {name: _without_zeros(v) for name, v in value.items()}
         return {name: v for name, v in kept.items() if v not in (None, "", [], {}, 0, False)}
@@ -101,7 +103,7 @@ def _without_zeros(value: Any) -> Any:
 
 
 def rows(cluster: Cluster, fresh: Cluster) -> tuple[dict[Any, Any], dict[Any, Any]]:
-    """All rows of both, MAC addresses that stand replaced in the first by those of the second."""
+    """Return the rows of both clusters, with the first one's generated MACs replaced by the second's."""
     exchange: dict[str, str] = {}
     olds, news = _wanted_rows(cluster), _wanted_rows(fresh)
     for key in olds.keys() & news.keys():
@@ -117,7 +119,7 @@ def rows(cluster: Cluster, fresh: Cluster) -> tuple[dict[Any, Any], dict[Any, An
 
 
 def _wanted_rows(cluster: Cluster) -> dict[Any, list[dict[str, Any]]]:
-    """All rows, without the members that may be there or not."""
+    """Return all rows, without their keep-only members."""
     found = cluster.memory.snapshot()
     for items in cluster.engine.desired.snapshot().values():
         for item in items:
@@ -143,7 +145,7 @@ def _plain(value: Any, texts: Mapping[str, str]) -> Any:
 
 
 def differences(cluster: Cluster, fresh: Cluster, kept: Collection[Any] = ()) -> list[str]:
-    """What rows and objects of two clusters do not agree in, for people; `kept`: keys of those that may differ."""
+    """Describe the differences between the rows and objects of two clusters. Keys in `kept` may differ."""
     found = []
     for ours, theirs in (rows(cluster, fresh), (statements(cluster), statements(fresh))):
         for key in sorted({*ours, *theirs}, key=str):

@@ -1,4 +1,4 @@
-"""Objects that nobody should write: every kind that the webhook judges, with fields replaced by junk."""
+"""Generates hostile objects of every kind that the webhook validates, with fields replaced by junk."""
 
 from __future__ import annotations
 

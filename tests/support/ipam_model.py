@@ -49,12 +49,12 @@ class FamilyModel:
         if (self.cidr, self.gateway, self.reserved) == (cidr, gateway, reserved):
             return
         self.cidr, self.gateway, self.reserved, self.range = cidr, gateway, reserved, usable(cidr)
-        # "Free = range - Reserved - Using, Released cleared, named pools recomputed"
+        # Free becomes the range without Reserved and Using; Released is cleared, and named pools are recomputed.
         self.pools = {}
         self.divide(self.wanted)
 
     def divide(self, wanted: dict[str, set[Address]]) -> None:
-        """Of pools that intersect the first by name has the addresses; the caller lets none do so."""
+        """Assign addresses to pools. Of overlapping pools the first by name wins; the caller prevents overlaps."""
         self.wanted = wanted
         rest = set(self.range)
         shares: dict[str, set[Address]] = {}
@@ -67,8 +67,8 @@ class FamilyModel:
             if name in before and before[name].members == members:
                 self.pools[name] = before[name]
                 continue
-            # "Free = range∩IPs − Using − Reserved"; "default pool Released cleared". An edited or deleted pool's
-            # released addresses are free at once (differences). The gateway is never free.
+            # A pool's Free is its addresses without Using and Reserved. The released addresses of an edited or deleted
+            # pool are free at once (a difference). The gateway is never free.
             self.pools[name] = Pool(members)
             self.pools[name].free = members - self.reserved - set(self.holders) - self.gateways()
 
@@ -79,8 +79,8 @@ class FamilyModel:
         if pool not in self.pools:
             raise Refused("NoAvailableAddress")
         found = self.pools[pool]
-        # "Lowest address in pool.Free first … When Free is empty, Free := Released". Addresses to skip count as none
-        # here (differences): a pod is not refused while another address is left.
+        # Take the lowest free address; when none is left, Released becomes Free. Skipped addresses do not count (a
+        # difference), so a pod is not rejected while another address is left.
         if not found.free - skip and found.released:
             found.free, found.released = found.free | found.released, set()
         if not found.free - skip:
@@ -151,7 +151,7 @@ class Model:
         subnet = self.subnet(name)
         subnet.facts = facts
         if facts is None:
-            return  # unknown for a while: nothing is known to have changed (differences, "an invalid edit")
+            return  # an invalid edit changes nothing (docs/differences.md)
         for version, family in subnet.families.items():
             family.configure(of(version, facts.cidr_block), of(version, facts.gateway), facts.exclude_ips)
 
@@ -201,9 +201,9 @@ class Model:
                     return self.attempt(name, pool, owner, request, group)
                 except Refused as refused:
                     errors.append(str(refused))
-        # What could have been answered there says more than that an address belongs elsewhere.
-        told = ("AddressConflict", "NoAvailableAddress", "NoSubnet", "InvalidIPFamily", "AddressOutOfRange")
-        return min(errors, key=told.index, default="NoAvailableAddress" if request.subnets else "NoSubnet")
+        # Prefer the most specific error: AddressOutOfRange only means that the address belongs elsewhere.
+        precedence = ("AddressConflict", "NoAvailableAddress", "NoSubnet", "InvalidIPFamily", "AddressOutOfRange")
+        return min(errors, key=precedence.index, default="NoAvailableAddress" if request.subnets else "NoSubnet")
 
     def attempt(self, name: str, pool: str, owner: str, request: AddressRequest, group: str) -> Lease:
         subnet = self.subnet(name)
@@ -220,7 +220,7 @@ class Model:
             if version in static:
                 chosen[version] = str(family.static(static[version], owner, request.shares))
             else:
-                # "the other family is taken randomly from the default pool"
+                # The other family is allocated from the default pool.
                 skip = {ipaddress.ip_address(text) for text in request.skip}
                 chosen[version] = str(family.random(pool, skip))
         mac = "?" if request.want_mac else ""
@@ -230,7 +230,7 @@ class Model:
                 raise Refused("AddressConflict")
         return Lease(name, chosen[4], chosen[6], mac)
 
-    # -- figures
+    # -- usage
 
     def using(self, name: str) -> int:
         """IP objects but those inside excludeIps; Vips and EIPs (`kind/name`) but those whose address a pod has."""

@@ -262,7 +262,7 @@ class MemoryDatabase:
         self.content = {t: {u: dict(row) for u, row in rows.items()} for t, rows in before.items()}
         try:
             change(self.content)
-            self._check_strong()  # OVSDB looks at references before it collects rows that nobody refers to
+            self._check_strong()  # OVSDB checks references before it collects unreferenced rows
             self._collect()
             self.validate()
         except BaseException:
@@ -332,7 +332,7 @@ class MemoryDatabase:
                         yield table, uuid, name, column.ref_table, target
 
     def _collect(self) -> None:
-        """Drop rows of non-root tables that nobody refers to, then weak references to rows that are gone."""
+        """Drop unreferenced rows of non-root tables, then weak references to rows that are gone."""
         while True:
             held = {(target, other) for _, _, _, target, other in self._references(strong=True)}
             gone = [
@@ -477,7 +477,7 @@ class Memory:
         return [(table, key) for table in self.facts for key in self.replica.keys(table)]
 
     def put(self, table: str, parent: Ref | None = None, column: str = "", **columns: Any) -> str:
-        """A row that somebody else wrote, with values as Python has them; returns its UUID."""
+        """Insert a row as another program would, from Python values. Returns its UUID."""
         uuid = f"{next(self._numbers):08x}-0000-4000-8000-000000000000"
 
         def insert(content: dict[str, dict[str, dict[str, Any]]]) -> None:

@@ -24,14 +24,14 @@ from tests.support import waiting
 eventually = waiting.until
 
 _SCHEMAS = Path(os.environ.get("OVN_SCHEMAS", "/usr/share/ovn"))
-"""Those of another OVN than the installed one, whose programs come first in PATH."""
+"""The schema directory. Set OVN_SCHEMAS to test another OVN, whose programs must come first in PATH."""
 NB_SCHEMA = _SCHEMAS / "ovn-nb.ovsschema"
 SB_SCHEMA = _SCHEMAS / "ovn-sb.ovsschema"
 VSWITCH_SCHEMA = Path("/usr/share/openvswitch/vswitch.ovsschema")
 
 
 def spawn(*command: str | Path, **options: Any) -> subprocess.Popen[bytes]:
-    """A child that dies with us."""
+    """Start a child process that is killed when this process exits."""
     return subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], **options)
 
 
@@ -195,12 +195,12 @@ def directory() -> Any:
 
 
 def nbctl(server: Server, *command: str) -> str:
-    """ovn-nbctl as an independent judge."""
+    """Run ovn-nbctl, as an independent check."""
     return _ctl("ovn-nbctl", server, *command)
 
 
 def sbctl(server: Server, *command: str) -> str:
-    """ovn-sbctl, the same for SB."""
+    """Run ovn-sbctl, as an independent check."""
     return _ctl("ovn-sbctl", server, *command)
 
 

@@ -1,7 +1,7 @@
-"""What Kube-OVN wrote (`tests/data/kube-ovn`), without its policies: their rows are replaced when it is taken over.
+"""Kube-OVN's recorded databases (`tests/data/kube-ovn`) without their policies, whose rows a takeover replaces.
 
-`test_network_policy_takeover.py` says what becomes of them; tests of everything else expect that nothing is written.
-For the same reason no Service has `externalTrafficPolicy: Local`: Kube-OVN has no load balancer for node ports.
+`test_network_policy_takeover.py` tests the policies. All other tests expect that a takeover writes nothing. For the
+same reason no Service has `externalTrafficPolicy: Local`: Kube-OVN has no load balancer for node ports.
 """
 
 from __future__ import annotations

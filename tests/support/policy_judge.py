@@ -1,8 +1,7 @@
-"""What Kubernetes says about a connection: NetworkPolicy as its documentation defines it, on plain objects.
+"""An oracle for NetworkPolicy, as the Kubernetes documentation defines it, on plain objects.
 
-It knows nothing of OVN and uses nothing of the product; label selectors are those of the lab's workloads. A pod is a
-dict with `metadata.namespace`, `labels`, `spec.containers` and `status.podIPs`; an end outside of the cluster is an
-address.
+It uses neither OVN nor the product; label selectors come from the lab's workloads. A pod is a dict with
+`metadata.namespace`, `labels`, `spec.containers` and `status.podIPs`. An endpoint outside the cluster is an address.
 """
 
 from __future__ import annotations

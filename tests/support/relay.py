@@ -1,4 +1,4 @@
-"""A relay between client and server that can lose things, for any byte stream."""
+"""A proxy for any byte stream that can drop data in either direction."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ Target: TypeAlias = Path | tuple[str, int]
 
 
 class Proxy:
-    """Relays connections from `listen` (a unix socket; None: a TCP port of its own) to `target`.
+    """Relays connections from `listen` (a unix socket, or None for a TCP port) to `target`.
 
-    `deliver_requests`/`deliver_replies` say which direction still works; `cut()` ends all connections.
+    `deliver_requests` and `deliver_replies` enable each direction, and `cut()` closes all connections.
     """
 
     def __init__(self, listen: Path | None, target: Target, *, records: bool = True) -> None:
@@ -24,7 +24,7 @@ class Proxy:
         self.port = 0
         """The TCP port."""
         self.requests = b""
-        """Everything that clients have sent, where this `records`: not for long runs, each message copies it."""
+        """All bytes that clients sent, if `records` is set. Each message copies it, so avoid that in long runs."""
         self.on_request: Callable[[bytes], None] | None = None
         self.on_reply: Callable[[bytes], None] | None = None
         self.deliver_requests = True

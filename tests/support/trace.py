@@ -1,15 +1,14 @@
-"""What OVN does with a packet: a real NB and SB database, northd, and `ovn-trace` as the judge.
+"""Traces packets through a real NB and SB database and northd, with `ovn-trace`.
 
     with northd() as ovn:
         cluster = Cluster(database=ovn.database)
         cluster.apply(…).run()
         assert ovn.trace("a.app", "10.16.0.9").reaches("b.app")
 
-Packets are the first of their connection, unless a test says otherwise. Whatever northd or ovn-trace
-complains of fails the test.
+By default a packet is the first of its connection. Any warning from northd or ovn-trace fails the test.
 
-`Mirror` is the in-memory NB of `memory.py` that sends every transaction to the real server as well, so what is traced
-was written by the real differ and the real transactions, and accepted by the real schema.
+`Mirror` is the in-memory NB of `memory.py`, and also sends every transaction to the real server. The traced rows are
+therefore written by the real differ and transactions, and accepted by the real schema.
 """
 
 from __future__ import annotations
@@ -48,12 +47,12 @@ OUTSIDE = "198.51.100.1"
 # The distribution's OVN lacks Kube-OVN's patches.
 UNPATCHED = Options(vpc_source_routes=False)
 
-_QUESTIONS = re.compile(r"^( *)(?:arp|nd_ns)[^\n]*\{\n.*?^\1\};\n", re.MULTILINE | re.DOTALL)
-"""Blocks in which the router asks who has an address, instead of sending the packet."""
+_RESOLUTIONS = re.compile(r"^( *)(?:arp|nd_ns)[^\n]*\{\n.*?^\1\};\n", re.MULTILINE | re.DOTALL)
+"""Matches the blocks in which a router sends ARP or a neighbour solicitation instead of the packet."""
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """Where a packet came out, how it was changed on the way, and what ovn-trace says of each flow that it met."""
+    """A packet's output ports, its header changes, and ovn-trace's output."""
 
     ports: tuple[str, ...]
     changes: str
@@ -116,7 +115,7 @@ class Ovn:
         self._complaints: list[str] = []
         self._synced = -1
         self.known: list[str] = ["Unknown chassis"]
-        """Parts of the complaints that are right: no ovn-controller runs here, and the test's objects are so."""
+        """Substrings of expected warnings, for example because no ovn-controller runs here."""
         for name, schema in (("nb", NB_SCHEMA), ("sb", SB_SCHEMA)):
             subprocess.run(["ovsdb-tool", "create", str(directory / f"{name}.db"), str(schema)], check=True)
             self._start("ovsdb-server", name, f"--remote=punix:{self._path(name)}", str(directory / f"{name}.db"))
@@ -156,14 +155,13 @@ class Ovn:
             process.kill()
             process.wait()
 
-    # -- asking
+    # -- tracing
 
     def trace(self, port: str, to: str, *, by: str = "", match: str = "", reply: bool = False) -> Verdict:
-        """What becomes of a ping from a switch port (its first address of the family) to an address.
+        """Trace a ping from a switch port to an address, using the port's first address of that family.
 
-        `by`: the MAC address that it is sent to, instead of that of the port or router that has the address. `match`
-        replaces the ICMP echo request (an OVN microflow, without addresses). `reply`: of a connection that the other
-        side began.
+        `by` overrides the destination MAC. `match` is an OVN microflow without addresses that replaces the echo
+        request. `reply` makes the packet a reply in a connection that the other side opened.
         """
         version = ipaddress.ip_address(to).version
         mac, addresses = self._addresses(port)
@@ -177,7 +175,7 @@ class Ovn:
         return self.inject(port, packet, reply=reply)
 
     def inject(self, port: str, packet: str, *, reply: bool = False) -> Verdict:
-        """What becomes of a packet (an OVN microflow) from a switch port."""
+        """Trace a packet, given as an OVN microflow, from a switch port."""
         self.sync()
         switch = self._row("Logical_Switch_Port", port)["external_ids"]["ls"]
         tracking = ("--ct=est,rpl",) * 8 if reply else ("--ct=new",) * 8
@@ -193,13 +191,13 @@ class Ovn:
         done = subprocess.run([*command, switch, microflow], capture_output=True, text=True, check=True, timeout=30)
         self._complaints += re.findall(r"^.*\|(?:WARN|ERR|EMER)\|.*$", done.stderr, re.MULTILINE)
         text, _, minimal = done.stdout.partition("# Minimal trace.")
-        own = _QUESTIONS.sub("", minimal)
+        own = _RESOLUTIONS.sub("", minimal)
         return Verdict(tuple(re.findall(r'^\s*output\("([^"]+)"\)', own, re.MULTILINE)), minimal, text)
 
     def asks(self, port: str, address: str) -> Verdict:
-        """What becomes of an ARP request that a switch port sends for an IPv4 address.
+        """Trace an ARP request for an IPv4 address from a switch port.
 
-        There is none for IPv6: ovn-trace 23.03 aborts when a router answers a neighbour solicitation.
+        IPv6 has no equivalent, because ovn-trace 23.03 aborts when a router answers a neighbour solicitation.
         """
         mac, addresses = self._addresses(port)
         own = next(a for a in addresses if ":" not in a)
@@ -207,7 +205,7 @@ class Ovn:
         return self.inject(port, f"eth.src == {mac} && eth.dst == ff:ff:ff:ff:ff:ff && {asked}")
 
     def learn(self, router: str, port: str, address: str, mac: str) -> None:
-        """Let a router know a neighbour, as ovn-controller does when it has answered."""
+        """Add a MAC binding for a router's neighbour, as ovn-controller does after an ARP reply."""
         paths = self.southbound("Datapath_Binding")
         path = next(row["_uuid"][1] for row in paths if ["name", router] in row["external_ids"][1])
         columns = (f"logical_port={port}", f'ip="{address}"', f'mac="{mac}"', f"datapath={path}")
@@ -220,7 +218,7 @@ class Ovn:
         )
 
     def bfd(self, address: str, status: str) -> None:
-        """Say what has become of the BFD sessions with an address, as ovn-controller does."""
+        """Set the status of the BFD sessions with an address, as ovn-controller does."""
         self.sync()
         remote = f"--db=unix:{self._path('sb')}"
         found = subprocess.run(
@@ -236,7 +234,7 @@ class Ovn:
         self._synced = -1
 
     def sync(self) -> None:
-        """Wait until the SB database follows from the NB database."""
+        """Wait until northd has propagated NB to SB."""
         if self._synced != self.database.operations:
             self._synced = self.database.operations
             self._nbctl("--wait=sb", "sync")
@@ -259,7 +257,7 @@ class Ovn:
         ]
 
     def complaints(self) -> list[str]:
-        """What northd has logged as a warning or an error, and ovn-trace, which parses every logical flow."""
+        """Return the warnings and errors of northd, and of ovn-trace, which parses every logical flow."""
         self.sync()
         return self._complaints + re.findall(
             r"^.*\|(?:WARN|ERR|EMER)\|.*$", (self._directory / "northd.log").read_text(), re.MULTILINE
@@ -283,7 +281,7 @@ class Ovn:
         return mac, addresses.split(" ")
 
     def _next_mac(self, switch: str, to: str) -> str:
-        """Of the port with this address in the switch, else of the router."""
+        """Return the MAC of the switch's port with this address, or else the router's."""
         router = None
         for row in self.database.content["Logical_Switch_Port"].values():
             if row["external_ids"].get("ls") != switch:

@@ -1,4 +1,4 @@
-"""Waiting for what the program under test does by itself."""
+"""Waits for conditions that the program under test brings about asynchronously."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import Any
 
 
 async def until(condition: Callable[[], Any], what: str = "", timeout: float = 20.0) -> Any:
-    """The first true answer of a condition, which may be a coroutine function.
+    """Poll a condition, which may be a coroutine function, and return its first true result.
 
-    Raises TimeoutError, which says `what` was waited for, when there is none within so many seconds.
+    Raises TimeoutError, with `what` in its message, after `timeout` seconds.
     """
     loop = asyncio.get_running_loop()
     end = loop.time() + timeout

@@ -15,7 +15,7 @@ from tests.support.cluster import (
 
 
 def register(at: Cluster, name: str, **columns: Any) -> None:
-    """What ovn-controller does."""
+    """Register a chassis in SB, as ovn-controller does."""
     assert at.south is not None
     at.south.put("Chassis_Private", name=name)
     at.south.put("Chassis", name=name, **columns)
