@@ -222,12 +222,12 @@ class Controller:
     async def ready(self, deadline: float = 120.0) -> float:
         """Wait until the controller logs the marker. Returns the seconds since its start."""
 
-        async def said() -> bool:
+        async def logged() -> bool:
             self.child.check()
             return self.marker in self.child.output()
 
         if self.marker:
-            await until(said, f"controller says {self.marker!r}", deadline, 0.02)
+            await until(logged, f"controller logs {self.marker!r}", deadline, 0.02)
         return time.monotonic() - self.child.started
 
     async def quiet(self, deadline: float = 300.0, window: float = 1.3, share: float = 0.04) -> Quiet:

@@ -200,7 +200,7 @@ class PodWorker:
             self._dirty.set()
             return
         delay = _BACK_OFF_FIRST
-        told = ""
+        last_error = ""
         while True:
             sandbox = Sandbox(container_id=secrets.token_hex(32), netns=f"cni-{uuid.uuid4()}")
             self._sandbox = sandbox
@@ -209,11 +209,11 @@ class PodWorker:
                 await self._create_namespace(sandbox)
                 await self._network.add(sandbox, self._pod)
             except (CniError, OSError) as error:
-                if str(error) != told:
-                    told = str(error)
-                    message = f"Failed to create pod sandbox: {told}"
+                if str(error) != last_error:
+                    last_error = str(error)
+                    message = f"Failed to create pod sandbox: {last_error}"
                     self._events.record(self._pod, "FailedCreatePodSandBox", message, warning=True)
-                    self._log.warning("sandbox_failed", error=told)
+                    self._log.warning("sandbox_failed", error=last_error)
                 ready = self._network.ready
                 await self._remove_sandbox()
                 await asyncio.sleep(delay if ready else _NOT_READY_PERIOD)

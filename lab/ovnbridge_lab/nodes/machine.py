@@ -62,7 +62,7 @@ for parameter in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_
   mount -n --bind "$file" /proc/sys/$parameter
 done
 
-# A name is refused at once, where a name server that nobody reaches would make every look-up hang.
+# Lookups fail immediately. An unreachable name server would make each one hang.
 echo nameserver 127.0.0.1 > /run/resolv.conf
 mount -n --bind /run/resolv.conf "$(realpath /etc/resolv.conf)"
 """

@@ -15,6 +15,8 @@ import pytest
 from ovnbridge import cli
 from ovnbridge.compile.options import STRICT, TOPOLOGY_OFF, Options
 from ovnbridge.engine.items import Event
+from ovnbridge.engine.option import option_fields
+from ovnbridge.features import FEATURES
 from ovnbridge.model import unsupported
 from ovnbridge.model.crd.core import LabelSelector
 from ovnbridge.model.crd.kinds import KINDS
@@ -230,10 +232,12 @@ def test_every_flag_is_read_or_listed(role: str) -> None:
     others = [f"roles/{name.replace('-', '_')}" for name in ROLES if name not in readers]
     text = source(*others)
     listed = unsupported.flags_of(role)
+    structs = (Options, *FEATURES.options) if "controller" in readers else ()
+    declared = {field.flag for struct in structs for field in option_fields(struct)}
 
     def read(name: str) -> bool:
         attribute = re.escape(name.replace("-", "_"))
-        return bool(re.search(rf'(?<!Flag\()"{attribute}"|(settings|first)\.{attribute}\b', text))
+        return name in declared or bool(re.search(rf'(?<!Flag\()"{attribute}"|(settings|first)\.{attribute}\b', text))
 
     names = [flag.name for flag in ROLES[role].flags if not flag.inert and flag.name not in listed]
     assert [name for name in names if not read(name) and not name.endswith("-loadbalancer")] == []
