@@ -21,13 +21,13 @@ PARTS := test-image test-kernel test-emulated test-cluster test-cluster-real tes
 	test-upgrade test-conformance $(CONFORMANCE) test-matrices test-properties test-properties-live
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image manifests install-demo bench lock crds annotations clean
+.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image manifests install-demo bench lock crds annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
 	@echo "make test       all tests that fit in minutes      make test-full  also the long ones"
 	@echo "make test-kernel  one lab on the kernel datapath; CONTRIBUTING.md lists the other parts of test-full"
-	@echo "make lint       ruff, shellcheck, mypy --strict, layer contract, generated files"
+	@echo "make lint       ruff, shellcheck, mypy --strict, layer contract, generated files, the manual's links"
 	@echo "make kube       build a real Kubernetes control plane from the Go module registry (cached)"
 	@echo "make image      the container image, without a container engine      make manifests  render the chart"
 	@echo "make nodes      also containerd, the real kubelet and container images, for \`lab up --nodes-run containers\`"
@@ -35,7 +35,8 @@ help:
 	@echo "make conformance KUBE_PROXY=none  the same without it (also: iptables; default: nftables)"
 	@echo "make bench      measure; figures go to build/bench.json"
 	@echo "make lock       refresh both lists of locked packages make crds       regenerate manifests/crds"
-	@echo "make annotations  regenerate docs/annotations.md"
+	@echo "make annotations  regenerate docs/reference/annotations.md"
+	@echo "make docs       build the manual into build/site"
 
 system:
 	@tools/system-packages
@@ -134,6 +135,7 @@ lint: $(VENV)/.installed
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_crds.py --check
 	@$(BIN)/python tools/generate_annotations.py --check
+	@$(MAKE) --no-print-directory docs
 
 kube:
 	@kubernetes/build.sh
@@ -164,6 +166,9 @@ crds: $(VENV)/.installed
 
 annotations: $(VENV)/.installed
 	@$(BIN)/python tools/generate_annotations.py
+
+docs: $(VENV)/.installed
+	@NO_MKDOCS_2_WARNING=true $(BIN)/mkdocs build --strict
 
 # Two real nodes, this image and chart, an application; torn down.
 install-demo: system $(VENV)/.installed $(SHIM) image

@@ -1,4 +1,4 @@
-# A NetworkPolicy whose selector misses the client. See docs/guide/troubleshooting.md.
+# A NetworkPolicy whose selector misses the client. See docs/operations/troubleshooting.md.
 apiVersion: v1
 kind: Namespace
 metadata:

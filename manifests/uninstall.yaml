@@ -1,5 +1,5 @@
 # Takes ovnbridge, or Kube-OVN, off a cluster: with all subnets and addresses, and with what is on the nodes. See
-# docs/installation.md. Its rights are an administrator's; it deletes them last.
+# docs/install/install.md. Its rights are an administrator's; it deletes them last.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: ovnbridge-uninstall, namespace: kube-system}

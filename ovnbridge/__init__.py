@@ -1,4 +1,4 @@
-"""ovnbridge connects Kubernetes to OVN. See docs/architecture.md for the design."""
+"""ovnbridge connects Kubernetes to OVN. See docs/develop/architecture.md for the design."""
 
 from ovnbridge import _moved
 

@@ -1,4 +1,4 @@
-"""The public API for packages that add a feature, a role or a command. `docs/extending.md` has an example of each.
+"""The public API for packages that add a feature, a role or a command. See `docs/develop/extending.md`.
 
 These names remain stable when the modules that define them move.
 """

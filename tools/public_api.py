@@ -3,7 +3,7 @@
     tools/public_api.py record COMMIT   write tests/compatibility/data/api-COMMIT.txt
     tools/public_api.py check FILE...   print each entry that is no longer offered; exit status 1 if there is one
 
-An entry is one line: a kind, a space, and what is offered. docs/compatibility.md describes the kinds.
+An entry is one line: a kind, a space, and what is offered. docs/reference/compatibility.md describes the kinds.
 """
 
 from __future__ import annotations

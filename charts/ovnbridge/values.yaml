@@ -1,5 +1,5 @@
 # The keys are those of Kube-OVN's v1 chart. Settings that only ovnbridge has are under `ovnbridge`. The chart also accepts
-# the other keys of Kube-OVN's v1 and v2 charts: see docs/chart-values.md. It rejects unknown keys.
+# the other keys of Kube-OVN's v1 and v2 charts: see docs/reference/chart-values.md. It rejects unknown keys.
 global:
   registry:
     address: localhost/ovnbridge  # the name that `make image` gives; no registry serves it
@@ -20,7 +20,7 @@ MASTER_NODES: ""
 
 networking:
   NET_STACK: ipv4  # ipv4, ipv6 or dual_stack: which of the sections below counts
-  ENABLE_SSL: true  # TLS towards OVN's databases, and a certificate for each node: docs/security.md
+  ENABLE_SSL: true  # TLS towards OVN's databases, and a certificate for each node: docs/operations/security.md
   NETWORK_TYPE: geneve  # or vlan: the default subnet is an underlay
   TUNNEL_TYPE: geneve
   IFACE: ""  # where tunnels end: names or patterns; the interface with the node's address when empty
@@ -52,10 +52,10 @@ func:
   HW_OFFLOAD: false
   ENABLE_BIND_LOCAL_IP: true  # databases and metrics listen on the node's address only
   ENABLE_LB_SVC: false
-  ENABLE_IC: false  # join other clusters: docs/interconnection.md
-  SECURE_SERVING: false  # metrics by TLS, to whom Kubernetes lets read them; docs/security.md
+  ENABLE_IC: false  # join other clusters: docs/guide/interconnection.md
+  SECURE_SERVING: false  # metrics by TLS, to whom Kubernetes lets read them; docs/operations/security.md
   ENABLE_TPROXY: false  # kubelets' probes into custom VPCs
-  ENABLE_OVN_IPSEC: false  # encrypt what nodes send each other through tunnels: docs/security.md
+  ENABLE_OVN_IPSEC: false  # encrypt what nodes send each other through tunnels: docs/operations/security.md
   ENABLE_KEEP_VM_IP: true
   CHECK_GATEWAY: true
   LOGICAL_GATEWAY: false
@@ -107,7 +107,7 @@ ovnbridge:
   datapath: system
   tunnelInterface: ""
   # What pods may choose by annotations: strict, what their namespace is entitled to; or open, everything, as in Kube-OVN,
-  # whose tenants may rely on it. docs/security.md says what that is.
+  # whose tenants may rely on it. docs/operations/security.md says what that is.
   tenancy: strict
   portSecurity: true  # a pod sends from its own addresses only
   nodeRestriction: true  # a node's agent writes to its own Node only

@@ -1,5 +1,5 @@
 # Alert rules for Prometheus, on what the controller (port 10660), the monitor (10661), the agents (10665), the speakers
-# (10667) and the pingers (8080) expose. docs/operations.md has a section for each alert: what it means, what to look at
+# (10667) and the pingers (8080) expose. docs/operations/alerts.md has a section for each alert: what it means, what to look at
 # first, what to do.
 groups:
   - name: ovnbridge
@@ -10,82 +10,82 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No controller of ovnbridge answers; new pods get no network
-          runbook: docs/operations.md#ovnbridgecontrollergone
+          runbook: docs/operations/alerts.md#ovnbridgecontrollergone
       - alert: OvnbridgeDatabaseLost
         expr: ovnbridge_ovsdb_connected == 0
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no connection to {{ $labels.database }}"
-          runbook: docs/operations.md#ovnbridgedatabaselost
+          runbook: docs/operations/alerts.md#ovnbridgedatabaselost
       - alert: OvnbridgeWatchLost
         expr: ovnbridge_kubernetes_watch_connected == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not hear of changes of {{ $labels.kind }} objects"
-          runbook: docs/operations.md#ovnbridgewatchlost
+          runbook: docs/operations/alerts.md#ovnbridgewatchlost
       - alert: OvnbridgeRowsRefused
         expr: ovnbridge_committer_refused_rows > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.database }} refuses {{ $value }} rows: the objects behind them have no effect"
-          runbook: docs/operations.md#ovnbridgerowsrefused
+          runbook: docs/operations/alerts.md#ovnbridgerowsrefused
       - alert: OvnbridgeBehind
         expr: min_over_time(ovnbridge_committer_queue[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "For 10 minutes rows have been waiting to be written to {{ $labels.database }}"
-          runbook: docs/operations.md#ovnbridgebehind
+          runbook: docs/operations/alerts.md#ovnbridgebehind
       - alert: OvnbridgePodsFail
         expr: sum by (node_name) (increase(cni_op_latency_seconds_count{status_code!="200"}[10m])) > 3
         labels: {severity: warning}
         annotations:
           summary: "Pods on {{ $labels.node_name }} could not be connected or disconnected"
-          runbook: docs/operations.md#ovnbridgepodsfail
+          runbook: docs/operations/alerts.md#ovnbridgepodsfail
       - alert: OvnbridgeSubnetNearlyFull
         expr: subnet_available_ip_count < 0.1 * (subnet_available_ip_count + subnet_used_ip_count)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Subnet {{ $labels.subnet_name }} has {{ $value }} {{ $labels.protocol }} addresses left"
-          runbook: docs/operations.md#ovnbridgesubnetnearlyfull
+          runbook: docs/operations/alerts.md#ovnbridgesubnetnearlyfull
       - alert: OvnMemberDown
         expr: ovnbridge_ovn_member_up == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} does not serve {{ $labels.db_name }}"
-          runbook: docs/operations.md#ovnmemberdown
+          runbook: docs/operations/alerts.md#ovnmemberdown
       - alert: OvnNoLeader
         expr: count by (db_name) (ovnbridge_ovn_member_up) unless count by (db_name) (ovnbridge_ovn_member_up{role="leader"})
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.db_name }} has no leader: nothing can be written"
-          runbook: docs/operations.md#ovnnoleader
+          runbook: docs/operations/alerts.md#ovnnoleader
       - alert: OvnNorthdInactive
         expr: max(kube_ovn_ovn_status{component="ovn-northd"} == bool 1) == 0
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: No ovn-northd is active; what is written to NB has no effect
-          runbook: docs/operations.md#ovnnorthdinactive
+          runbook: docs/operations/alerts.md#ovnnorthdinactive
       - alert: OvnbridgeSwitchDown
         expr: pinger_ovs_down == 1 or pinger_ovn_controller_down == 1
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: "Open vSwitch or ovn-controller does not answer on {{ $labels.nodeName }}"
-          runbook: docs/operations.md#ovnbridgeswitchdown
+          runbook: docs/operations/alerts.md#ovnbridgeswitchdown
       - alert: OvnbridgeBgpSessionDown
         expr: kube_ovn_speaker_bgp_peer_up == 0
         for: 3m
         labels: {severity: warning}
         annotations:
           summary: "The speaker on {{ $labels.node }} has no session with {{ $labels.peer }}"
-          runbook: docs/operations.md#ovnbridgebgpsessiondown
+          runbook: docs/operations/alerts.md#ovnbridgebgpsessiondown
       - alert: OvnbridgeNodeUnreachable
         expr: >-
           sum by (target_node_name) (increase(pinger_node_ping_lost_total[5m]))
@@ -94,4 +94,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Most pings from other nodes to {{ $labels.target_node_name }} are lost"
-          runbook: docs/operations.md#ovnbridgenodeunreachable
+          runbook: docs/operations/alerts.md#ovnbridgenodeunreachable

@@ -1,7 +1,7 @@
 """The table of every annotation and label that ovnbridge reads or writes, and of every field of a namespaced object.
 
-`docs/annotations.md` is generated from it. `test_input_table.py` fails if code uses a key or field that is not listed,
-or if a value marked `OUTPUT` affects the controller.
+`docs/reference/annotations.md` is generated from it. `test_input_table.py` fails if code uses a key or field that is
+not listed, or if a value marked `OUTPUT` affects the controller.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 `settings.py` logs a warning for each flag in it. `compile/unsupported.py` emits an event and sets a condition for each
 object. `plan` and `doctor` list both. A change that implements a setting deletes its entry here and its row in
-`docs/unsupported.md`.
+`docs/reference/unsupported.md`.
 """
 
 from __future__ import annotations

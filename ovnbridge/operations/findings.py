@@ -70,7 +70,7 @@ Check = Literal[
     "unbound-port",
     "unreadable-object",
 ]
-"""The stable names of all findings. `docs/doctor.md` describes each."""
+"""The stable names of all findings. `docs/operations/doctor.md` describes each."""
 
 
 class Finding(msgspec.Struct, frozen=True):

@@ -18,7 +18,7 @@ EXPECTED = ("cni plug-ins are not installed",)  # a lab has no portmap, and says
 
 
 async def doctor(cluster: Cluster, machine: str, *arguments: str) -> str:
-    """As a person runs it in a lab (docs/getting-started.md)."""
+    """As a person runs it in a lab (docs/develop/lab.md)."""
     command = ("ovnbridge_lab", "node", "--name", cluster.lab.name, machine, "--")
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", *command, sys.executable, "-m", "ovnbridge", "doctor", *arguments),

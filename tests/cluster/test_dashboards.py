@@ -204,8 +204,9 @@ def test_every_alert_has_its_section() -> None:
     rules = [
         rule for group in yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"] for rule in group["rules"]
     ]
-    sections = dict(re.findall(r"^### (\w+)\n(.*?)(?=^##|\Z)", (ROOT / "docs/operations.md").read_text(), re.M | re.S))
+    page = (ROOT / "docs/operations/alerts.md").read_text()
+    sections = dict(re.findall(r"^### (\w+)\n(.*?)(?=^##|\Z)", page, re.M | re.S))
     assert sorted(rule["alert"] for rule in rules) == sorted(sections)
     assert [name for name, text in sections.items() if "First: `kubectl" not in text] == []
     for rule in rules:
-        assert rule["annotations"]["runbook"] == f"docs/operations.md#{rule['alert'].lower()}"
+        assert rule["annotations"]["runbook"] == f"docs/operations/alerts.md#{rule['alert'].lower()}"

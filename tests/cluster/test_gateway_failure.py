@@ -1,7 +1,7 @@
 """A gateway node that Kubernetes calls ready and whose data path is dead is no next hop, with ECMP and without.
 
 The node's agent asks the join gateway through its own switch and says NetworkUnavailable, which counts
-as not ready; see docs/differences.md on Kube-OVN's pings.
+as not ready; see docs/reference/differences.md on Kube-OVN's pings.
 """
 
 from __future__ import annotations

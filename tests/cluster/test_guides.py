@@ -1,4 +1,4 @@
-"""Runs the commands of each page in docs/guide, in a lab that is set up as the guides' first page describes."""
+"""Runs the commands of each page of the manual, in a lab that is set up as the guides' first page describes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ovnbridge_lab import Lab
 from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[2]
-GUIDES = sorted(page for page in (ROOT / "docs/guide").glob("*.md") if page.name != "index.md")
+GUIDES = sorted(page for page in (ROOT / "docs").rglob("*.md") if "```console" in page.read_text())
 SHELL = """
 ovnbridge() { "$PYTHON" -m ovnbridge "$1" "$2" --name "$LAB" "${@:3}"; }
 kubectl() { ovnbridge lab kubectl "$@"; }

@@ -1,4 +1,4 @@
-"""What docs/policies.md guarantees between pods and nodes, with packets. Each test starts without any ACL."""
+"""What docs/reference/policies.md guarantees between pods and nodes, with packets. Each test starts without any ACL."""
 
 from __future__ import annotations
 

@@ -372,7 +372,7 @@ async def test_what_is_removed_by_hand_comes_back(busy: Cluster, thing: str) -> 
     began = time.monotonic()
     await busy.lab.node_exec("node1", "env", database, "bash", "-c", remove)
     await until(back, timeout=5, what=f"{thing} is back")
-    print(f"{thing}: back after {time.monotonic() - began:.2f} s")  # for docs/performance.md
+    print(f"{thing}: back after {time.monotonic() - began:.2f} s")  # for docs/reference/performance.md
     await until(sees(busy, "spread", NODES[1][0]), what="the way out")
 
 

@@ -1,4 +1,4 @@
-"""What a release offered to programs is still offered. See docs/compatibility.md."""
+"""What a release offered to programs is still offered. See docs/reference/compatibility.md."""
 
 from __future__ import annotations
 

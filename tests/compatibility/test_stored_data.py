@@ -1,4 +1,4 @@
-"""What a release has stored still opens. `tools/record_format.py` recorded the samples; see docs/compatibility.md."""
+"""What a release has stored still opens. `tools/record_format.py` recorded the samples; see compatibility.md."""
 
 from __future__ import annotations
 

@@ -104,7 +104,7 @@ async def test_every_client_reaches_every_address(lab, family):
 
 
 async def test_a_policy_admits_the_node_and_not_what_it_forwards(lab):
-    """docs/policies.md: a pod's own node always reaches it, and so does the pod itself."""
+    """docs/reference/policies.md: a pod's own node always reaches it, and so does the pod itself."""
     web = json.loads(await lab.kubectl("get", "service", "web", "-o", "json"))["spec"]["clusterIP"]
     node2 = NODES["node2"][0]
     spec = {"podSelector": {"matchLabels": {"name": "web"}}}

@@ -182,7 +182,7 @@ def _text(table: str, row: Mapping[str, Any], parent: Any, names: Mapping[str, t
         if column in IGNORED or (table, column) in CHILDREN or (column == "vips" and not services):
             continue
         if column == "ipv6_prefix" or (table, column, (row.get("name") or "")[:5]) == ("Port_Group", "ports", "node."):
-            continue  # chance in Kube-OVN, corrected here (docs/differences.md)
+            continue  # chance in Kube-OVN, corrected here (docs/reference/differences.md)
         if column == "addresses" and row.get("options", {}).get("arp_proxy") == "true":
             continue  # the port towards the router answers for load balancers' addresses: differences.md
         if column == "options" and "router-port" in value:

@@ -1,4 +1,4 @@
-"""ovnbridge writes one policy for each next hop where Kube-OVN writes one policy with all (docs/differences.md)."""
+"""ovnbridge writes one policy for each next hop where Kube-OVN writes one policy with all (differences.md)."""
 
 from __future__ import annotations
 

@@ -65,7 +65,7 @@ def problems(cluster: Cluster, users: World, *, untouched: bool = False, before:
 
 
 def _without_flush(tables: database.Content) -> database.Content:
-    """A database without `ct_flush` in the default VPC, where we only keep it (docs/differences.md)."""
+    """A database without `ct_flush` in the default VPC, where we only keep it (docs/reference/differences.md)."""
     tables = copy.deepcopy(tables)
     for row in tables.get("Load_Balancer", {}).values():
         if not row["name"].startswith("vpc-"):
@@ -184,7 +184,7 @@ def _told(kind: str, obj: Json) -> Json:
         vpcs.complete(obj)
     told = copy.deepcopy(statement(PLURALS[kind], obj))
     if kind == "IP":
-        told.pop("finalizers")  # docs/differences.md
+        told.pop("finalizers")  # docs/reference/differences.md
         # Its node as far as it is known when the address is given; of one made by hand nobody's business.
         told["labels"].pop(f"{OVN}/node-name", None)
         told["spec"].pop("nodeName", None)

@@ -292,7 +292,7 @@ def _numbers(leases: list[Lease], version: int) -> list[int]:
 
 
 def stored(count: int) -> int:
-    """The highest count is what JSON numbers hold exactly: corrected once (docs/differences.md)."""
+    """The highest count is what JSON numbers hold exactly: corrected once (docs/reference/differences.md)."""
     return min(count, 2**53 - 1)
 
 

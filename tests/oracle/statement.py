@@ -16,7 +16,7 @@ def statement(plural: str, obj: Json) -> Json:
     found |= {"labels": labels(obj), "finalizers": obj["metadata"].get("finalizers") or []}
     if plural not in OTHERS:
         told = dict(status(obj))
-        # Kube-OVN has no condition Supported: docs/unsupported.md
+        # Kube-OVN has no condition Supported: docs/reference/unsupported.md
         conditions = [c for c in told.get("conditions") or () if c["type"] != "Supported"]
         fields = ("type", "status", "reason", "message")
         told["conditions"] = sorted([c.get(f, "") for f in fields] for c in conditions)

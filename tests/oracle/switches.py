@@ -27,7 +27,7 @@ def switch(subnet: Json, world: World) -> Iterator[Row]:
     if spec(subnet).get("enableMulticastSnoop"):
         told = status(subnet)
         config = {"mcast_snoop": "true", "mcast_querier": "true", "mcast_eth_src": told["mcastQuerierMAC"]}
-        if own := addresses.of_family(told["mcastQuerierIP"], 4):  # docs/differences.md: Kube-OVN's may be `v4,v6`
+        if own := addresses.of_family(told["mcastQuerierIP"], 4):  # differences.md: Kube-OVN's may be `v4,v6`
             config["mcast_ip4_src"] = own
         columns["other_config"] = config
     yield row("Logical_Switch", name=name(subnet), **columns)

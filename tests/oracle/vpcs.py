@@ -34,7 +34,7 @@ def external_subnets(vpc: Json) -> list[str]:
 def bfd_nodes(vpc: Json, world: World) -> tuple[list[str], int]:
     """The candidate nodes for a VPC's BFD port, and how many it uses: all that match a selector, otherwise three.
 
-    The nodes must be ready; see docs/differences.md.
+    The nodes must be ready; see docs/reference/differences.md.
     """
     port = spec(vpc).get("bfdPort") or {}
     if not port.get("enabled"):

@@ -5,9 +5,9 @@ these depend on history and are carried over:
 
 - allocated addresses: IP objects, Vips, and the address annotations of pods;
 - the active gateway while it is ready: `status.activateGateway`;
-- the order in which a namespace lists its subnets (docs/differences.md): the annotation `logical_switch`;
+- the order in which a namespace lists its subnets (docs/reference/differences.md): the annotation `logical_switch`;
 - MAC addresses of router ports and DHCP servers, which `rows` replaces with those of the fresh start;
-- members of a node's group that only one of two rules adds (docs/differences.md), which `rows` omits.
+- members of a node's group that only one of two rules adds (docs/reference/differences.md), which `rows` omits.
 """
 
 from __future__ import annotations

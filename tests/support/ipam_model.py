@@ -1,7 +1,7 @@
 """A slow and simple model of Kube-OVN's address management, independent of `ovnbridge.ipam`.
 
 Addresses are `ipaddress` objects in sets and sorted lists. Only the input and output types are shared with the product.
-A comment marks each deliberate difference from Kube-OVN that docs/differences.md lists.
+A comment marks each deliberate difference from Kube-OVN that docs/reference/differences.md lists.
 """
 
 from __future__ import annotations
@@ -151,7 +151,7 @@ class Model:
         subnet = self.subnet(name)
         subnet.facts = facts
         if facts is None:
-            return  # an invalid edit changes nothing (docs/differences.md)
+            return  # an invalid edit changes nothing (docs/reference/differences.md)
         for version, family in subnet.families.items():
             family.configure(of(version, facts.cidr_block), of(version, facts.gateway), facts.exclude_ips)
 

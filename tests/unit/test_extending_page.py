@@ -1,4 +1,4 @@
-"""The module of docs/extending.md works when it is installed as the page describes."""
+"""The module of docs/develop/extending.md works when it is installed as the page describes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-PAGE = (Path(__file__).parents[2] / "docs/extending.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/develop/extending.md").read_text()
 OVNBRIDGE = (sys.executable, "-m", "ovnbridge")
 
 

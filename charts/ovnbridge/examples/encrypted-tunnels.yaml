@@ -1,3 +1,3 @@
-# What nodes send each other through tunnels is encrypted: docs/security.md.
+# What nodes send each other through tunnels is encrypted: docs/operations/security.md.
 func:
   ENABLE_OVN_IPSEC: true

@@ -1,7 +1,7 @@
 """Defines the ACL tiers and priorities, and so the order in which OVN evaluates the kinds of policy.
 
 An OVN without tiers has a single priority range. The same numbers give the same order there, except that
-`last_priority` moves the ACLs of the tier `LAST` below all others. See `docs/policies.md`.
+`last_priority` moves the ACLs of the tier `LAST` below all others. See `docs/reference/policies.md`.
 """
 
 from __future__ import annotations

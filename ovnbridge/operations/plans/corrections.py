@@ -1,8 +1,8 @@
 """Recognises takeover changes that only correct incidental differences from Kube-OVN, such as the order of a list.
 
 No traffic and no program depends on these differences. `plan` lists them separately as "corrected once", and
-`docs/differences.md` describes them. They occur only in a database that ovnbridge has not written yet. The texts below
-are also keys of `plan`'s JSON output, so they must not change.
+`docs/reference/differences.md` describes them. They occur only in a database that ovnbridge has not written yet. The
+texts below are also keys of `plan`'s JSON output, so they must not change.
 """
 
 from __future__ import annotations

@@ -278,7 +278,7 @@ def test_a_bad_edit_of_a_subnet_removes_nothing(name: str, data: st.DataObject, 
     assert cluster.memory.snapshot() == rows
     assert {k: o for k, o in cluster.api.objects.items() if k[0] == "IP"} == leases
     conditions = {c["type"]: c["status"] for c in cluster.get("Subnet", name)["status"]["conditions"]}
-    conditions.pop("Supported", None)  # about other fields: docs/unsupported.md
+    conditions.pop("Supported", None)  # about other fields: docs/reference/unsupported.md
     assert conditions == {"Validated": "False", "Ready": "False", "Error": "True"}
     cluster.delete("Pod", "a/p1")
     cluster.api.objects.pop(("Pod", "a/p1"), None)

@@ -24,7 +24,7 @@ AS_KUBE_OVN = Options(session_affinity=TIMEOUT)
 MAC = re.compile(r"\b(?:[0-9a-fA-F]{2}:){5}[0-9a-fA-F]{2}\b")
 NOT_OURS = {
     "NB_Global": {"mac_prefix", "max_tunid", "northd_internal_version", "svc_monitor_mac"},
-    "Logical_Switch_Port": {"requested-chassis"},  # docs/differences.md
+    "Logical_Switch_Port": {"requested-chassis"},  # docs/reference/differences.md
 }
 # Written by ovn-northd, or not a statement of the controller.
 IGNORED = {"up", "label", "hv_cfg", "hv_cfg_timestamp", "nb_cfg", "nb_cfg_timestamp", "sb_cfg", "sb_cfg_timestamp"}
@@ -94,15 +94,15 @@ def _text(table: str, row: Mapping[str, Any]) -> str:
         if column in IGNORED or value in (None, "", [], {}, False, 0):
             continue
         if table == "Port_Group" and column == "ports" and row["name"].startswith("node."):
-            continue  # docs/differences.md: with Kube-OVN it is chance; `test_takeover.py` compares them
+            continue  # docs/reference/differences.md: with Kube-OVN it is chance; `test_takeover.py` compares them
         if (
             table == "Logical_Switch_Port"
             and column == "addresses"
             and row.get("options", {}).get("arp_proxy") == "true"
         ):
-            continue  # docs/differences.md: the port towards the router answers for load balancers' addresses
+            continue  # docs/reference/differences.md: the port towards the router answers for load balancers' addresses
         if column == "options" and row.get("name") == "cluster-udp-loadbalancer":
-            value = {k: v for k, v in value.items() if k != "ct_flush"}  # docs/differences.md
+            value = {k: v for k, v in value.items() if k != "ct_flush"}  # docs/reference/differences.md
         if column == "options" and "router-port" in value:
             value = {k: v for k, v in value.items() if k != "arp_proxy"}
         if isinstance(value, dict):
@@ -147,7 +147,7 @@ def test_recovery_of_an_empty_database(scenario: str) -> None:
     compare(actual_rows(cluster), expected_rows(scenario))
     if scenario not in ("06-addresses", "07-underlay"):  # DHCP options have other UUIDs now; vlans are sorted
         assert {write.subresource for _, write in cluster.written} <= {"status"}
-        for obj in objects_of(scenario):  # only observedGeneration is new: docs/differences.md
+        for obj in objects_of(scenario):  # only observedGeneration is new: docs/reference/differences.md
             assert _statement(cluster.get(obj["kind"], _key(obj)), {}) == _statement(obj, {})
 
 
@@ -267,9 +267,9 @@ def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
         "annotations": {
             k: v
             for k, v in (meta.get("annotations") or {}).items()
-            if ".kubernetes.io/" in k and "kubectl" not in k and not k.endswith("/vpc_derived")  # docs/services.md
+            if ".kubernetes.io/" in k and "kubectl" not in k and not k.endswith("/vpc_derived")  # services.md
         },
-        "finalizers": (meta.get("finalizers") or []) if obj.get("kind") != "IP" else [],  # docs/differences.md
+        "finalizers": (meta.get("finalizers") or []) if obj.get("kind") != "IP" else [],  # differences.md
         "labels": meta.get("labels") or {},
     }
     if obj.get("kind") not in ("Node", "Namespace", "Pod"):
@@ -277,12 +277,12 @@ def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
         status["conditions"] = sorted(
             (c["type"], c["status"], c.get("reason", ""), c.get("message", ""))
             for c in status.get("conditions") or ()
-            if c["type"] != "Supported"  # docs/unsupported.md
+            if c["type"] != "Supported"  # docs/reference/unsupported.md
         )
         for name in ("dhcpV4OptionsUUID", "dhcpV6OptionsUUID"):
             status[name] = bool(status.get(name))
         if "vlans" in status:
-            status["vlans"] = sorted(status["vlans"])  # docs/differences.md
+            status["vlans"] = sorted(status["vlans"])  # docs/reference/differences.md
         said |= {"spec": _without_zeros(obj.get("spec")), "status": _without_zeros(status)}
     text = MAC.sub("MAC", json.dumps(said, sort_keys=True))
     ranges = re.compile(r'"v[46]\w+IPrange": "[^"]*"')  # of all nodes together: whose is which does not matter

@@ -268,7 +268,7 @@ def test_every_field_of_a_crd_is_read_or_listed() -> None:
 
 
 def test_the_documentation_names_every_entry() -> None:
-    text = (ROOT / "docs" / "unsupported.md").read_text().replace("`", "")
+    text = (ROOT / "docs/reference/unsupported.md").read_text().replace("`", "")
     names = [s.kind if s.name == WHOLE_KIND else s.name for s in SETTINGS]
     names += [f"--{name}" for entry in unsupported.FLAGS for name in entry.names]
     assert [name for name in names if name not in text] == []

@@ -358,7 +358,7 @@ DEFECTS: list[tuple[Callable[[Plant], None], str, tuple[str, ...], str]] = [
 
 
 def test_every_finding_is_documented() -> None:
-    text = (Path(__file__).parents[3] / "docs/doctor.md").read_text()
+    text = (Path(__file__).parents[3] / "docs/operations/doctor.md").read_text()
     rows = [line.split("|")[1] for line in text.splitlines() if line.startswith("| `")]
     assert set(re.findall(r"`([a-z-]+)`", " ".join(rows))) == set(get_args(Check))
 

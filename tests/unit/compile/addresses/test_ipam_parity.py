@@ -41,8 +41,8 @@ def test_the_rows_of_addresses_are_ours(scenario: str, tmp_path: Path, capsys: p
             for column in ("addresses", "port_security", "external_ids", "options", "action", "nexthops"):
                 mine, wanted = as_list(ours.get(column)), as_list(row.get(column))
                 if column == "options" and mine:
-                    mine = {k: v for k, v in mine.items() if k != "requested-chassis"} or []  # docs/differences.md
-                if column == "addresses" and "arp_proxy" in options:  # the router's port answers: docs/differences.md
+                    mine = {k: v for k, v in mine.items() if k != "requested-chassis"} or []  # differences.md
+                if column == "addresses" and "arp_proxy" in options:  # the router's port answers: differences.md
                     wanted = []
                 assert mine == wanted, (name or match, column)
             compared += 1

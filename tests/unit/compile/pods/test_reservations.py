@@ -132,7 +132,7 @@ def test_for_an_attached_network_of_another_cni() -> None:
 def test_node_addresses_are_not_given_by_chance() -> None:
     inside = subnet("s3", cidrBlock="172.30.0.0/29", excludeIps=["172.30.0.1"])
     cluster = ready(inside)
-    cluster.apply(node("n-9", "172.30.0.2")).run()  # a node that joins does not break a subnet (docs/differences.md)
+    cluster.apply(node("n-9", "172.30.0.2")).run()  # a node that joins does not break a subnet (differences.md)
     cluster.apply(wish(subnet="s3")).run()
     assert held(cluster)["v4IpAddress"] == "172.30.0.3"
     cluster.apply(wish("q.a", subnet="s3", v4IpAddress="172.30.0.2")).run()

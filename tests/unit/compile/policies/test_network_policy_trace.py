@@ -1,7 +1,7 @@
 """What OVN does with packets under policies: `ovn-trace` on a real database, against Kubernetes' definition.
 
 One table for each family of cases. With another OVN first in PATH and its schemas in OVN_SCHEMAS the same tests say
-whether the order of `docs/policies.md` holds there too.
+whether the order of `docs/reference/policies.md` holds there too.
 """
 
 from __future__ import annotations

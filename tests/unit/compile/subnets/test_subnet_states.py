@@ -38,7 +38,7 @@ def condition(kind: str, status: str, reason: str, message: str = "") -> Json:
 
 
 def test_what_kube_ovn_said_of_a_subnet_that_works_becomes_true() -> None:
-    """It never clears an Error, and has several reasons for a success (`docs/differences.md`: corrected once)."""
+    """It never clears an Error, and has several reasons for a success (`differences.md`: corrected once)."""
     cluster = ready(subnet("s1", **S1))
     past = condition("Error", "True", "ValidateLogicalSwitchFailed", "something was wrong once")
     found = "ReconcileCentralizedGatewaySuccess"

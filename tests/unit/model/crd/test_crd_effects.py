@@ -86,7 +86,7 @@ VPC: dict[str, Effect] = {
             ("routeTable", "blue", ("blue", "dst-ip", "10.9.0.0/16", "10.17.0.9")),
         )
     },
-    # No such session: the route waits, which the object says (docs/differences.md).
+    # No such session: the route waits, which the object says (docs/reference/differences.md).
     "staticRoutes.bfdId": Effect(
         (made(V1, staticRoutes=[ROUTE]),), {"staticRoutes": [{**ROUTE, "bfdId": "b"}]}, warned("Vpc", "v1"), False, True
     ),

@@ -70,7 +70,7 @@ def test_the_rows_of_subnets_are_ours(scenario: str, tmp_path: Path, capsys: pyt
                 if column in ("ports", "acls", "up", "mac") or not value:
                     continue
                 made = mine.get(column)
-                if column == "options" and "router-port" in value:  # docs/differences.md
+                if column == "options" and "router-port" in value:  # docs/reference/differences.md
                     made = {k: v for k, v in made.items() if k != "arp_proxy"}
                 assert _plain(made) == _plain(value), (table, row, column)
                 compared += 1
