@@ -251,7 +251,7 @@ async def test_a_pod_that_should_have_ended_lets_its_address_go() -> None:
     [
         ((), ("no OVN NB address: pass --ovn-nb-addr",)),
         (("--ovn-nb-addr=here",), ("not an OVSDB remote: 'here'",)),
-        (("--default-cidr=10.16.0.0/33",), ("--default-cidr '10.16.0.0/33' is neither a CIDR nor",)),
+        (("--default-cidr=10.16.0.0/33",), ("--default-cidr '10.16.0.0/33' must be one CIDR or",)),
         (("--default-cidr=10.16.0.0/16,10.17.0.0/16",), ("--default-cidr", "must be one CIDR or one per family")),
         (("--node-switch-cidr=10.16.128.0/17",), ("--default-cidr 10.16.0.0/16 overlaps --node-switch-cidr",)),
         (("--service-cluster-ip-range=10.96.0.0/12,FD00::/8", "--default-cidr=fd00::/112"), ("--service-cluster-ip",)),

@@ -305,7 +305,7 @@ def test_the_controllers_flags_may_stand_in_the_environment(plan: Plan, monkeypa
     assert "OVNBRIDGE_FLAGS: No closing quotation" in plan.err
     monkeypatch.delenv("OVNBRIDGE_FLAGS")
     assert plan(BASICS, BASICS / "nb.db", "--default-cidr=10.0.0.0/33") == 1
-    assert "--default-cidr '10.0.0.0/33' is neither" in plan.err
+    assert "--default-cidr '10.0.0.0/33' must be one CIDR" in plan.err
 
 
 def test_a_controllers_flags_are_found_in_its_command_line() -> None:
