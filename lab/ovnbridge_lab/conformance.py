@@ -177,7 +177,7 @@ async def _main(values: argparse.Namespace) -> int:
     groups: Sequence[Group] = [group for group in GROUPS if not values.group or group.name in values.group]
     if values.focus:
         groups = (Group("chosen", values.focus, values.skip, values.limit),)
-    name = f"conformance-{values.kube_proxy}"
+    name = f"e2e-{values.kube_proxy}"
     lab = (
         await Lab.attach(values.lab)
         if values.lab
