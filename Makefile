@@ -21,7 +21,7 @@ PARTS := test-image test-kernel test-emulated test-cluster test-cluster-real tes
 	test-upgrade test-conformance $(CONFORMANCE) test-matrices test-properties test-properties-live
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image manifests install-demo bench lock crds annotations docs clean
+.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image manifests install-demo bench lock crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -35,7 +35,7 @@ help:
 	@echo "make conformance KUBE_PROXY=none  the same without it (also: iptables; default: nftables)"
 	@echo "make bench      measure; figures go to build/bench.json"
 	@echo "make lock       refresh both lists of locked packages make crds       regenerate manifests/crds"
-	@echo "make annotations  regenerate docs/reference/annotations.md"
+	@echo "make references regenerate the CRDs and the generated pages of docs/reference"
 	@echo "make docs       build the manual into build/site"
 
 system:
@@ -135,6 +135,7 @@ lint: $(VENV)/.installed
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_crds.py --check
 	@$(BIN)/python tools/generate_annotations.py --check
+	@$(BIN)/python tools/generate_references.py --check
 	@$(MAKE) --no-print-directory docs
 
 kube:
@@ -164,8 +165,9 @@ lock: $(VENV)/.installed
 crds: $(VENV)/.installed
 	@$(BIN)/python tools/generate_crds.py
 
-annotations: $(VENV)/.installed
+references annotations: crds
 	@$(BIN)/python tools/generate_annotations.py
+	@$(BIN)/python tools/generate_references.py
 
 docs: $(VENV)/.installed
 	@NO_MKDOCS_2_WARNING=true $(BIN)/mkdocs build --strict

@@ -148,7 +148,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         str,
         Option(
             "which subnets and addresses pods and Services may request: any (open, as in Kube-OVN), or only those"
-            " granted to their namespace (strict, for new clusters; see docs/operations/security.md)",
+            " granted to their namespace (strict, for new clusters; see docs/operations/tenancy.md)",
             choices=(OPEN, STRICT),
         ),
     ] = OPEN

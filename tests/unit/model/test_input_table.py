@@ -68,7 +68,7 @@ def unlisted(source: str) -> set[str]:
 
 
 def test_every_key_in_the_source_is_listed() -> None:
-    """Add a missing key to `model/inputs.py` with its rule, then run `make annotations`."""
+    """Add a missing key to `model/inputs.py` with its rule, then run `make references`."""
     files = (path for path in Path(ovnbridge.__file__).parent.rglob("*.py") if path.name != "inputs.py")
     sources = {
         path: text for path in files if re.search(r"\.io/|annotation|label|wish|requested", text := path.read_text())
