@@ -1,4 +1,4 @@
-# For examples/first-light.yaml: of all pods only the client may ask the api.
+# For examples/first-light.yaml: only the pod client may connect to the pods api.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,4 +1,4 @@
-# Two Deployments that talk to each other over OVN, a client, and a Service that the world outside reaches too.
+# Two Deployments that connect to each other, a client, and a Service that external hosts also reach.
 apiVersion: v1
 kind: Namespace
 metadata:

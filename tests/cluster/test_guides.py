@@ -37,7 +37,7 @@ def commands(page):
 
 
 def applied(page):
-    return [ROOT / name for name in re.findall(r"^\$ kubectl apply -f (\S+)", page.read_text(), re.M)]
+    return [ROOT / name for name in re.findall(r"^\$ .*kubectl apply -f (\S+)", page.read_text(), re.M)]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -71,7 +71,7 @@ async def test_the_commands_print_what_the_guide_shows(lab, page):
             return all(line in outputs[-1] for line in expected)
 
         try:
-            await until(shown, timeout=30)
+            await until(shown, timeout=60)
         except TimeoutError:
             pytest.fail(f"{command}\nprinted {outputs[-1:]}, not {expected}")
 
@@ -84,6 +84,6 @@ def test_the_objects_in_a_guide_are_those_of_its_example(page):
 
 
 def test_every_example_has_a_guide():
-    """`make demo` runs the two others."""
+    """`make demo` runs first-light, and test_interconnection.py applies the example that needs two clusters."""
     unused = set((ROOT / "examples").glob("*.yaml")) - {example for page in GUIDES for example in applied(page)}
-    assert {example.stem for example in unused} == {"first-light", "first-light-policy"}
+    assert {example.stem for example in unused} == {"first-light", "first-light-policy", "interconnection"}

@@ -10,7 +10,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from cluster_harness import running
+import yaml
+from cluster_harness import ROOT, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 
@@ -84,17 +85,9 @@ def controller(lab: Lab) -> tuple[str, ...]:
 
 
 async def configure(lab: Lab, zone: str, host: str, gateways: str, enabled: str = "true") -> None:
-    data = {
-        "enable-ic": enabled,
-        "az-name": zone,
-        "ic-db-host": host,
-        "ic-nb-port": "6645",
-        "ic-sb-port": "6646",
-        "gw-nodes": gateways,
-        "auto-route": "true",
-    }
-    meta = {"name": "ovn-ic-config", "namespace": "kube-system"}
-    await lab.apply(json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": data}))
+    example = yaml.safe_load((ROOT / "examples/interconnection.yaml").read_text())
+    example["data"] |= {"enable-ic": enabled, "az-name": zone, "ic-db-host": host, "gw-nodes": gateways}
+    await lab.apply(json.dumps(example))
 
 
 async def test_pods_of_two_clusters(tmp_path: Path) -> None:
