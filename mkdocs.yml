@@ -25,11 +25,15 @@ validation:
   anchors: warn
 
 nav:
-  - index.md
+  - Overview: index.md
   - Install:
+      - install/requirements.md
       - install/install.md
+      - install/distributions.md
       - install/upgrade.md
       - install/migrate-from-kube-ovn.md
+      - install/kube-ovn-values.md
+      - install/uninstall.md
   - Guides:
       - guide/index.md
       - guide/subnets.md
@@ -37,32 +41,54 @@ nav:
       - guide/vpcs.md
       - guide/underlay.md
       - guide/egress.md
-      - guide/bgp.md
+      - guide/services.md
+      - guide/load-balancers.md
+      - guide/vpc-services.md
+      - guide/network-policies.md
       - guide/security-groups.md
       - guide/qos.md
+      - guide/mirroring.md
       - guide/multus.md
+      - guide/bgp.md
       - guide/interconnection.md
+      - guide/monitoring.md
   - Operate:
       - operations/troubleshooting.md
       - operations/kubectl-ko.md
       - operations/doctor.md
+      - operations/plan.md
+      - operations/policy.md
+      - operations/sysdump.md
       - operations/alerts.md
+      - operations/databases.md
+      - operations/controller.md
+      - operations/webhook.md
       - operations/security.md
+      - operations/tenancy.md
+      - operations/encrypted-tunnels.md
   - Reference:
+      - reference/flags.md
+      - reference/environment.md
       - reference/chart-values.md
+      - reference/custom-resources.md
       - reference/annotations.md
+      - reference/metrics.md
+      - reference/logs.md
       - reference/services.md
       - reference/policies.md
       - reference/host-networking.md
+      - reference/api-access.md
       - reference/differences.md
       - reference/unsupported.md
       - reference/compatibility.md
       - reference/performance.md
+      - reference/glossary.md
       - CHANGELOG.md
   - Develop:
-      - CONTRIBUTING.md
       - develop/lab.md
       - develop/architecture.md
+      - develop/features.md
       - develop/extending.md
+      - CONTRIBUTING.md
       - CNI plug-in: cni-shim/README.md
       - Benchmarks: bench/README.md

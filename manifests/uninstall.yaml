@@ -1,5 +1,5 @@
-# Takes ovnbridge, or Kube-OVN, off a cluster: with all subnets and addresses, and with what is on the nodes. See
-# docs/install/install.md. Its rights are an administrator's; it deletes them last.
+# Removes ovnbridge or Kube-OVN from a cluster and its nodes, with all subnets and addresses. See
+# docs/install/uninstall.md. The Job has an administrator's permissions, and deletes them last.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: ovnbridge-uninstall, namespace: kube-system}

@@ -1,3 +1,2 @@
-# OVN's databases without TLS, as Kube-OVN has them by default: for a takeover of such a cluster. docs/operations/security.md says who can
-# reach them then.
+# OVN's databases without TLS, for the takeover of a cluster with Kube-OVN's default. See docs/operations/security.md.
 networking: {ENABLE_SSL: false}

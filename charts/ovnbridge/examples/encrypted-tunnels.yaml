@@ -1,3 +1,3 @@
-# What nodes send each other through tunnels is encrypted: docs/operations/security.md.
+# Encrypts the tunnels between nodes. See docs/operations/encrypted-tunnels.md.
 func:
   ENABLE_OVN_IPSEC: true

@@ -1,2 +1,2 @@
-# Nodes whose kernel has no openvswitch module: the switch is a process, and tunnels end at an interface of their own.
+# For nodes without the module openvswitch: the userspace datapath, with a separate interface for tunnels.
 ovnbridge: {datapath: netdev, tunnelInterface: eth1}

@@ -1,4 +1,4 @@
-# Talos with `cluster.network.cni.name: none` and the kernel module openvswitch. See docs/install/install.md.
+# Talos with `cluster.network.cni.name: none` and the kernel module openvswitch. See docs/install/distributions.md.
 ipv4:
   POD_CIDR: 10.244.0.0/16  # Talos' default podSubnets
   POD_GATEWAY: 10.244.0.1

@@ -1,4 +1,4 @@
-# Nodes serve Services themselves. The address is the API server's own, which a Service's would need kube-proxy for.
+# The agents implement Services on the nodes. Set the API server's own address: its Service does not work yet.
 ovnbridge:
   kubeProxyReplacement: true
   apiServer: {host: 192.168.0.10, port: 6443}
