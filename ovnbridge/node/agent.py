@@ -29,6 +29,7 @@ from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.probes.dns import NameServers
 from ovnbridge.node.probes.relay import ProbeRelay
 from ovnbridge.node.provider.bridges import Underlay
+from ovnbridge.node.provider.next_hop import NextHopPort
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.shaping.pods import PodTraffic
 from ovnbridge.observe.log import logger
@@ -132,6 +133,7 @@ class Agent:
         self.underlay = Underlay(
             machine=self.machine, cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter
         )
+        self.next_hop = NextHopPort(cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter)
         self.gateway = GatewayWatch(self.host, cluster, reporter, report=options.host.primary)
         self.traffic = PodTraffic(
             cluster=cluster,
@@ -184,6 +186,7 @@ class Agent:
                     ("host", self.host.run),
                     ("machine", self.machine.run),
                     ("underlay", self.underlay.run),
+                    ("next hop", self.next_hop.run),
                     ("encryption", self.encryption.run),
                     ("predecessor", self._clean_up_kube_ovn),
                     ("gateway", self.gateway.run),

@@ -12,6 +12,7 @@ from ovnbridge.model.ovn import VENDOR
 OVN_PROVIDER: Final = "ovn"
 DEFAULT_INTERFACE: Final = "eth0"
 INTEGRATION_BRIDGE: Final = "br-int"
+NEXT_HOP_INTERFACE: Final = "ovnext0"
 NODE_INTERFACE: Final = "ovn0"
 
 _LINK_NAME_LIMIT: Final = 15

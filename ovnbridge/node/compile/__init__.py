@@ -13,6 +13,7 @@ from ovnbridge.engine.feature import Feature, Features
 from ovnbridge.node.compile import (
     databases,
     egress_gateway,
+    external_gateway,
     forwarding,
     mirror,
     node_ports,
@@ -36,6 +37,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     forwarding.FEATURE,
     databases.FEATURE,
     provider_network.FEATURE,
+    external_gateway.FEATURE,
     probes.FEATURE,
     mirror.FEATURE,
     node_ports.FEATURE,

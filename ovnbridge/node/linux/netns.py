@@ -67,6 +67,15 @@ def entered(path: str) -> Iterator[int]:
         os.close(target)
 
 
+def create() -> int:
+    """Create a network namespace and return its descriptor. The namespace ends with its last descriptor or socket."""
+    with entered("/proc/thread-self/ns/net"):
+        if _libc.unshare(_CLONE_NEWNET):
+            code = ctypes.get_errno()
+            raise OSError(code, f"cannot create a network namespace: {os.strerror(code)}")
+        return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+
+
 def allow_ipv6() -> None:
     """Enable IPv6 and ignore router advertisements on new links. Do nothing if /proc is read-only."""
     for scope in ("all", "default"):

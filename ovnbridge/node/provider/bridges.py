@@ -19,8 +19,10 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.model.address import derived_mac
+from ovnbridge.model.kube import Node
 from ovnbridge.model.names import label_value
 from ovnbridge.node.cluster import NODES, ClusterView
+from ovnbridge.node.compile.external_gateway import requested_uplink
 from ovnbridge.node.compile.provider_network import ProviderBridge, Uplink, read_bridge, read_bridges, uplinks
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import link_move, netlink, packets, snapshot
@@ -28,7 +30,7 @@ from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError, changed_names
-from ovnbridge.node.plan import HostLink
+from ovnbridge.node.plan import HostLink, internal_ips
 from ovnbridge.node.provider import uplink as uplink_link
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
@@ -124,6 +126,7 @@ class Underlay:
         world = self._cluster.world
         networks, vlans = ([world.get(kind, key) for key in world.keys(kind)] for kind in ("ProviderNetwork", "Vlan"))
         wanted = uplinks(filter(None, networks), filter(None, vlans), node.metadata.name, node.metadata.all_labels())
+        rejected = await self._add_external_gateway(node, wanted)
         self._links = set()
         self._names = {name for uplink in wanted.values() for name in (uplink.bridge, uplink.port) if name}
         self._failed = {network: failure for network, failure in self._failed.items() if network in wanted}
@@ -142,7 +145,32 @@ class Underlay:
             problem = await self._attempt(network, self._set_up(uplink)) if uplink.interface else ""
             link = await self._link(uplink.port) if uplink.interface else None
             states.append(_State(uplink, link.mtu if link else 0, problem))
+        if rejected is not None:
+            states = [*(state for state in states if state.uplink.network != rejected.uplink.network), rejected]
         return await self._report(states) and ok and not any(state.problem for state in states)
+
+    async def _add_external_gateway(self, node: Node, wanted: dict[str, Uplink]) -> _State | None:
+        """Add the bridge of the default VPC's external gateway to `wanted`, or return why its interface is rejected.
+
+        An existing bridge keeps its interface while the requested one is rejected.
+        """
+        uplink = requested_uplink(node)
+        if uplink is None or uplink.network in wanted:
+            return None
+        existing, problem = self._bridges().get(uplink.network), ""
+        if existing is None or existing.port != uplink.port:
+            own = {*internal_ips(node).values(), self._switch.external_ids().get("ovn-encap-ip", "")}
+            holder = next((name for name, ports in _ports(self._switch).items() if uplink.port in ports), "")
+            if holder not in ("", uplink.bridge):
+                problem = f"interface {uplink.interface} is a port of the OVS bridge {holder}"
+            else:
+                problem = await self._kernel.run(uplink_link.spare_error, uplink.interface, own)
+        if not problem:
+            wanted[uplink.network] = uplink
+            return None
+        if existing is not None:
+            wanted[uplink.network] = msgspec.structs.replace(uplink, interface=existing.port)
+        return _State(uplink, problem=f"{problem}: set external-gw-nic to a spare interface")
 
     def _bridges(self) -> dict[str, ProviderBridge]:
         """Return the managed bridges by network. Bridges from before a restart are adopted from their rows."""

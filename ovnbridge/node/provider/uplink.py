@@ -14,7 +14,7 @@ from pyroute2.netlink.rtnl import RTM_NEWLINK
 
 from ovnbridge.node.linux import link_move, netlink
 from ovnbridge.node.linux.netlink import Netlink, NetlinkError
-from ovnbridge.node.linux.veth import read_link, to_link
+from ovnbridge.node.linux.veth import read_addresses, read_link, to_link
 from ovnbridge.node.plan import HostLink
 
 _NAMED: Final = "provider-name:"
@@ -40,6 +40,16 @@ def attach_error(interface: HostLink, tags: Collection[int]) -> str:
                     own = f"host VLAN interface {name} receives all frames with tag {tag}, so pods would get none"
                     return f"{own}: remove it, or the Vlan with this id"
     return ""
+
+
+def spare_error(name: str, node_addresses: Collection[str]) -> str:
+    """Return why an interface cannot be given to the external gateway, or "". The node must not depend on it."""
+    with Netlink() as sock:
+        link = read_link(sock, name)
+        if link is None:
+            return f"interface {name} does not exist on this node"
+        own = [text for text in read_addresses(sock, link.index) if text.partition("/")[0] in node_addresses]
+    return f"interface {name} has the node's own address {own[0]}" if own else ""
 
 
 def exchange(name: str, port: str) -> str:

@@ -1,0 +1,53 @@
+"""The Node annotations with which the controller configures an external gateway on a node. The node agent reads them."""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+import msgspec
+
+BRIDGE: Final = "ovnbridge.io/external-bridge"
+"""Annotation with an `ExternalBridge` in JSON."""
+NEXT_HOP: Final = "ovnbridge.io/external-next-hop"
+"""Annotation with a `NextHop` in JSON."""
+NEXT_HOP_READY: Final = "ovn.kubernetes.io/node-ext-gw"
+"""Label that the agent sets to "true" while `ovnext0` forwards packets and answers BFD."""
+
+_Value = TypeVar("_Value", bound=msgspec.Struct)
+
+
+class ExternalBridge(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The provider bridge that the ConfigMap `ovn-external-gw-config` requests on a gateway node."""
+
+    network: str
+    interface: str
+    vlan: int = 0
+
+
+class NextHop(msgspec.Struct, frozen=True, rename="camel"):
+    """The interface `ovnext0` of a node that has an OvnEip of type `lsp`. The logical port has the node's name.
+
+    `addresses` have prefix lengths. `peers` are the IPv4 addresses of the router ports that may open BFD sessions.
+    The BFD intervals are in milliseconds.
+    """
+
+    mac: str
+    addresses: tuple[str, ...]
+    gateways: tuple[str, ...]
+    peers: tuple[str, ...]
+    min_tx: int
+    min_rx: int
+    detect_mult: int
+
+
+def to_text(value: ExternalBridge | NextHop) -> str:
+    """Encode the value of an annotation."""
+    return msgspec.json.encode(value).decode()
+
+
+def from_text(text: str, kind: type[_Value]) -> _Value | None:
+    """Decode the value of an annotation. Return None if it is absent or malformed."""
+    try:
+        return msgspec.json.decode(text, type=kind) if text else None
+    except msgspec.DecodeError:
+        return None
