@@ -10,6 +10,7 @@ from typing import Final
 
 from ovnbridge.compile import announcement, grants, problem, unsupported
 from ovnbridge.compile.addresses import ippool
+from ovnbridge.compile.nat import eip, gateway, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, pod, reservation
 from ovnbridge.compile.policies import admin_policy, match_names, network_policy, security_group
@@ -64,6 +65,9 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     switch_lb_rule.FEATURE,
     vpc_dns.FEATURE,
     router_lb_rule.FEATURE,
+    eip.FEATURE,
+    rules.FEATURE,
+    gateway.FEATURE,
     interconnection.FEATURE,
     announcement.FEATURE,
     shared_rate.FEATURE,

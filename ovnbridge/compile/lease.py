@@ -73,15 +73,22 @@ def iptables_eip_lease(eip: IptablesEIP) -> Lease | None:
 
 
 def eip_lease(eip: OvnEip) -> Lease | None:
-    """Return the lease in an OvnEip's status, or in its spec if the status has no address."""
-    status, spec = eip.status, eip.spec
-    v4, v6 = status.v4_ip, status.v6_ip
-    if not (v4 or v6):
-        v4, v6 = (a if host_family(a) else "" for a in (spec.v4_ip, spec.v6_ip))
-    if not (v4 or v6):
+    """Return the lease in an OvnEip's status. The label names the subnet, because the spec can be edited."""
+    status, given, label = eip.status, eip.spec.external_subnet, eip.metadata.label(LABEL_SUBNET)
+    texts = [text for text in (status.v4_ip, status.v6_ip) if text]
+    if not texts or not all(map(host_family, texts)):
         return None
-    mac = status.mac_address or (spec.mac_address if valid_mac(spec.mac_address) else "")
-    return Lease(spec.external_subnet or eip.metadata.label(LABEL_SUBNET), v4, v6, mac)
+    subnet = given if label in ("", label_value(given)) else label
+    return Lease(subnet, status.v4_ip, status.v6_ip, status.mac_address if valid_mac(status.mac_address) else "")
+
+
+def eip_addresses(reader: Reader, name: str) -> Lease | None:
+    """Return an OvnEip's addresses, including those that its status does not record yet. Memoised query."""
+    eip = reader.get(OvnEip, name)
+    if eip is None:
+        return None
+    granted: Lease | None = reader.get(GRANT, eip_owner(name))
+    return eip_lease(eip) or granted
 
 
 def vip_subnet(vip: Vip) -> str:

@@ -26,11 +26,17 @@ UNDERLAY_TO_SERVICE: Final = 29400
 """Packets from an underlay subnet without load balancers to a Service go to the pod's node."""
 POD_EGRESS: Final = 29250
 """Egress of a pod with the annotation `eip`, `snat` or `north_gateway`."""
+NAT_EGRESS: Final = 29210
+"""The lowest of 24 priorities that send the packets of NAT rules in the default VPC to the external gateway."""
 ECMP_EGRESS: Final = 29001
 """Keeps each pod of an ECMP subnet on one gateway."""
 SUBNET_EGRESS: Final = 29000
 """Egress of a subnet, to a node or to the physical gateway."""
 ADDRESS_PAIR_EGRESS: Final = 28900
 """Egress from a Vip that pods share. A pod that has the address as its own comes first."""
+VPC_NAT_ROUTED: Final = 26
+"""In a custom VPC, the packets of NAT rules follow every route but the default route."""
+VPC_NAT_EGRESS: Final = 2
+"""The lowest of 24 priorities that send the packets of NAT rules in a custom VPC to the network of their EIP."""
 SOURCE_ROUTE: Final = 1
 """A `policySrc` route of a Vpc. Priority 0 is that of ovn-northd's own default flow."""

@@ -24,7 +24,7 @@ from ovnbridge.model.unsupported import CONDITION, NUMEROUS, REASON, SETTINGS, W
 
 BY_KIND: Final = {kind: [s for s in SETTINGS if s.kind == kind] for kind in dict.fromkeys(s.kind for s in SETTINGS)}
 _UNBUILT: Final = tuple(setting.kind for setting in SETTINGS if setting.name == WHOLE_KIND)
-_WITHOUT_STATUS_UNIT: Final = frozenset({*_UNBUILT, "OvnEip"})
+_WITHOUT_STATUS_UNIT: Final = frozenset(_UNBUILT)
 """Kinds whose status no other unit writes. The units of other kinds call `with_condition`."""
 
 
@@ -36,6 +36,9 @@ class _Context:
 
     def is_default_vpc(self, name: str) -> bool:
         return name == options(self._reader).cluster_router
+
+    def lacks_bfd(self, vpc: str) -> bool:
+        return not self.is_default_vpc(vpc) and self._reader.query(_lacks_bfd, vpc)
 
     def is_external_vpc(self, name: str) -> bool:
         return self._reader.query(_is_external, name)
@@ -54,6 +57,11 @@ class _Context:
 
     def ignores_local_policy(self) -> bool:
         return options(self._reader).service_topology == TOPOLOGY_OFF
+
+
+def _lacks_bfd(reader: Reader, name: str) -> bool:
+    vpc = reader.get(Vpc, name)
+    return vpc is not None and not vpc.spec.enable_bfd
 
 
 def _is_external(reader: Reader, name: str) -> bool:

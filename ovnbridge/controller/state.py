@@ -247,17 +247,7 @@ class ControllerState:
         if key is not None and held(Ref(table, key)):
             return False
         parent = self.replica.key_of(*row.parent) if row.parent is not None else None
-        if not FEATURES.own(table, row) or any(map(held, FEATURES.scopes(table, row, parent or ""))):
-            return False
-        return not (table == "Logical_Router_Static_Route" and parent is not None and self._of_nat(parent, row))
-
-    def _of_nat(self, router: Key, route: ActualRow) -> bool:
-        """Return whether a route is the source route that Kube-OVN adds for a NAT row's logical address."""
-        if route.columns.get("policy") != "src-ip":
-            return False
-        found = self.replica.find("Logical_Router", router)
-        keys = (self.replica.key_of("NAT", uuid) for uuid in (found.columns.get("nat") or () if found else ()))
-        return any(isinstance(key, tuple) and key[-1] == route.columns.get("ip_prefix") for key in keys)
+        return FEATURES.own(table, row) and not any(map(held, FEATURES.scopes(table, row, parent or "")))
 
     def owned_rows(self) -> Iterable[tuple[str, Key]]:
         """Return the keys of all existing rows in the tables where features own rows."""

@@ -1,4 +1,4 @@
-"""The Node annotations with which the controller configures an external gateway on a node. The node agent reads them."""
+"""The Node annotations with which the controller configures a gateway node. The node agent reads them."""
 
 from __future__ import annotations
 

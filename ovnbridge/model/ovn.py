@@ -153,7 +153,7 @@ _NB: Final = (
             "ha_chassis_group",
         ),
         parents=(("Logical_Router", "ports"),),
-        own_entries={"options": ("route_table", "bfd-only")},
+        own_entries={"options": ("route_table", "bfd-only", "gateway_mtu")},
         rank=30,
     ),
     TableFacts(
@@ -245,19 +245,29 @@ _NB: Final = (
         parents=(("Logical_Router", "static_routes"),),
         rank=50,
     ),
-    TableFacts(  # Read only. A NAT row protects its source route from deletion.
+    # A new pod's egress policy and NAT row precede its port, so that no packet leaves with the node's address.
+    TableFacts(
         name="NAT",
         key=("@parent", "type", "external_ip", "logical_ip"),
-        columns=("type", "external_ip", "logical_ip"),
+        columns=(
+            "type",
+            "external_ip",
+            "logical_ip",
+            "logical_port",
+            "external_mac",
+            "gateway_port",
+            "options",
+            "external_ids",
+        ),
         parents=(("Logical_Router", "nat"),),
-        rank=50,
+        rank=39,
     ),
     TableFacts(
         name="Logical_Router_Policy",
         key=("@parent", "priority", "match"),
         columns=("priority", "match", "action", "nexthops", "nexthop", "options", "bfd_sessions", "external_ids"),
         parents=(("Logical_Router", "policies"),),
-        rank=50,
+        rank=39,
     ),
 )
 

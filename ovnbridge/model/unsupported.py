@@ -24,6 +24,9 @@ class Context(Protocol):
     def is_default_vpc(self, name: str) -> bool:
         """Return whether this is the name of the default VPC."""
 
+    def lacks_bfd(self, vpc: str) -> bool:
+        """Return whether a custom VPC exists and has no `enableBfd`."""
+
     def is_external_vpc(self, name: str) -> bool:
         """Return whether this Vpc only mirrors a router of another program."""
 
@@ -78,18 +81,14 @@ class FlagSetting(NamedTuple):
 NUMEROUS: Final = frozenset({"Pod", "IP", "Node"})
 """Kinds whose entries are evaluated in an index, so that a cluster without such settings runs no unit for them."""
 WHOLE_KIND: Final = "the whole kind"
-EXTERNAL_GATEWAY_CONFIG: Final = "ovn-external-gw-config"
-CONFIG_MAPS: Final = (EXTERNAL_GATEWAY_CONFIG, "ovn-vpc-nat-gw-config", "ovn-vpc-nat-config")
+CONFIG_MAPS: Final = ("ovn-vpc-nat-gw-config", "ovn-vpc-nat-config")
 
 _KEEP: Final = "Keep Kube-OVN if you need this"
 _FINALIZER: Final = "To delete the object, remove its finalizers"
-_NAT_ROUTE: Final = "on unpatched OVN, Kube-OVN's source route for the NAT rule cuts the pod off from other subnets"
 _PATCHED: Final = "only Kube-OVN's patched OVN reads this option"
 _VLAN_INTERFACES: Final = "the host's VLAN interfaces stay as they are and do not become ports of the bridge"
 _UNUSED: Final = "nothing reads this field"
-_GATEWAY: Final = "the default VPC gets no external gateway"
 _SIGNED: Final = "the controller signs the IPsec certificates, and cert-manager is not used"
-_BY_SUBNET: Final = "Use natOutgoing with a centralized gateway instead"
 
 
 def _annotated(suffix: str) -> Callable[[Any, Any], object]:
@@ -105,10 +104,6 @@ def _named(name: str, switch: str = "") -> Callable[[Any, Any], object]:
 def _has_activation_strategy(pod: Any, _: None) -> bool:
     found = pod.metadata.annotations
     return bool(found) and any(key.endswith(".kubernetes.io/activation_strategy") and found[key] for key in found)
-
-
-def _lacks_address(eip: Any, _: Context) -> bool:
-    return not (eip.spec.v4_ip or eip.spec.v6_ip or eip.status.v4_ip or eip.status.v6_ip)
 
 
 def _routed_underlay(subnet: Any) -> bool:
@@ -148,52 +143,7 @@ SETTINGS: Final = (
         "Delete the ConfigMap if the cluster has no VpcNatGateway",
         _named("ovn-vpc-nat-config"),
     ),
-    # NAT in OVN
-    *(
-        Setting(kind, WHOLE_KIND, f"no NAT row is written or removed; {_NAT_ROUTE}", f"{_KEEP}. {_FINALIZER}")
-        for kind in ("OvnFip", "OvnSnatRule", "OvnDnatRule")
-    ),
-    Setting("OvnEip", "an empty spec.v4Ip", "no address is allocated", "Set spec.v4Ip or spec.v6Ip", _lacks_address),
-    Setting(
-        "OvnEip",
-        "spec.type lsp",
-        "the node gets no ovnext0 interface and no BFD session",
-        _KEEP,
-        lambda eip, _: eip.spec.type == "lsp",
-    ),
-    Setting(
-        "OvnEip",
-        "metadata.finalizers",
-        "the controller does not remove them, so the deletion does not finish",
-        "Remove the finalizers when no rule or Vpc uses the address",
-        lambda eip, _: eip.metadata.deleting and eip.metadata.finalizers,
-    ),
-    *(
-        Setting(
-            "Pod",
-            annotation(suffix),
-            f"no NAT row is written or removed, and one from Kube-OVN outlives the pod; {_NAT_ROUTE}",
-            _BY_SUBNET,
-            _annotated(suffix),
-        )
-        for suffix in ("eip", "snat")
-    ),
-    Setting(
-        "ConfigMap",
-        EXTERNAL_GATEWAY_CONFIG,
-        _GATEWAY,
-        _BY_SUBNET,
-        _named(EXTERNAL_GATEWAY_CONFIG, "enable-external-gw"),
-    ),
-    Setting(
-        "Vpc",
-        "spec.enableExternal",
-        _GATEWAY,
-        "Name the external subnet in spec.extraExternalSubnets",
-        lambda vpc, c: (
-            vpc.spec.enable_external and not vpc.spec.extra_external_subnets and c.is_default_vpc(vpc.metadata.name)
-        ),
-    ),
+    # External gateways
     Setting(
         "Vpc",
         "spec.enableBfd",
@@ -204,9 +154,9 @@ SETTINGS: Final = (
     Setting(
         "Subnet",
         "spec.enableEcmp",
-        "a subnet of a custom VPC gets no ECMP routes to gateway nodes",
-        "List the next hops in spec.staticRoutes of the Vpc",
-        lambda subnet, c: subnet.spec.enable_ecmp and subnet.spec.vpc and not c.is_default_vpc(subnet.spec.vpc),
+        "a custom VPC without enableBfd has no ECMP routes to gateway nodes",
+        "Set enableExternal and enableBfd on the Vpc",
+        lambda subnet, c: subnet.spec.enable_ecmp and c.lacks_bfd(subnet.spec.vpc),
     ),
     # Egress gateways
     Setting("VpcEgressGateway", WHOLE_KIND, "no gateway pod or policy is created, updated or removed", _KEEP),
@@ -363,18 +313,8 @@ _VSWITCH_FLAGS: Final = ("database.vswitch.name", "database.vswitch.file.pid.pat
 FLAGS: Final = (
     FlagSetting("controller", ("enable-external-vpc",), "no Vpc mirrors the routers of other programs", _KEEP),
     FlagSetting("controller", ("enable-live-migration-optimize",), "ports are not prepared for live migration"),
-    FlagSetting(
-        "controller", ("external-gateway-config-ns", "external-gateway-net", "external-gateway-vlanid"), _GATEWAY
-    ),
     FlagSetting("controller", ("frr-image",), "egress gateways are not implemented"),
     FlagSetting("controller", ("cert-manager-ipsec-cert",), _SIGNED),
-    FlagSetting(
-        "controller",
-        ("enable-eip-snat",),
-        "the annotations eip and snat create no NAT rows",
-        "Set it to false if no pod has them",
-        read=True,
-    ),
     FlagSetting(
         "controller",
         ("ls-dnat-mod-dl-dst",),
@@ -403,7 +343,11 @@ FLAGS: Final = (
         "Set trafficDistribution or internalTrafficPolicy on the Service instead",
         read=True,
     ),
-    FlagSetting("cni", ("external-gateway-config-ns", "external-gateway-switch"), _GATEWAY),
+    FlagSetting(
+        "cni",
+        ("external-gateway-config-ns", "external-gateway-switch"),
+        "the controller configures the gateway nodes, and its flag of this name applies",
+    ),
     FlagSetting("cni", ("cert-manager-ipsec-cert", "cert-manager-issuer-name"), _SIGNED),
     FlagSetting(
         "cni",

@@ -178,7 +178,19 @@ _SCHEMA: dict[str, tuple[dict[str, Any], bool]] = {
         },
         False,
     ),
-    "NAT": ({"type": _S, "external_ip": _S, "logical_ip": _S}, False),
+    "NAT": (
+        {
+            "type": _S,
+            "external_ip": _S,
+            "logical_ip": _S,
+            "logical_port": _SO,
+            "external_mac": _SO,
+            "gateway_port": _ref("Logical_Router_Port", "weak", min=0, max=1),
+            "options": _SM,
+            "external_ids": _SM,
+        },
+        False,
+    ),
     "Logical_Router_Policy": (
         {
             "priority": _I,

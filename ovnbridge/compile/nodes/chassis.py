@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile.nodes.gateway_config import enabled_config
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import has_column
 from ovnbridge.engine.engine import Reader, Unit
@@ -38,14 +39,15 @@ def chassis_of(reader: Reader, node: str) -> str:
 
 def external_chassis(reader: Reader) -> tuple[str, ...]:
     """Return the chassis of the external gateway nodes, sorted by node name. Memoised query."""
-    names = (name for name in reader.query(node_names) if reader.query(_external, name))
+    names = (name for name in reader.query(node_names) if reader.query(is_gateway, name))
     return tuple(dict.fromkeys(chassis for name in names if (chassis := reader.query(chassis_of, name))))
 
 
-def _external(reader: Reader, name: str) -> bool:
-    """Return whether a node has the external gateway label. Memoised query."""
-    node = reader.get(Node, name)
-    return node is not None and node.metadata.label(EXTERNAL_GATEWAY) == "true"
+def is_gateway(reader: Reader, name: str) -> bool:
+    """Return whether a node has the external gateway label, or the ConfigMap lists it. Memoised query."""
+    node, config = reader.get(Node, name), enabled_config(reader)
+    listed = config is not None and not config.distributed and name in config.nodes
+    return node is not None and (listed or node.metadata.label(EXTERNAL_GATEWAY) == "true")
 
 
 def spread(vpc: str, chassis: tuple[str, ...]) -> list[str]:

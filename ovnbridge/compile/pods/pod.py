@@ -15,6 +15,7 @@ from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
+from ovnbridge.compile.nat import pod as pod_nat
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of
@@ -238,6 +239,9 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
     if groups := requested.get("security_groups"):
         kept = denied_groups(reader, pod.metadata.namespace, groups) if "security_groups" in denied else ()
         items += _groups(reader, me, port, groups, kept, security or addresses)
+    annotated = net.primary and pod_nat.requested(requested)
+    if annotated:
+        items += pod_nat.ignored(reader, me.key, view)
     if not node:
         return items
     in_default = _of_default_vpc(view, me.opts)
@@ -246,14 +250,16 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
     if not in_default:
         return items
     if view.logical:
-        own_egress = _has_nat(me) or bool(_north_gateway(me))
-        # Under strict tenancy the annotations eip and snat do not take a pod out of its gateway's port group.
-        stays = not own_egress or (not _north_gateway(me) and reader.query(restricted, me.pod.metadata.namespace))
-        barred = bool(_north_gateway(me)) and reader.query(restricted, pod.metadata.namespace)
-        if view.gateway_type == DISTRIBUTED and (stays or barred):
+        # A running pod whose namespace may not use the addresses stays in its gateway's port group.
+        has_nat = annotated and me.opts.enable_eip_snat and denied.keys().isdisjoint(pod_nat.SUFFIXES)
+        rerouted = not has_nat and bool(_north_gateway(me))
+        barred = rerouted and reader.query(restricted, pod.metadata.namespace)
+        if view.gateway_type == DISTRIBUTED and not has_nat and (barred or not rerouted):
             group = me.opts.gateway_group(view.name, node)
-            items.append(Member("Port_Group", group, "ports", port, None if stays else STANDS))
-        if net.primary and own_egress:
+            items.append(Member("Port_Group", group, "ports", port, STANDS if barred else None))
+        if has_nat:
+            items += pod_nat.items(reader, pod, lease, view)
+        elif net.primary and rerouted:
             items += _egress_policy(me, lease, view, barred=barred)
     elif ungrouped(view, me.opts):
         items.append(Member("Port_Group", subnet_node_group(view.name, node), "ports", port))
@@ -292,26 +298,13 @@ def _of_default_vpc(view: SubnetView, opts: Options) -> bool:
     return view.is_ovn and view.vpc == opts.cluster_router
 
 
-def _has_nat(me: _Pod) -> bool:
-    """Return whether the pod has an `eip` or `snat` annotation, and so does not use its node for egress."""
-    return me.opts.enable_eip_snat and bool(me.wishes.get("eip") or me.wishes.get("snat"))
-
-
 def _north_gateway(me: _Pod) -> str:
     return address.shortest(me.wishes.get("north_gateway", ""))
 
 
 def _egress_policy(me: _Pod, lease: IP, view: SubnetView, *, barred: bool) -> Iterator[Item]:
-    """Yield the egress policy of a pod with `north_gateway`, for its address of the gateway's family.
-
-    The IPv4 policy of a pod with `eip` or `snat` is only held.
-    """
+    """Yield the egress policy of a pod with `north_gateway`, for its address of the gateway's family."""
     gateway = _north_gateway(me)
-    if _has_nat(me):
-        yield Hold(
-            Ref("Logical_Router_Policy", (view.vpc, priorities.POD_EGRESS, f"ip4.src == {lease.spec.v4_ip_address}"))
-        )
-        return
     version = address.host_family(gateway)
     if version is None or barred:  # The annotation checks report this.
         for own in _addresses(lease).split(","):

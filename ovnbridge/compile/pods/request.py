@@ -86,6 +86,12 @@ def _primary_faults(annotations: Mapping[str, str], requested: Mapping[str, str]
     gateway, name = requested.get("north_gateway", ""), annotation("north_gateway")
     if gateway and address.host_family(gateway) is None:
         faults.append(annotation_fault(name, f"{gateway!r} in annotation {name} is not an IP address"))
+    for suffix in ("eip", "snat"):
+        text, name = requested.get(suffix, ""), annotation(suffix)
+        families = [address.host_family(entry.strip()) for entry in text.split(",", 2)] if text else []
+        if None in families or len(set(families)) < len(families):
+            message = f"{text!r} in annotation {name} is not valid: write an IP address, or one of each family"
+            faults.append(annotation_fault(name, message))
     return faults + _pool_faults(requested.get("ip_pool", ""), cidr)
 
 

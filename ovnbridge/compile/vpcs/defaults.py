@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ovnbridge.compile.options import Options, external_id, options
-from ovnbridge.compile.ownership import name_of, router_port_of, subnet_of
+from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.vpcs.interconnection import interconnection
-from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
-from ovnbridge.engine.items import Hold, Item, Member, Object, Row
+from ovnbridge.engine.items import Item, Member, Object, Row
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import default_gateway, protocol
 from ovnbridge.model.crd.subnet import Subnet
@@ -18,7 +16,7 @@ from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node, ServiceCIDR
 from ovnbridge.model.names import ENCRYPTS, annotation
-from ovnbridge.model.ovn import Key, Value
+from ovnbridge.model.ovn import Value
 from ovnbridge.model.resource import NODE, PROVIDER_NETWORK, SERVICE_CIDR, SUBNET, VLAN, VPC
 
 UNDERLAY = "vlan"
@@ -34,18 +32,6 @@ def _cluster(reader: Reader, key: str) -> Iterator[Item]:
     opts = options(reader)
     yield from _objects(opts)
     yield from _global(reader, opts)
-    for router in ("", opts.cluster_router):  # Keep Kube-OVN's external gateway, which no feature compiles.
-        yield Hold(_uplink_scope(opts.external_gateway_switch, router))
-
-
-def _uplink_scope(subnet: str, router: str) -> str:
-    """Return the scope of a switch's port to `router`, or with no router, of the switch and its non-pod ports."""
-    return f"uplink:{subnet}:{router}"
-
-
-def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
-    subnet = subnet_of(row)
-    return () if external_id(row, "pod") else (_uplink_scope(subnet, router_port_of(row).removesuffix(f"-{subnet}")),)
 
 
 def _objects(opts: Options) -> Iterator[Item]:
@@ -168,8 +154,4 @@ FEATURE = Feature(
     units=(Unit("cluster", "Options", _cluster),),
     indexes=(Index(_ENCRYPTING, "Node", _encrypting),),
     facts=(Fact("NB_Global", _ENCRYPTED, lambda uuid, key, row: ("", row.get("ipsec"))),),
-    scopes={
-        "Logical_Switch": lambda row, _: (_uplink_scope(name_of(row), ""),),
-        "Logical_Switch_Port": _switch_port_scopes,
-    },
 )

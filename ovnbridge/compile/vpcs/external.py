@@ -1,35 +1,46 @@
-"""Compiles a VPC's router ports on external switches, with their gateway chassis and BFD session.
+"""Compiles a VPC's router ports on external switches, with their gateway chassis and BFD sessions.
 
-A port takes its address from the OvnEip `<vpc>-<subnet>` of type lrp. This module creates the OvnEip once the subnet
-exists. OvnEip addresses are not allocated, so the user must set one. The rows of the default VPC's own external switch
-are left unchanged.
+A port takes its address from the OvnEip `<vpc>-<subnet>` of type lrp, which this module creates if it is absent. The
+default VPC's port can take its address from the ConfigMap `ovn-external-gw-config` instead.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile.lease import eip_lease, eip_owner
-from ovnbridge.compile.nodes.chassis import EXTERNAL_GATEWAY, external_chassis, spread
-from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, router_mac
+from ovnbridge.compile.lease import eip_addresses
+from ovnbridge.compile.nodes import gateway_config
+from ovnbridge.compile.nodes.chassis import EXTERNAL_GATEWAY, external_chassis, is_gateway, spread
+from ovnbridge.compile.nodes.gateway_config import GatewayConfig, GatewayOptions, enabled_config
+from ovnbridge.compile.nodes.node import node_names
+from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, options_of, router_mac
 from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
-from ovnbridge.compile.rows import gateway_chassis, marked, router_port, uplink_port
-from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import bfd, failover
+from ovnbridge.compile.rows import gateway_chassis, marked, router_port, switch_port
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import closing, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs import bfd, failover, next_hops
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
-from ovnbridge.engine.items import Fault, Hold, Item, Object, Row
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row, presentable
+from ovnbridge.ipam import Lease
 from ovnbridge.model import address
+from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip
-from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.names import router_port_name, switch_router_port_name
-from ovnbridge.model.ovn import Key, Value
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import label_value, router_port_name, switch_router_port_name
+from ovnbridge.model.ovn import Key, Ref, Value
 from ovnbridge.model.resource import OVN_EIP
+
+CREATED_FOR: Final = "ovnbridge.io/created-for-vpc"
+"""Label of an OvnEip that the controller created for a router port. The controller deletes it with the port."""
+CONDITION: Final = "ExternalGateway"
+_MANY_ROUTERS: Final = 100
+"""With more routers on a switch, flooding an ARP request to all of them nears Open vSwitch's limit of resubmits."""
 
 
 class Attachment(msgspec.Struct, frozen=True):
@@ -51,8 +62,58 @@ def external_subnets(vpc: Vpc, opts: Options) -> tuple[str, ...]:
     return () if vpc.metadata.name == opts.cluster_router else (opts.external_gateway_switch,)
 
 
+def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
+    """Return `external_subnets`, and for the default VPC also its own external switch. Memoised query."""
+    vpc, opts = reader.get(Vpc, name), options(reader)
+    if vpc is None or (vpc.metadata.deleting and not reader.query(subnets_of_vpc, name)):
+        return ()
+    named = external_subnets(vpc, opts)
+    if name != opts.cluster_router:
+        return named
+    config = reader.query(gateway_config.gateway_config)
+    enabled = config.enabled if config is not None else vpc.spec.enable_external and not named
+    return tuple(dict.fromkeys((opts.external_gateway_switch, *named))) if enabled else named
+
+
+def _config(reader: Reader, vpc: str, subnet: str) -> GatewayConfig | None:
+    """Return the ConfigMap if it describes this port."""
+    opts = options(reader)
+    return enabled_config(reader) if (vpc, subnet) == (opts.cluster_router, opts.external_gateway_switch) else None
+
+
+def gateways(reader: Reader, vpc: str, subnet: str) -> tuple[str, str]:
+    """Return the physical gateways of a port, as (IPv4, IPv6). An invalid subnet keeps them. Memoised query."""
+    config, view = _config(reader, vpc, subnet), reader.query(subnet_view, subnet)
+    found = reader.query(described, subnet)
+    text = view.gateway if view is not None else found.spec.gateway if found is not None else ""
+    v4, v6 = address.split(",".join(filter(address.host_family, text.split(","))))
+    return (config.gateways[0] or v4, config.gateways[1] or v6) if config is not None else (v4, v6)
+
+
 def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
     """Return the settings of a port on an external switch, or the reason why it cannot be created. Memoised query."""
+    config, view = _config(reader, vpc, subnet), reader.query(subnet_view, subnet)
+    if config is not None and config.faults:
+        return config.faults[0].message
+    if config is not None and reader.query(described, subnet) is None:
+        if not config.networks:
+            return f"the router has no address: set nic-ip in ConfigMap {config.key}, or create the subnet {subnet}"
+    elif problem := _subnet_problem(reader, vpc, subnet):
+        return problem
+    name = router_port_name(vpc, subnet)
+    if config is not None and config.networks:
+        networks, mac = config.networks, config.mac
+    else:
+        networks, mac = _addresses(reader.query(eip_addresses, name), view.cidr_block if view is not None else "")
+    if not networks:
+        return f"OvnEip {name} has no address in external subnet {subnet}: see its conditions"
+    chassis = reader.query(external_chassis)
+    if not chassis:
+        return f"no node with label {EXTERNAL_GATEWAY}=true has a chassis: label the gateway nodes"
+    return Attachment(subnet, networks, mac, tuple(spread(vpc, chassis)), reader.query(gateways, vpc, subnet)[0])
+
+
+def _subnet_problem(reader: Reader, vpc: str, subnet: str) -> str:
     view = reader.query(subnet_view, subnet)
     if view is None:
         return f"external subnet {subnet} does not exist or is not valid"
@@ -62,21 +123,12 @@ def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
         return f"external subnet {subnet} has no switch: create its vpc {view.vpc}"
     if view.needs_router and view.vpc == vpc:
         return f"subnet {subnet} is already attached to the router as an internal subnet"
-    eip = reader.get(OvnEip, router_port_name(vpc, subnet))
-    networks, mac = _addresses(eip, view.cidr_block) if eip is not None else ((), "")
-    if not networks:
-        name = router_port_name(vpc, subnet)
-        return f"OvnEip {name} has no address in external subnet {subnet}: set spec.v4Ip or spec.v6Ip"
-    chassis = reader.query(external_chassis)
-    if not chassis:
-        return f"no node with label {EXTERNAL_GATEWAY}=true has a chassis"
-    return Attachment(subnet, networks, mac, tuple(spread(vpc, chassis)), address.split(view.gateway)[0])
+    return ""
 
 
-def _addresses(eip: OvnEip, cidr: str) -> tuple[tuple[str, ...], str]:
+def _addresses(lease: Lease | None, cidr: str) -> tuple[tuple[str, ...], str]:
     """Return an OvnEip's addresses, with prefix lengths, and its MAC address."""
-    lease = eip_lease(eip)
-    if lease is None:
+    if lease is None or not cidr:
         return (), ""
     found = []
     for network in address.networks(cidr):
@@ -89,20 +141,111 @@ def _addresses(eip: OvnEip, cidr: str) -> tuple[tuple[str, ...], str]:
 def attachments(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Attachment | str]:
     """Return the result of `attachment` for each external subnet of a VPC."""
     name = vpc.metadata.name
-    return {subnet: reader.query(attachment, name, subnet) for subnet in external_subnets(vpc, opts)}
+    return {subnet: reader.query(attachment, name, subnet) for subnet in reader.query(attached_subnets, name)}
+
+
+def has_port(reader: Reader, vpc: str, subnet: str) -> bool:
+    """Return whether an attached subnet's port is desired, or is held while it cannot be compiled."""
+    desired = isinstance(reader.query(attachment, vpc, subnet), Attachment)
+    return desired or reader.get(ROUTER_MAC, router_port_name(vpc, subnet)) is not None
+
+
+def default_subnet(reader: Reader, name: str, version: int) -> str:
+    """Return the external subnet that a custom VPC's default route of one family uses, or "". Memoised query.
+
+    Without a default route in `staticRoutes`, that is the first external subnet with a gateway.
+    """
+    vpc = reader.get(Vpc, name)
+    if vpc is None or name == options(reader).cluster_router:
+        return ""
+    hops = _default_hops(vpc, version)
+    for subnet in reader.query(attached_subnets, name):
+        view = reader.query(subnet_view, subnet)
+        gateway = reader.query(gateways, name, subnet)[version == 6]
+        on_link = hops == {gateway} or (view is not None and address.contains(view.cidr_block, ",".join(hops)))
+        if has_port(reader, name, subnet) and (on_link if hops else gateway):
+            return subnet
+    return ""
+
+
+def _default_hops(vpc: Vpc, version: int) -> set[str]:
+    routes = (route for route in vpc.spec.static_routes if route.policy != "policySrc" and not route.route_table)
+    return {r.next_hop_ip for r in routes if r.cidr.endswith("/0") and address.family(r.cidr) == version}
+
+
+def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref | None]:
+    """Return the next hops for a custom VPC without a default route, each with the BFD session that guards it."""
+    name, opts = vpc.metadata.name, options(reader)
+    subnet = reader.query(default_subnet, name, version) if not _default_hops(vpc, version) else ""
+    if not subnet:
+        return {}
+    gateway = reader.query(gateways, name, subnet)[version == 6]
+    if version == 6 or subnet != opts.external_gateway_switch or not _wants_bfd(vpc, opts):
+        return {gateway: None}
+    hops = ecmp_nodes(reader, vpc) or (gateway,)
+    return {hop: Ref("BFD", (router_port_name(name, subnet), hop)) for hop in hops}
+
+
+def ecmp_nodes(reader: Reader, vpc: Vpc) -> tuple[str, ...]:
+    """Return the addresses of the nodes that are the next hops of a VPC (`next_hops.py`)."""
+    opts = options(reader)
+    if not (_wants_bfd(vpc, opts) and reader.query(next_hops.wants_ecmp, vpc.metadata.name)):
+        return ()
+    return next_hops.node_addresses(reader, opts.external_gateway_switch)
 
 
 def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
-    """Yield the unmet dependencies of the external ports and their BFD session."""
-    made = attachments(reader, vpc, opts)
+    """Yield the unmet dependencies of the external ports and their BFD sessions."""
+    made, name = attachments(reader, vpc, opts), vpc.metadata.name
     named = vpc.spec.extra_external_subnets
     for subnet, found in made.items():
         if isinstance(found, str):
             field = f"extraExternalSubnets[{named.index(subnet)}]" if subnet in named else "enableExternal"
             yield Fault(f"spec.{field}", found, waits=True)
+        elif (config := _config(reader, name, subnet)) is not None:
+            yield from _config_obstacles(reader, config, router_port_name(name, subnet))
     if _wants_bfd(vpc, opts) and opts.external_gateway_switch not in made:
         message = f"enableBfd needs the router to be attached to {opts.external_gateway_switch}"
         yield Fault("spec.enableBfd", message, waits=True)
+    elif _wants_bfd(vpc, opts) and reader.query(next_hops.wants_ecmp, name):
+        if _default_hops(vpc, 4):
+            message = "enableEcmp of the subnets has no effect while staticRoutes has a default route: remove the route"
+            yield Fault("spec.staticRoutes", message, waits=True)
+        elif not ecmp_nodes(reader, vpc):
+            message = "enableEcmp of the subnets needs next hops: create an OvnEip of type lsp for each gateway node"
+            yield Fault("spec.enableBfd", message, waits=True)
+
+
+def _config_obstacles(reader: Reader, config: GatewayConfig, port: str) -> Iterator[Fault]:
+    present = reader.get(ROUTER_MAC, port)
+    if config.mac and present and present.lower() != config.mac:
+        message = f"the router port keeps its MAC address {present}: to apply nic-mac, disable and enable the gateway"
+        yield Fault("spec.enableExternal", message, waits=True)
+    yield from reader.query(node_faults)
+
+
+def has_provider_network(reader: Reader) -> bool:
+    """Return whether a Subnet with a Vlan defines the default external switch. Its ProviderNetwork has the NICs."""
+    subnet = reader.query(described, options(reader).external_gateway_switch)
+    return subnet is not None and bool(subnet.spec.vlan)
+
+
+def node_faults(reader: Reader) -> tuple[Fault, ...]:
+    """Return the problems of the ConfigMap's gateway nodes. Memoised query."""
+    config, names = enabled_config(reader), reader.query(node_names)
+    if config is None:
+        return ()
+    messages = [f"external-gw-nodes lists {node}, which is no node" for node in config.nodes if node not in names]
+    if config.interface and not has_provider_network(reader):
+        errors = ((node, reader.query(_bridge_error, node)) for node in names if reader.query(is_gateway, node))
+        messages += [f"node {node} has no external bridge: {error}" for node, error in errors if error]
+    return tuple(Fault("data", message, waits=True) for message in messages)
+
+
+def _bridge_error(reader: Reader, name: str) -> str:
+    """Return what a node's agent reports about the bridge that the ConfigMap requests. Memoised query."""
+    node, network = reader.get(Node, name), options_of(reader, GatewayOptions).external_gateway_net
+    return node.metadata.annotation(f"{network}.provider-network.kubernetes.io/err_mesg") if node is not None else ""
 
 
 def _wants_bfd(vpc: Vpc, opts: Options) -> bool:
@@ -114,55 +257,77 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
     router, opts = vpc.metadata.name, options(reader)
     made = attachments(reader, vpc, opts)
     for subnet, found in made.items():
-        name = router_port_name(router, subnet)
-        if reader.get(Subnet, subnet) is not None or reader.get(OvnEip, name) is not None:
-            yield Object("OvnEip", name, _eip(name, subnet))
+        name, config = router_port_name(router, subnet), _config(reader, router, subnet)
+        allocates = reader.query(described, subnet) is not None and not reader.query(closing, subnet)
+        if allocates and (config is None or not (config.networks or config.faults)):
+            yield Object("OvnEip", name, _eip(name, router, subnet))
+        watched = subnet == opts.external_gateway_switch and _wants_bfd(vpc, opts)
         if isinstance(found, Attachment):
-            order = found.chassis
-            if subnet == opts.external_gateway_switch and _wants_bfd(vpc, opts):
-                order = tuple(failover.ranked(order, _failover_state(reader, router, found).lost_on))
-            yield from _port(reader, router, name, found, order)
+            lost_on = _failover_state(reader, router, found).lost_on if watched else ()
+            yield from _port(reader, router, name, found, tuple(failover.ranked(found.chassis, lost_on)))
         else:
             yield Hold(port_scope(name))
-    if router == opts.cluster_router and opts.external_gateway_switch not in made:
-        yield Hold(port_scope(router_port_name(router, opts.external_gateway_switch)))
-    watched = made.get(opts.external_gateway_switch)
-    if _wants_bfd(vpc, opts) and isinstance(watched, Attachment) and watched.gateway:
-        yield from _session(reader, router, watched, opts)
+        if watched and isinstance(found, Attachment) and found.gateway:
+            yield _session(name, found.gateway, opts, failover.marks(_failover_state(reader, router, found)))
+        if watched and has_port(reader, router, subnet):
+            yield from (_session(name, hop, opts, {}) for hop in ecmp_nodes(reader, vpc))
 
 
 def external_status(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Any]:
     """Return the status fields `enableExternal`, `extraExternalSubnets` and `enableBfd` as they are in effect."""
-    if vpc.metadata.name == opts.cluster_router and not external_subnets(vpc, opts):
-        # This module does not create the default VPC's port, so report whether it exists in NB.
-        port = reader.get(ROUTER_MAC, router_port_name(opts.cluster_router, opts.external_gateway_switch))
-        return {
-            "enable_external": vpc.spec.enable_external and port is not None,
-            "enable_bfd": vpc.spec.enable_bfd and vpc.status.enable_bfd,
-        }
     made = [subnet for subnet, found in attachments(reader, vpc, opts).items() if isinstance(found, Attachment)]
     return {
         "enable_external": bool(made),
-        "extra_external_subnets": tuple(sorted(made)) if vpc.spec.extra_external_subnets else (),
+        "extra_external_subnets": tuple(sorted(set(made).intersection(vpc.spec.extra_external_subnets))),
         "enable_bfd": _wants_bfd(vpc, opts) and opts.external_gateway_switch in made,
     }
 
 
-def _eip(name: str, subnet: str) -> dict[str, Any]:
+def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]:
+    """Return the Vpc's conditions, with `ExternalGateway` if the VPC has external subnets."""
+    others = tuple(condition for condition in vpc.status.conditions if condition.type != CONDITION)
+    if not reader.query(attached_subnets, vpc.metadata.name):
+        return others
+    message = presentable("; ".join(fault.message for fault in obstacles(reader, vpc, opts)))
+    status, reason = ("False", "VpcIncomplete") if message else ("True", "Attached")
+    return (Condition(type=CONDITION, status=status, reason=reason, message=message), *others)
+
+
+def _eip(name: str, vpc: str, subnet: str) -> dict[str, Any]:
+    metadata = {"name": name, "labels": {CREATED_FOR: label_value(vpc)}}
     spec = {"externalSubnet": subnet, "type": "lrp"}
-    return {"apiVersion": "kubeovn.io/v1", "kind": "OvnEip", "metadata": {"name": name}, "spec": spec}
+    return {"apiVersion": "kubeovn.io/v1", "kind": "OvnEip", "metadata": metadata, "spec": spec}
 
 
 def _port(reader: Reader, router: str, name: str, found: Attachment, chassis_order: tuple[str, ...]) -> Iterator[Item]:
+    mtu = _smallest_mtu(reader, router, found.subnet)
     columns: dict[str, Value] = {
         "networks": frozenset(found.networks),
         "peer": None,
-        "options": {},
+        "options": {"gateway_mtu": str(mtu)} if mtu else {},
         "ipv6_ra_configs": {},
     }
     yield router_port(name, router, router_mac(reader, name, found.mac), columns, members=("gateway_chassis",))
-    yield uplink_port(switch_router_port_name(found.subnet, router), found.subnet, name)
+    # With nat-addresses, the active chassis announces the EIPs with gratuitous ARP.
+    peer = {"router-port": name, "nat-addresses": "router"}
+    uplink: dict[str, Value] = {"type": "router", "addresses": frozenset({"router"}), "options": peer}
+    yield switch_port(switch_router_port_name(found.subnet, router), found.subnet, uplink)
     yield from gateway_chassis(name, chassis_order)
+    if len(chassis_order) > 1 and (interval := options_of(reader, GatewayOptions).gateway_failover_interval) > 0:
+        yield from (Member("NB_Global", (), "options", key, str(interval)) for key in ("bfd-min-rx", "bfd-min-tx"))
+    if reader.query(_has_many_routers, found.subnet):
+        yield Member("Logical_Switch", found.subnet, "other_config", "broadcast-arps-to-all-routers", "false")
+
+
+def _smallest_mtu(reader: Reader, vpc: str, external: str) -> int:
+    """Return the smallest `mtu` of the VPC's subnets and the external one, or 0 if none sets it."""
+    views = (reader.query(subnet_view, name) for name in (external, *reader.query(subnets_of_vpc, vpc)))
+    routed = (view for view in views if view is not None and (view.needs_router or view.name == external))
+    return min((view.mtu for view in routed if view.mtu), default=0)
+
+
+def _has_many_routers(reader: Reader, subnet: str) -> bool:
+    return len(reader.by(next_hops.EIPS_BY_TYPE, f"{subnet} lrp")) > _MANY_ROUTERS
 
 
 def _failover_state(reader: Reader, router: str, found: Attachment) -> failover.Session:
@@ -171,31 +336,9 @@ def _failover_state(reader: Reader, router: str, found: Attachment) -> failover.
     return failover.after(found.chassis, known or failover.Session())
 
 
-def _session(reader: Reader, router: str, found: Attachment, opts: Options) -> Iterator[Item]:
-    """Yield the BFD session with the external gateway."""
-    port = router_port_name(router, found.subnet)
-    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, router))
-    if any(view.enable_ecmp for view in views if view is not None):
-        yield Hold(port_scope(port))  # Keep Kube-OVN's sessions with the nodes' external gateway ports.
-    yield Row(
-        "BFD",
-        (port, found.gateway),
-        {
-            "logical_port": port,
-            "dst_ip": found.gateway,
-            "min_tx": opts.bfd_min_tx,
-            "min_rx": opts.bfd_min_rx,
-            "detect_mult": opts.detect_mult,
-            "external_ids": marked(failover.marks(_failover_state(reader, router, found))),
-        },
-    )
-
-
-def _eip_port(reader: Reader, name: str) -> Iterator[Item]:
-    """Hold the existing switch port of an OvnEip of type lsp, which is not implemented."""
-    eip = reader.get(OvnEip, name)
-    if eip is not None and eip.spec.type == "lsp":
-        yield Hold(port_scope(name))
+def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:
+    timers = {"min_tx": opts.bfd_min_tx, "min_rx": opts.bfd_min_rx, "detect_mult": opts.detect_mult}
+    return Row("BFD", (port, peer), {"logical_port": port, "dst_ip": peer, **timers, "external_ids": marked(ids)})
 
 
 def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
@@ -205,7 +348,7 @@ def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
 FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
-    units=(Unit("ovn-eip", "OvnEip", _eip_port),),
+    indexes=next_hops.INDEXES,
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
         "Logical_Switch_Port": _switch_port_scopes,
@@ -213,5 +356,4 @@ FEATURE = Feature(
         "HA_Chassis_Group": lambda row, _: (port_scope(bfd.port_of(row)),),
         "HA_Chassis": lambda row, _: (port_scope(bfd.port_of(row)),),
     },
-    leases=(LeaseRecord("OvnEip", eip_owner, eip_lease),),
 )

@@ -72,7 +72,8 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     ]
     if missing:  # The spec is valid. Each incomplete part holds its own rows.
         yield warning("Vpc", name, "VpcIncomplete", *missing)
-    yield _router(vpc, u2o=reader.query(connects_underlay, name))
+    on_wire = reader.query(connects_underlay, name) or bool(reader.query(vpc_external.attached_subnets, name))
+    yield _router(vpc, on_wire=on_wire)
     if opts.enable_lb:
         yield from vpc_lb.load_balancers(reader, name, opts)
     peered = vpc_peering.peerings(reader, vpc)
@@ -94,9 +95,9 @@ def _deletion_blocked(vpc: Vpc, opts: Options, users: list[str]) -> Event:
     return Event("Vpc", name, "Warning", "DeleteVpcFailed", f"vpc {name} cannot be deleted, {why}")
 
 
-def _router(vpc: Vpc, *, u2o: bool) -> Row:
+def _router(vpc: Vpc, *, on_wire: bool) -> Row:
     values = {"mac_binding_age_threshold": "300", "dynamic_neigh_routers": "true"}
-    learns = vpc.spec.enable_external or vpc.spec.vpc_peerings or u2o
+    learns = vpc.spec.enable_external or vpc.spec.vpc_peerings or on_wire
     if not learns:
         values["always_learn_from_arp_request"] = "false"
     return logical_router(vpc.metadata.name, values)
@@ -128,7 +129,7 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
         for session in (False, True)
     }
     value = VpcStatus(
-        conditions=with_condition(reader, vpc, vpc.status.conditions),
+        conditions=with_condition(reader, vpc, vpc_external.conditions(reader, vpc, opts)),
         standby=True,
         default=name == opts.cluster_router,
         default_logical_switch=reader.query(default_switch, name),

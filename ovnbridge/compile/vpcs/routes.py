@@ -15,6 +15,7 @@ from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import router_policy, static_route
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.vpcs import external
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item
 from ovnbridge.model import match
@@ -110,15 +111,17 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
     """Yield the router's static routes. Several next hops for one prefix form an ECMP route."""
     router = vpc.metadata.name
     wanted: dict[tuple[str, str, str, str], Columns] = {}
+    # On unpatched OVN, source routes would hide the route to the external gateway.
+    by_source = opts.vpc_source_routes and not any(reader.query(external.default_subnet, router, v) for v in (4, 6))
     if router == opts.cluster_router:
         wanted |= dict.fromkeys(_default_routes(reader, vpc, opts), _PLAIN)
-    else:
+    elif by_source:
         specified = {(r.route_table, _ROUTE_POLICY.get(r.policy), r.cidr) for r in vpc.spec.static_routes}
         wanted |= dict.fromkeys(
             (route for route in _source_routes(opts, subnets) if route[:3] not in specified), _PLAIN
         )
     broken = False
-    as_policies = source_routes.replaced(reader, vpc)
+    as_policies, nodes = source_routes.replaced(reader, vpc), external.ecmp_nodes(reader, vpc)
     yield from source_routes.policies(reader, vpc)
     for given in vpc.spec.static_routes:
         if route_problem(given):
@@ -126,14 +129,17 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
             continue
         if given.policy == "policySrc" and given.cidr in as_policies:
             continue
+        if given.policy == "policySrc" and given.bfd_id and given.next_hop_ip in nodes:
+            continue  # Kube-OVN writes its ECMP routes into the spec. The default routes replace them.
         key = (given.route_table, _ROUTE_POLICY[given.policy], given.cidr, given.next_hop_ip)
         if _waits(reader, given):
             broken = True
             yield Hold(Ref("Logical_Router_Static_Route", (router, *key)))
             continue
         wanted[key] = {"bfd": given.bfd_id, "options": {_SYMMETRIC: "true"}} if given.bfd_id else _PLAIN
-    if router != opts.cluster_router and not opts.vpc_source_routes and not broken:
+    if router != opts.cluster_router and not by_source and not broken:
         # An invalid route keeps its previous row. An additional default route would take half of its traffic.
+        wanted |= dict(_external_routes(reader, vpc, subnets, wanted))
         wanted |= dict.fromkeys(_last_resorts(subnets, wanted), _PLAIN)
     paths = Counter(key[:3] for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
@@ -164,6 +170,18 @@ def _source_routes(opts: Options, subnets: list[SubnetView]) -> Iterator[tuple[s
             if subnet.needs_router or subnet.u2o:
                 yield "", "src-ip", cidr, gateway
             yield subnet.route_table, "src-ip", cidr, gateway
+
+
+def _external_routes(
+    reader: Reader, vpc: Vpc, subnets: list[SubnetView], given: Collection[tuple[str, str, str, str]]
+) -> Iterator[tuple[tuple[str, str, str, str], Columns]]:
+    """Yield default routes to the external gateway, for each route table and address family that has none."""
+    found = {(table, family(cidr)) for table, policy, cidr, _ in given if policy == "dst-ip" and cidr.endswith("/0")}
+    for version in (4, 6):
+        for hop, session in external.default_next_hops(reader, vpc, version).items():
+            for table in dict.fromkeys(("", *(subnet.route_table for subnet in subnets))):
+                if (table, version) not in found:
+                    yield (table, "dst-ip", _EVERYWHERE[version], hop), {"bfd": session, "options": {}}
 
 
 def _last_resorts(

@@ -109,6 +109,11 @@ def _port_problems(reader: Reader, namespace: str, net: Net, requested: Mapping[
     reserved = f"requires a namespace with the label {NETWORK_ADMIN}=true"
     if requested.get("north_gateway"):
         yield "north_gateway", f"annotation {annotation('north_gateway', net.provider)} {reserved}"
+    for suffix in ("eip", "snat") if net.primary else ():
+        hosts = (address.shortest(text) for text in listed(requested.get(suffix, "")) if address.host_family(text))
+        if denied := [host for host in hosts if not reader.query(granted, namespace).may_take(host)]:
+            advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of the Namespace"
+            yield suffix, f"namespace {namespace} may not use the external address {denied[0]}: {advice}"
     if requested.get("layer2_forward") == "true":
         yield "layer2_forward", f"annotation {annotation('layer2_forward', net.provider)} {reserved}"
     if groups := denied_groups(reader, namespace, requested.get("security_groups", "")):

@@ -72,10 +72,12 @@ class Session:
         self._last = Control(DOWN, 0, 1, 0, 0, _SLOW, 1)
         self._polling = False
 
-    def receive(self, packet: Control) -> bool:
-        """Apply a packet, and return whether it belongs to this session."""
-        if packet.yours not in (0, self._mine):
-            return False
+    def receive(self, packet: Control) -> None:
+        """Apply a packet.
+
+        The peer's address identifies the session. After this speaker restarts, the peer may still name the previous
+        discriminator, and discarding its packets would keep the session down.
+        """
         self._last, before = packet, self.state
         if packet.state == ADMIN_DOWN or (packet.state == DOWN and before == UP):
             self.state = DOWN
@@ -85,7 +87,6 @@ class Session:
             self.state = UP
         # The transmit interval changes when the session comes up, which needs a poll sequence.
         self._polling = self.state == UP and (before != UP or (self._polling and not packet.flags & _FINAL))
-        return True
 
     def packet(self, *, final: bool = False) -> Control:
         """Return the next packet to send."""
@@ -145,15 +146,15 @@ class Speaker:
             return
         on_link = any(struct.unpack("i", value)[0] == _TTL for _, _, value in ancillary)
         packet = decode(data) if on_link and peer in self.peers else None
-        session = self.sessions.get(peer) or Session(self.timers)
-        before = session.state
-        if packet is None or not session.receive(packet):
+        if packet is None:
             return
-        is_new = self.sessions.setdefault(peer, session) is session and (peer, "send") not in self._handles
+        before = self.sessions[peer].state if peer in self.sessions else None
+        session = self.sessions[peer] = self.sessions.get(peer) or Session(self.timers)
+        session.receive(packet)
         self._schedule(peer, "expire", session.detection_time, self._expire)
         if packet.flags & _POLL:
             self._send(peer, session.packet(final=True))
-        if is_new or session.state != before:
+        if session.state != before:
             self._transmit(peer)
 
     def _transmit(self, peer: str) -> None:

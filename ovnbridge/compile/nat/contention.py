@@ -1,0 +1,221 @@
+"""Decides who may use an external address: the older object wins.
+
+The users are OvnFips, OvnSnatRules, OvnDnatRules, RouterLBRules, and pods with the annotation `eip` or `snat`. They
+compete for these slots of an address:
+
+- the address itself, which only one VPC can use;
+- the floating IP, which leads to one internal address;
+- each protocol and port.
+
+A floating IP, SNAT and forwarded ports of one VPC can share an address, as in Kube-OVN. The indexes hold the age of
+each user, so the cost of a decision does not depend on the number of other addresses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple, TypeAlias
+
+import msgspec
+
+from ovnbridge.compile.lease import eip_addresses, eip_lease
+from ovnbridge.compile.nat.targets import RuleSpec, Target, target
+from ovnbridge.compile.options import options
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.compile.workloads.tenancy import granted
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.model import address
+from ovnbridge.model.crd.loadbalancer import RouterLBRule
+from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnDnatRuleSpec, OvnEip, OvnFip, OvnFipSpec, OvnSnatRule
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import annotation
+
+Rule: TypeAlias = OvnFip | OvnSnatRule | OvnDnatRule
+APPLIED: Final = "ovnbridge.io/applied-spec"
+"""Annotation of a rule: the spec that is in force, in JSON. The rule falls back to it after an invalid edit."""
+
+ANY: Final = "any"
+FLOATING: Final = "fip"
+SHARED: Final = "shared"
+"""The slot of every user that is no floating IP. It has no winner."""
+_SLOTS: Final = "eip-slots"
+_EIPS: Final = "eip-by-address"
+_EIP, _SNAT, _SUBNET = annotation("eip"), annotation("snat"), annotation("logical_switch")
+
+
+class User(NamedTuple):
+    """An object that uses an external address. Users sort by age."""
+
+    created: str
+    kind: str
+    key: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.key}"
+
+
+def user_of(obj: Rule | RouterLBRule | Pod) -> User:
+    """Return an object as a user. An object under admission has no creation time yet, and is the youngest."""
+    return User(obj.metadata.creation_timestamp or "~", type(obj).__name__, obj.metadata.key)
+
+
+def port_slot(protocol: str, port: int | str) -> str:
+    """Return the slot of a forwarded port."""
+    return f"{protocol.lower() or 'tcp'} port {str(port).lstrip('0')}"
+
+
+def slots_of(spec: RuleSpec) -> tuple[str, ...]:
+    """Return the slots that a rule needs exclusively."""
+    if isinstance(spec, OvnDnatRuleSpec):
+        return (port_slot(spec.protocol, spec.external_port),)
+    return (FLOATING,) if isinstance(spec, OvnFipSpec) else ()
+
+
+def applied_spec(rule: Rule) -> RuleSpec | None:
+    """Return the spec of a rule's translation in force, if the rule's spec differs from it."""
+    text = rule.metadata.annotation(APPLIED)
+    if not text or not (rule.status.v4_eip or rule.status.v6_eip):  # a copied manifest has the annotation alone
+        return None
+    try:
+        spec = msgspec.json.decode(text, type=type(rule.spec))
+    except msgspec.DecodeError:
+        return None
+    return spec if spec != rule.spec else None
+
+
+def pod_addresses(pod: Pod, name: str) -> tuple[str, ...]:
+    """Return the valid addresses in a pod's annotation `eip` or `snat`."""
+    text = pod.metadata.annotation(name)
+    entries = (entry.strip() for entry in text.split(",", 2)[:2]) if text else ()
+    return tuple(address.shortest(entry) for entry in entries if address.host_family(entry))
+
+
+def users(reader: Reader, eip: str, slot: str = ANY) -> list[User]:
+    """Return the rules that request a slot of an OvnEip, oldest first."""
+    return reader.by(_SLOTS, f"{eip} {slot}")
+
+
+def in_use(reader: Reader, eip: str, slot: str) -> bool:
+    """Return whether a rule or pod requests a slot of an OvnEip. Memoised query."""
+    return reader.any(_SLOTS, f"{eip} {slot}") or any(
+        reader.any(_SLOTS, f"{host} {slot}") for host in _hosts(reader, eip)
+    )
+
+
+def eip_with(reader: Reader, host: str) -> str:
+    """Return the OvnEip of the default external subnet that has an address, or ""."""
+    return next(iter(reader.by(_EIPS, f"{options(reader).external_gateway_switch} {host}")), "")
+
+
+def conflict(reader: Reader, me: User, vpc: str, slots: Iterable[str], *, eip: str = "", host: str = "") -> str:
+    """Return why `me` may not use these slots in `vpc`, or "". Rules pass `eip`, and pods pass `host`."""
+    eip = eip or eip_with(reader, host)
+    what, host = (f"OvnEip {eip}", "") if eip else (host, host)
+    first, owner = reader.query(_owning_vpc, eip, host)
+    if owner not in ("", vpc):
+        who = f"{first} uses it" if first is not None else "it is the address of the router"
+        return f"{what} belongs to Vpc {owner}, where {who}: use another address"
+    for slot in slots:
+        winner = reader.query(_oldest, eip, host, slot)
+        if winner is not None and winner < me and winner[1:] != me[1:]:
+            if slot == FLOATING:
+                return f"the older {winner} uses {what} as its floating IP: use another address"
+            return f"the older {winner} uses {slot} of {what}: use another port or address"
+    return ""
+
+
+def _hosts(reader: Reader, eip: str) -> tuple[str, ...]:
+    """Return the addresses by which pods can name an OvnEip."""
+    lease = reader.query(eip_addresses, eip)
+    if lease is None or lease.subnet != options(reader).external_gateway_switch:
+        return ()
+    return tuple(filter(None, (lease.v4, lease.v6)))
+
+
+def _contenders(reader: Reader, eip: str, host: str, slot: str) -> Iterator[User]:
+    found = dict.fromkeys(users(reader, eip, slot), "") if eip else {}
+    for one in _hosts(reader, eip) if eip else (host,):
+        found |= dict.fromkeys(reader.by(_SLOTS, f"{one} {slot}"), one)
+    return (user for user in sorted(found) if user.kind != "Pod" or _may_use(reader, user.key, found[user]))
+
+
+def _may_use(reader: Reader, key: str, host: str) -> bool:
+    """Return whether a pod's annotation can take effect. Otherwise it must not block another user."""
+    pod, opts = reader.get(Pod, key), options(reader)
+    if pod is None or not opts.enable_eip_snat or not reader.query(granted, pod.metadata.namespace).may_take(host):
+        return False
+    subnet = reader.query(described, pod.metadata.annotation(_SUBNET))
+    return subnet is None or subnet.spec.vpc in ("", opts.cluster_router)
+
+
+def _oldest(reader: Reader, eip: str, host: str, slot: str) -> User | None:
+    """Return the winner of a slot. Memoised query."""
+    return next(_contenders(reader, eip, host, slot), None)
+
+
+def _owning_vpc(reader: Reader, eip: str, host: str) -> tuple[User | None, str]:
+    """Return the oldest user whose VPC is known, or None for a router's address, and the VPC. Memoised query."""
+    lease = reader.query(eip_addresses, eip) if eip else None
+    router = eip.removesuffix(f"-{lease.subnet}") if lease is not None else eip
+    if router != eip and reader.get(Vpc, router) is not None:
+        return None, router
+    found = ((user, _vpc_of(reader, user)) for user in _contenders(reader, eip, host, ANY))
+    return next((entry for entry in found if entry[1]), (None, ""))
+
+
+def _vpc_of(reader: Reader, user: User) -> str:
+    if user.kind == "Pod":
+        return options(reader).cluster_router
+    rule = reader.get(user.kind, user.key)
+    if rule is None or isinstance(rule, RouterLBRule):
+        return rule.spec.vpc if rule is not None else ""
+    found = target(reader, rule.spec)
+    # A rule keeps its address while its pod is being recreated.
+    return found.vpc if isinstance(found, Target) else str(rule.status.vpc)
+
+
+def _entries(user: User, name: str, slots: Iterable[str], kind: str) -> Iterator[tuple[str, User]]:
+    kinds = (kind,) if kind == FLOATING else (kind, SHARED)
+    return ((f"{name} {slot}", user) for slot in dict.fromkeys((ANY, *kinds, *slots)))
+
+
+def _of_rule(rule: Rule) -> Iterable[tuple[str, User]]:
+    kind = {OvnFip: FLOATING, OvnSnatRule: "snat", OvnDnatRule: "dnat"}[type(rule)]
+    previous = applied_spec(rule)
+    specs: list[RuleSpec] = [] if rule.metadata.deleting else [rule.spec, previous or rule.spec]
+    return {entry for spec in specs for entry in _entries(user_of(rule), spec.ovn_eip, slots_of(spec), kind)}
+
+
+def _of_balancer(rule: RouterLBRule) -> Iterable[tuple[str, User]]:
+    slots = (port_slot(port.protocol, port.port) for port in rule.spec.ports)
+    return () if rule.metadata.deleting else _entries(user_of(rule), rule.spec.ovn_eip, slots, "lb")
+
+
+def _of_pod(pod: Pod) -> Iterable[tuple[str, User]]:
+    given = pod.metadata.annotations
+    if not given or not (_EIP in given or _SNAT in given) or pod.spec.host_network or not alive(pod):
+        return ()
+    uses = ((host, kind) for name, kind in ((_EIP, FLOATING), (_SNAT, "snat")) for host in pod_addresses(pod, name))
+    return {entry for host, kind in uses for entry in _entries(user_of(pod), host, (), kind)}
+
+
+def _by_address(eip: OvnEip) -> tuple[str, ...]:
+    lease = eip_lease(eip)
+    return tuple(f"{lease.subnet} {host}" for host in (lease.v4, lease.v6) if host) if lease is not None else ()
+
+
+def host_shared(reader: Reader, host: str) -> bool:
+    """Return whether an address in a pod's annotation has a user besides its floating IP. Memoised query."""
+    eip = eip_with(reader, host)
+    return reader.query(in_use, eip, SHARED) if eip else reader.any(_SLOTS, f"{host} {SHARED}")
+
+
+INDEXES: Final[tuple[Index | Catalogue, ...]] = (
+    *(Catalogue(_SLOTS, kind.__name__, _of_rule) for kind in (OvnFip, OvnSnatRule, OvnDnatRule)),
+    Catalogue(_SLOTS, "RouterLBRule", _of_balancer),
+    Catalogue(_SLOTS, "Pod", _of_pod),
+    Index(_EIPS, "OvnEip", _by_address),
+)

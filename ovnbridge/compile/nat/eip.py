@@ -1,0 +1,226 @@
+"""OvnEip → an address from the ledger, labels, status and finalizer. Type `lsp` also gets a switch port."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile import deletion
+from ovnbridge.compile.addresses import holders
+from ovnbridge.compile.addresses.claim import REFUSED, claimed
+from ovnbridge.compile.lease import eip_lease, eip_owner, others_lease
+from ovnbridge.compile.nat import contention
+from ovnbridge.compile.options import options, unknown
+from ovnbridge.compile.ownership import port_scope
+from ovnbridge.compile.rows import switch_port
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.vpcs import external, next_hops
+from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
+from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
+from ovnbridge.engine.items import (
+    Absent,
+    Fault,
+    Finalizer,
+    Hold,
+    Item,
+    Labels,
+    Spec,
+    Status,
+    presentable,
+    warning,
+)
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.ipam import AddressRequest, Lease, Mode
+from ovnbridge.model import address
+from ovnbridge.model.crd.base import Condition
+from ovnbridge.model.crd.ovn_nat import OvnEip, OvnEipStatus
+from ovnbridge.model.names import FINALIZER, LABEL_SUBNET, annotation, label_value
+from ovnbridge.model.resource import OVN_EIP
+
+_KIND: Final = "OvnEip"
+_INVALID: Final = "ValidateOvnEipFailed"
+_INCOMPLETE: Final = "OvnEipIncomplete"
+
+
+def eip_type(reader: Reader, name: str) -> str:
+    """Return the type of an OvnEip, or "" if it does not exist. The type is fixed with the address. Memoised query."""
+    eip = reader.get(OvnEip, name)
+    if eip is None:
+        return ""
+    return (eip.status.type if eip_lease(eip) is not None else "") or eip.spec.type or "nat"
+
+
+def address_labels(v4: str, v6: str) -> dict[str, str | None]:
+    """Return the labels by which Kube-OVN and its users find the objects that use an address."""
+    text = v6.replace(":", "-")
+    text = f"{'0' * text.startswith('-')}{text}{'0' * text.endswith('-')}"
+    return {annotation("eip_v4_ip"): v4, annotation("eip_v6_ip"): text}
+
+
+def _eip(reader: Reader, name: str) -> Iterator[Item]:
+    eip = reader.get(OvnEip, name)
+    if eip is None:
+        return
+    recorded, kind = eip_lease(eip), reader.query(eip_type, name)
+    subnet = recorded.subnet if recorded else eip.spec.external_subnet or options(reader).external_gateway_switch
+    if eip.metadata.deleting or eip.metadata.label(external.CREATED_FOR):
+        in_use = _in_use(reader, name, subnet)
+        if not in_use:
+            yield Finalizer(_KIND, name, FINALIZER, present=False) if eip.metadata.deleting else Absent(_KIND, name)
+            return
+        if eip.metadata.deleting:
+            yield deletion.waits(_KIND, name, in_use)
+    yield Finalizer(_KIND, name, FINALIZER)
+    fault = _changed(eip, recorded, kind) if recorded else _fault(reader, eip, subnet)
+    lease, reason, problem = recorded, _INVALID, fault.message if fault else ""
+    if fault is not None:
+        reason = _INCOMPLETE if fault.waits else _INVALID
+        yield warning(_KIND, name, reason, fault)
+    if recorded or fault is None:
+        held = claimed(reader, (_KIND, name), eip_owner(name), _request(eip, subnet, recorded), recorded=recorded)
+        yield from held.items
+        lease = held.lease
+        if held.refusal:
+            reason, problem = REFUSED, held.refusal
+    if lease is None:
+        if problem:
+            yield Status(_KIND, name, OvnEipStatus(conditions=(_ready(reason, problem),)), after_commit=False)
+        return
+    yield from _metadata(name, eip, lease, kind)
+    unusable = ""
+    if kind == "lsp":
+        unusable = _port_problem(reader, name, lease)
+        yield Hold(port_scope(name)) if unusable else _port(name, lease)
+        unusable = unusable or next_hops.node_problem(reader, name)
+    if unusable and not problem:
+        reason, problem = _INCOMPLETE, unusable
+    used = (use for use in ("dnat", "fip", "snat") if reader.query(contention.in_use, name, use))
+    status = OvnEipStatus(
+        conditions=(_ready(reason, problem),),
+        type=kind,
+        nat=",".join(used),
+        ready=not unusable,
+        v4_ip=lease.v4,
+        v6_ip=lease.v6,
+        mac_address=lease.mac,
+    )
+    # The status is the record of the allocation, so it must not wait for OVN.
+    yield Status(_KIND, name, status, after_commit=False)
+
+
+def _ready(reason: str, problem: str) -> Condition:
+    if problem:
+        return Condition(type="Ready", status="False", reason=reason, message=presentable(problem))
+    return Condition(type="Ready", status="True", reason="Reconciled")
+
+
+def _in_use(reader: Reader, name: str, subnet: str) -> str:
+    """Return the message that names the objects which block the deletion, or ""."""
+    if found := contention.users(reader, name):
+        return deletion.in_use(f"OvnEip {name}", "rule", [str(user) for user in found])
+    vpc = name.removesuffix(f"-{subnet}")
+    if vpc != name and (subnet in reader.query(external.attached_subnets, vpc) or unknown(reader, "ConfigMap")):
+        return f"OvnEip {name} is the address of Vpc {vpc}: its deletion finishes when the Vpc leaves subnet {subnet}"
+    return ""
+
+
+def _changed(eip: OvnEip, lease: Lease, kind: str) -> Fault | None:
+    """Return the first field that was edited after the allocation."""
+    spec = eip.spec
+    for field, given, held in (
+        ("externalSubnet", spec.external_subnet, lease.subnet),
+        ("v4Ip", spec.v4_ip, lease.v4),
+        ("v6Ip", spec.v6_ip, lease.v6),
+        ("macAddress", spec.mac_address.lower(), lease.mac.lower()),
+        ("type", spec.type, kind),
+    ):
+        if given and given != held:
+            advice = "restore the field, or create another OvnEip and edit the rules"
+            return Fault(f"spec.{field}", f"{field} cannot change from {held or 'nothing'} to {given}: {advice}")
+    return None
+
+
+def _fault(reader: Reader, eip: OvnEip, subnet: str) -> Fault | None:
+    """Validate an OvnEip that has no address yet."""
+    spec, view = eip.spec, reader.query(subnet_view, subnet)
+    if spec.mac_address and not address.valid_mac(spec.mac_address):
+        return Fault("spec.macAddress", f"macAddress {spec.mac_address!r} is not a MAC address")
+    for field, text, version in (("v4Ip", spec.v4_ip, 4), ("v6Ip", spec.v6_ip, 6)):
+        if text and address.host_family(text) != version:
+            return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address")
+        if text and view and view.cidr_block and (wrong := holders.place_problem(view.cidr_block, view.gateway, text)):
+            return Fault(f"spec.{field}", f"{wrong} of subnet {subnet}: request another address, or none")
+    if view is None:
+        message = f"subnet {subnet} does not exist or is not valid: create it, or set externalSubnet"
+        return Fault("spec.externalSubnet", message, waits=True)
+    if not view.cidr_block:
+        return Fault("spec.externalSubnet", f"subnet {subnet} has no cidrBlock: name a subnet with addresses")
+    return None
+
+
+def _request(eip: OvnEip, subnet: str, recorded: Lease | None) -> AddressRequest:
+    if recorded is not None:
+        return AddressRequest(subnets=(subnet,), mode=Mode.KEEP, pod=eip.metadata.name)
+    static = address.join(eip.spec.v4_ip, eip.spec.v6_ip)
+    return AddressRequest(
+        subnets=(subnet,),
+        addresses=(static,) if static else (),
+        mac=eip.spec.mac_address,
+        mode=Mode.GRANT,
+        pod=eip.metadata.name,
+    )
+
+
+def _metadata(name: str, eip: OvnEip, lease: Lease, kind: str) -> Iterator[Item]:
+    """Yield the spec fields and labels that Kube-OVN writes. With them, a backup restores the same addresses."""
+    spec = eip.spec
+    fields = (
+        ("externalSubnet", spec.external_subnet, lease.subnet),
+        ("v4Ip", spec.v4_ip, lease.v4),
+        ("v6Ip", spec.v6_ip, lease.v6),
+        ("macAddress", spec.mac_address, lease.mac),
+        ("type", spec.type, kind),
+    )
+    if missing := {field: held for field, given, held in fields if held and not given}:
+        yield Spec(_KIND, name, missing)
+    own = {LABEL_SUBNET: label_value(lease.subnet), annotation("ovn_eip_type"): kind}
+    yield Labels(_KIND, name, {**own, **address_labels(lease.v4, lease.v6)})
+
+
+def _port_problem(reader: Reader, name: str, lease: Lease) -> str:
+    view = reader.query(subnet_view, lease.subnet)
+    if view is None or not view.is_ovn:
+        return f"subnet {lease.subnet} is not valid, or has no switch in OVN: correct the subnet"
+    return others_lease(reader, name, "", "")
+
+
+def _port(name: str, lease: Lease) -> Item:
+    addresses = frozenset({" ".join(filter(None, (lease.mac, lease.v4, lease.v6)))})
+    return switch_port(name, lease.subnet, {"addresses": addresses}, {next_hops.PORT_MARK: name})
+
+
+def _check(reader: Reader, request: Request) -> Iterator[Denial]:
+    """Warn that a deletion will wait. Reject a requested address that another object holds."""
+    eip = request.old if request.operation == DELETE else request.value
+    if not isinstance(eip, OvnEip):
+        return
+    subnet = eip.spec.external_subnet or options(reader).external_gateway_switch
+    if request.operation == DELETE:
+        if in_use := _in_use(reader, request.key, subnet):
+            yield Caution("", in_use)
+    elif request.changes_spec and eip_lease(eip) is None:
+        for field, text in (("spec.v4Ip", eip.spec.v4_ip), ("spec.v6Ip", eip.spec.v6_ip)):
+            own = {f"eip {request.key}"}
+            if address.host_family(text) and (other := holders.holder(reader, subnet, text, own=own)):
+                yield Denial(field, f"{text} of subnet {subnet} is held by {other}: request another address, or none")
+
+
+FEATURE: Final = Feature(
+    name="ovn-eip",
+    kinds=(Kind(OVN_EIP, OvnEip),),
+    units=(Unit("ovn-eip", _KIND, _eip),),
+    indexes=contention.INDEXES,
+    owns={"Logical_Switch_Port": next_hops.own_port},
+    checks=(Check(_KIND, _check, holders.INDEXES),),
+    leases=(LeaseRecord(_KIND, eip_owner, eip_lease),),
+)

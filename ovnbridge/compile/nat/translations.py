@@ -1,0 +1,132 @@
+"""The NB rows of a floating IP, of SNAT and of a forwarded port."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile import rows
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
+from ovnbridge.compile.nat import uplinks
+from ovnbridge.compile.nat.targets import Target
+from ovnbridge.compile.nat.uplinks import Uplink
+from ovnbridge.compile.options import options
+from ovnbridge.compile.services.permissions import permitted_slice
+from ovnbridge.compile.services.placement import vpc_of_service
+from ovnbridge.engine.items import Item, Member, Row
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Index
+from ovnbridge.model import address
+from ovnbridge.model.crd.loadbalancer import SwitchLBRule
+from ovnbridge.model.kube import Service
+from ovnbridge.model.ovn import Ref
+from ovnbridge.model.service import Backend, chosen, slice_ports
+
+DNAT_MARK: Final = "ovn-dnat-vpc"
+"""External ID of an OvnDnatRule's load balancer: the VPC whose router has it."""
+_SWITCH_RULES: Final = "switch-lb-rule-by-vip"
+
+
+class Translation(msgspec.Struct, frozen=True):
+    """One external and one internal address of the same family. `link` is None while the VPC has no external port."""
+
+    external: str
+    internal: str
+    target: Target
+    link: Uplink | None
+
+
+class Forward(msgspec.Struct, frozen=True):
+    """The protocol and ports of an OvnDnatRule."""
+
+    protocol: str
+    external: int
+    internal: int
+
+
+def floating_row(one: Translation, *, distributed: bool, stateless: bool) -> Row:
+    """Build a floating IP. With `external_mac`, the pod's node translates. Without it, the gateway node does."""
+    target = one.target
+    return rows.nat(
+        target.vpc,
+        "dnat_and_snat",
+        one.external,
+        one.internal,
+        logical_port=(target.port or None) if distributed or not target.mac else None,
+        external_mac=target.mac if distributed else None,
+        options={"stateless": str(stateless).lower()},
+        gateway_port=_gateway_port(one.link),
+    )
+
+
+def snat_row(one: Translation) -> Row:
+    """Build the SNAT of an address or CIDR."""
+    return rows.nat(one.target.vpc, "snat", one.external, one.internal, gateway_port=_gateway_port(one.link))
+
+
+def _gateway_port(link: Uplink | None) -> Ref | None:
+    """Name the router port only where ovn-northd cannot infer it from the external address."""
+    needed = link is not None and link.exists and link.ports > 1 and not link.on_link
+    return Ref("Logical_Router_Port", link.port) if link is not None and needed else None
+
+
+def egress(reader: Reader, one: Translation) -> Iterator[Item]:
+    """Yield the policies for the source of a floating IP or SNAT."""
+    if one.link is not None:
+        yield from uplinks.egress(
+            reader, one.link, one.internal, uplinks.RANGE if "/" in one.internal else uplinks.HOST
+        )
+
+
+def hairpin(reader: Reader, one: Translation, protocol: str, vip: str, backends: str) -> Iterator[Item]:
+    """Yield the entry with which the VPC's switches translate connections from inside the VPC.
+
+    The router cannot do that for a client in the backend's subnet, because the reply does not cross the router.
+    """
+    opts = options(reader)
+    if opts.enable_lb and one.link is not None and backends:
+        yield Member("Load_Balancer", opts.load_balancer(one.target.vpc, protocol, False), "vips", vip, entry=backends)
+
+
+def forwarded(reader: Reader, name: str, translations: list[Translation], ports: Forward) -> Iterator[Item]:
+    """Yield the load balancer of an OvnDnatRule, which has the rule's name and serves both families."""
+    vpc, vips = translations[0].target.vpc, {}
+    for one in translations:
+        vip, backends = str(Backend(one.external, ports.external)), _backends(reader, one, ports)
+        vips[vip] = ",".join(map(str, backends))
+        yield from hairpin(reader, one, ports.protocol, vip, vips[vip])
+        if one.link is not None:
+            for backend in backends:
+                replies = f" && {ports.protocol}.src == {backend.port}"
+                yield from uplinks.egress(reader, one.link, backend.address, uplinks.PORT, replies)
+    flush = {"ct_flush": "true"} if ports.protocol == "udp" else {}
+    yield rows.load_balancer(name, ports.protocol, flush, {DNAT_MARK: vpc}, complete=False, vips=vips)
+    yield Member("Logical_Router", vpc, "load_balancer", Ref("Load_Balancer", name))
+
+
+def _backends(reader: Reader, one: Translation, ports: Forward) -> list[Backend]:
+    """Return the internal address, or the endpoints if a SwitchLBRule has that address and port.
+
+    A switch does not load-balance the packets that come from its router.
+    """
+    for name in reader.by(_SWITCH_RULES, one.internal):
+        rule = reader.get(SwitchLBRule, name)
+        key = f"{rule.spec.namespace or 'default'}/slr-{name}" if rule is not None else ""
+        service = reader.get(Service, key)
+        if service is None or vpc_of_service(reader, key) != one.target.vpc:
+            continue
+        for port in service.spec.ports or ():
+            if (port.protocol.lower(), port.port) == (ports.protocol, ports.internal):
+                slices = filter(None, (permitted_slice(reader, found) for found in reader.by(SLICES_BY_SERVICE, key)))
+                served = [entry for found in slices for entry in slice_ports(found)]
+                return sorted(chosen(served, address.host_family(one.internal) or 4, port.name, port.protocol))
+    return [Backend(one.internal, ports.internal)]
+
+
+INDEXES: Final = (
+    Index(
+        _SWITCH_RULES, "SwitchLBRule", lambda rule: {address.shortest(vip.strip()) for vip in rule.spec.vip.split(",")}
+    ),
+)

@@ -1,0 +1,138 @@
+"""Finds the router port that carries an EIP, and builds the policies that send translated packets through it.
+
+OVN translates a packet only when it crosses the port of the EIP's network. The routing table does not know that. In the
+default VPC it sends egress to the nodes, and a custom VPC has one default route however many networks it joins.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile import priorities
+from ovnbridge.compile.nodes.chassis import EXTERNAL_GATEWAY
+from ovnbridge.compile.options import options
+from ovnbridge.compile.rows import router_policy
+from ovnbridge.compile.selector import matches
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.vpcs import external
+from ovnbridge.engine.items import Row
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.crd.underlay import ProviderNetwork
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import router_port_name
+
+MARK: Final = "ovn-nat"
+"""External ID of the policies that this module builds."""
+RANGE, HOST, PORT = range(3)
+"""How specific the source of a policy is. The more specific policy wins."""
+_RANKS: Final = 8
+
+
+class Uplink(msgspec.Struct, frozen=True, kw_only=True):
+    """A VPC's port on an external subnet, as the rules for one EIP subnet see it."""
+
+    vpc: str
+    subnet: str
+    on_link: bool
+    """Whether the EIPs are in the port's own subnet. Otherwise the physical network must route them to the port."""
+    exists: bool
+    problem: str
+    """Why the port cannot be created or updated at present, or ""."""
+    gateways: tuple[str, str]
+    is_default: tuple[bool, bool]
+    """For each family, whether the VPC's default route uses this port."""
+    position: int
+    ports: int
+    """The number of the VPC's external ports."""
+
+    @property
+    def port(self) -> str:
+        """The name of the router port."""
+        return router_port_name(self.vpc, self.subnet)
+
+    def gateway(self, version: int) -> str:
+        """Return the physical gateway of a family, or ""."""
+        return self.gateways[version == 6]
+
+
+def uplink(reader: Reader, vpc: str, eip_subnet: str) -> Uplink | None:
+    """Return the port through which a VPC can use the EIPs of a subnet, or None. Memoised query."""
+    attached = reader.query(external.attached_subnets, vpc)
+    subnet = eip_subnet if eip_subnet in attached else _carrier(reader, attached, eip_subnet)
+    if not subnet:
+        return None
+    found = reader.query(external.attachment, vpc, subnet)
+    v4, v6 = (reader.query(external.default_subnet, vpc, version) == subnet for version in (4, 6))
+    return Uplink(
+        vpc=vpc,
+        subnet=subnet,
+        on_link=subnet == eip_subnet,
+        exists=external.has_port(reader, vpc, subnet),
+        problem=found if isinstance(found, str) else "",
+        gateways=reader.query(external.gateways, vpc, subnet),
+        is_default=(v4, v6),
+        position=attached.index(subnet),
+        ports=len(attached),
+    )
+
+
+def _carrier(reader: Reader, attached: tuple[str, ...], eip_subnet: str) -> str:
+    """Return the attached subnet on the same Vlan. An EIP subnet without a Vlan is routed to the first one."""
+    vlans = {name: found.spec.vlan for name in (*attached, eip_subnet) if (found := reader.query(described, name))}
+    wanted = vlans.get(eip_subnet)
+    return next((name for name in attached if wanted == "" or (wanted and vlans.get(name) == wanted)), "")
+
+
+def reaches(reader: Reader, node: str, subnet: str) -> bool:
+    """Return whether a node is meant to have a bridge to an external subnet. Memoised query."""
+    found, view = reader.get(Node, node), reader.query(subnet_view, subnet)
+    if found is None:
+        return False
+    network = reader.get(ProviderNetwork, view.network) if view is not None and view.vlan else None
+    if network is None:
+        return found.metadata.label(EXTERNAL_GATEWAY) == "true"
+    selector = network.spec.node_selector
+    return (
+        node not in network.spec.exclude_nodes if selector is None else matches(selector, found.metadata.all_labels())
+    )
+
+
+def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = "") -> Iterator[Row]:
+    """Yield the policies that make the packets from `source` leave through `link`. `more` narrows the match.
+
+    If a source has rules on several networks, the network of the default route wins, then the first one listed.
+    """
+    version = address.family(source) or 4
+    is_default, gateway = link.is_default[version == 6], link.gateway(version)
+    if not link.exists or not gateway or (is_default and link.ports == 1):
+        return
+    in_default_vpc = link.vpc == options(reader).cluster_router
+    rank = _RANKS - 1 if is_default else max(_RANKS - 2 - link.position, 0)
+    priority = (priorities.NAT_EGRESS if in_default_vpc else priorities.VPC_NAT_EGRESS) + level * _RANKS + rank
+    match = f"ip{version}.src == {source}{more}"
+    if is_default:
+        yield router_policy(link.vpc, priority, match, "allow", ids={MARK: "true"})
+        return
+    yield router_policy(link.vpc, priority, match, "reroute", {gateway}, {MARK: "true"})
+    if not in_default_vpc and (routed := reader.query(_routed, link.vpc, version)):
+        match = f"ip{version}.dst == {{{routed}}}"
+        yield router_policy(link.vpc, priorities.VPC_NAT_ROUTED, match, "allow", ids={MARK: "true"})
+
+
+def _routed(reader: Reader, name: str, version: int) -> str:
+    """List the destinations for which a VPC has a route besides its default route. Memoised query."""
+    vpc = reader.get(Vpc, name)
+    if vpc is None:
+        return ""
+    views = (reader.query(subnet_view, subnet) for subnet in reader.query(external.attached_subnets, name))
+    cidrs = [cidr for view in views if view is not None for cidr, _ in view.pairs()]
+    cidrs += [route.cidr for route in vpc.spec.static_routes if route.policy != "policySrc"]
+    cidrs += [cidr.strip() for peering in vpc.spec.vpc_peerings for cidr in peering.local_connect_ip.split(",")]
+    own = (cidr for cidr in cidrs if address.family(cidr) == version and not cidr.endswith("/0"))
+    return ", ".join(sorted({address.normalise(cidr) if "/" in cidr else cidr for cidr in own}))
