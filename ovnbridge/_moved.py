@@ -48,7 +48,7 @@ MOVED = {
     "ovnbridge.compile.provider_network": "ovnbridge.compile.subnets.provider_network",
     "ovnbridge.compile.request": "ovnbridge.compile.pods.request",
     "ovnbridge.compile.reservation": "ovnbridge.compile.pods.reservation",
-    "ovnbridge.compile.router_lb_rule": "ovnbridge.compile.services.router_lb_rule",
+    "ovnbridge.compile.router_lb_rule": "ovnbridge.compile.nat.router_lb_rule",
     "ovnbridge.compile.router_nodes": "ovnbridge.compile.switches.router_nodes",
     "ovnbridge.compile.security_group": "ovnbridge.compile.policies.security_group",
     "ovnbridge.compile.service": "ovnbridge.compile.services.service",

@@ -10,7 +10,7 @@ from typing import Final
 
 from ovnbridge.compile import announcement, grants, problem, unsupported
 from ovnbridge.compile.addresses import ippool
-from ovnbridge.compile.nat import eip, gateway, rules
+from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, pod, reservation
 from ovnbridge.compile.policies import admin_policy, match_names, network_policy, security_group
@@ -20,7 +20,6 @@ from ovnbridge.compile.services import (
     hairpin,
     lb_pod,
     permissions,
-    router_lb_rule,
     service,
     switch_lb_rule,
     topology,

@@ -285,7 +285,7 @@ async def test_a_restart_of_the_controller_writes_nothing_and_loses_no_packet(la
         tables = ("NAT", "Load_Balancer", "Logical_Router", "Logical_Router_Port", "Logical_Router_Policy")
         kinds = "ovn-eips,ovn-fips,ovn-snat-rules,ovn-dnat-rules,vpcs"
         versions = await lab.kubectl("get", kinds, "-o", "jsonpath={.items[*].metadata.resourceVersion}")
-        return [versions, *[await lab.nbctl("--columns=_uuid,_version", "list", table) for table in tables]]
+        return [versions, *[await lab.nbctl("list", table) for table in tables]]
 
     async def settled():
         before = await rows()

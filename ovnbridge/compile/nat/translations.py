@@ -12,9 +12,9 @@ from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.nat import uplinks
 from ovnbridge.compile.nat.targets import Target
 from ovnbridge.compile.nat.uplinks import Uplink
-from ovnbridge.compile.options import options
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
+from ovnbridge.compile.vpcs.load_balancers import eip_balancers
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
@@ -85,9 +85,9 @@ def hairpin(reader: Reader, one: Translation, protocol: str, vip: str, backends:
 
     The router cannot do that for a client in the backend's subnet, because the reply does not cross the router.
     """
-    opts = options(reader)
-    if opts.enable_lb and one.link is not None and backends:
-        yield Member("Load_Balancer", opts.load_balancer(one.target.vpc, protocol, False), "vips", vip, entry=backends)
+    for balancer in eip_balancers(reader, one.target.vpc) if backends else ():
+        if balancer.protocol == protocol:
+            yield Member("Load_Balancer", balancer.name, "vips", vip, entry=backends)
 
 
 def forwarded(reader: Reader, name: str, translations: list[Translation], ports: Forward) -> Iterator[Item]:

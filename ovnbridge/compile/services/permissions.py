@@ -12,7 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
-from ovnbridge.compile.lease import eip_lease, lease_of
+from ovnbridge.compile.lease import eip_addresses, lease_of
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
@@ -34,7 +34,6 @@ from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.loadbalancer import RouterLBRule, SwitchLBRule
-from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.grants import EXTERNAL_IPS, NETWORK_ADMIN, with_granted_addresses
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Service
 from ovnbridge.model.names import annotated_providers, annotation
@@ -100,8 +99,7 @@ def _of_rule(reader: Reader, key: str) -> Mapping[str, str]:
     if isinstance(rule, SwitchLBRule):
         copied = {name: rule.metadata.annotation(name) for name in (_ROUTER, _SWITCH)}
         return {_SWITCH_VIP: rule.spec.vip, _ROUTER_VIP: "", VPC_NOTE: "", **copied}
-    eip = reader.get(OvnEip, rule.spec.ovn_eip)
-    lease = eip_lease(eip) if eip is not None else None
+    lease = reader.query(eip_addresses, rule.spec.ovn_eip)
     vips = address.join(lease.v4, lease.v6) if lease is not None else ""
     return {_SWITCH_VIP: "", _ROUTER_VIP: vips, _ROUTER: rule.spec.vpc, _SWITCH: ""}
 

@@ -20,6 +20,7 @@ from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
+from ovnbridge.compile.vpcs.load_balancers import eip_balancers
 from ovnbridge.compile.vpcs.router import EXTERNAL_VPC
 from ovnbridge.compile.workloads.vip import balanced
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
@@ -106,6 +107,8 @@ def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
     # An external VPC has no load balancers, and the row would wait for them forever.
     if view.enable_lb and opts.enable_lb and not (vpc and vpc.metadata.label(EXTERNAL_VPC) == "true"):
         lbs = (*opts.load_balancer_names(view.vpc), *reader.query(extra_load_balancers, view.vpc))
+        if view.logical:  # An external switch must pass the EIPs on to the router.
+            lbs += tuple(balancer.name for balancer in eip_balancers(reader, view.vpc))
     return Row(
         "Logical_Switch",
         view.name,

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
 from ovnbridge.compile.rows import load_balancer
+from ovnbridge.compile.vpcs.external import attached_subnets
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader
@@ -20,6 +21,7 @@ ROUTER: Final = "router"
 NODE_PORTS: Final = "node-ports"
 AFFINITY: Final = "affinity"
 OUTER: Final = "outer"
+EIPS: Final = "eips"
 HAIRPIN_SOURCES: Final = ("169.254.169.5", "fd69::5")
 """Source addresses of hairpin connections, in which a pod reaches itself through a VIP. No host has them.
 
@@ -34,10 +36,11 @@ AFFINITY_TIMEOUT: Final = "AffinityTimeout"
 
 
 def load_balancers(reader: Reader, vpc: str, opts: Options) -> Iterator[Item]:
-    """Yield the six standard load balancers of a VPC, without VIPs."""
+    """Yield the six standard load balancers of a VPC and those for its EIPs, without VIPs."""
     for protocol in PROTOCOLS:
         for session in (False, True):
             yield _row(reader, vpc, opts.load_balancer(vpc, protocol, session), protocol, session=session)
+    yield from (balancer.row(reader) for balancer in eip_balancers(reader, vpc))
 
 
 class OtherBalancer(NamedTuple):
@@ -50,6 +53,7 @@ class OtherBalancer(NamedTuple):
     - ROUTER: external connections through the VPC's router.
     - NODE_PORTS: VIPs on node addresses.
     - OUTER: `externalIPs` and LoadBalancer addresses.
+    - EIPS: the addresses of NAT rules, for connections from inside the VPC.
     - AFFINITY: Services whose session affinity expires after `seconds`.
     """
     protocol: str
@@ -70,6 +74,12 @@ class OtherBalancer(NamedTuple):
         # With a source hash, a client would return to the same endpoint even after the timeout.
         by_hash = self.session and not self.seconds
         return _row(reader, self.vpc, self.name, self.protocol, more, session=by_hash)
+
+
+def eip_balancers(reader: Reader, vpc: str) -> list[OtherBalancer]:
+    """Return the load balancers with which the switches of a VPC with an external port serve its EIPs."""
+    wanted = options(reader).enable_lb and reader.query(attached_subnets, vpc)
+    return [OtherBalancer(vpc, EIPS, protocol, session=False) for protocol in PROTOCOLS] if wanted else []
 
 
 class NearBalancer(NamedTuple):

@@ -141,6 +141,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
         # An invalid route keeps its previous row. An additional default route would take half of its traffic.
         wanted |= dict(_external_routes(reader, vpc, subnets, wanted))
         wanted |= dict.fromkeys(_last_resorts(subnets, wanted), _PLAIN)
+    wanted |= dict.fromkeys(_neighbour_routes(reader, router, wanted), _PLAIN)
     paths = Counter(key[:3] for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
         hashed = ecmp.route_columns(reader, nexthop, paths[table, policy, prefix])
@@ -182,6 +183,21 @@ def _external_routes(
             for table in dict.fromkeys(("", *(subnet.route_table for subnet in subnets))):
                 if (table, version) not in found:
                     yield (table, "dst-ip", _EVERYWHERE[version], hop), {"bfd": session, "options": {}}
+
+
+def _neighbour_routes(
+    reader: Reader, router: str, given: Collection[tuple[str, str, str, str]]
+) -> list[tuple[str, str, str, str]]:
+    """Return a host route to each external IPv6 gateway that no route uses.
+
+    OVN sends the neighbour solicitation for a next hop to the right multicast group only if a static route has that
+    next hop. The policies of NAT rules need the gateway's MAC address too.
+    """
+    attached = (
+        name for name in reader.query(external.attached_subnets, router) if external.has_port(reader, router, name)
+    )
+    unused = {reader.query(external.gateways, router, name)[1] for name in attached} - {"", *(key[3] for key in given)}
+    return [("", "dst-ip", f"{gateway}/128", gateway) for gateway in sorted(unused)]
 
 
 def _last_resorts(

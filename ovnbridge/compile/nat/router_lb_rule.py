@@ -1,0 +1,101 @@
+"""Compiles a RouterLBRule into the Service `rlr-<rule>`: a load balancer on an external address of a VPC's router.
+
+An annotation of the Service holds the address of the rule's OvnEip. `services/service.py` adds it to the VPC's switch
+load balancers, and to a separate router load balancer, so that no other Service is reachable from outside.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.nat import contention
+from ovnbridge.compile.nat.rules import link_fault, usable_eip
+from ovnbridge.compile.services import rule_service as lb_service
+from ovnbridge.compile.services.placement import ROUTER_NOTE
+from ovnbridge.compile.services.rule_service import WRITES
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Absent, Fault, Item
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.ipam import Lease
+from ovnbridge.model.address import host_family, join
+from ovnbridge.model.crd.loadbalancer import RouterLBRule
+from ovnbridge.model.crd.ovn_nat import OvnEip
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Service
+from ovnbridge.model.resource import OVN_EIP, ROUTER_LB_RULE, SERVICE, VPC
+from ovnbridge.model.service import ROUTER_VIP_NOTE
+
+_PREFIX: Final = "rlr-"
+_KIND: Final = "RouterLBRule"
+
+
+def _rule(reader: Reader, name: str) -> Iterator[Item]:
+    rule = reader.get(RouterLBRule, name)
+    if rule is None or rule.metadata.deleting:
+        return
+    spec = rule.spec
+    key, lease = f"{spec.namespace or 'default'}/{_PREFIX}{name}", usable_eip(reader, spec.ovn_eip)
+    conflicts = tuple(_conflicts(reader, rule))
+    faults = (*lb_service.faults(spec), *conflicts) or tuple(_missing(reader, rule, lease))
+    if faults or isinstance(lease, Fault):
+        yield from lb_service.outcome(rule, "", faults)
+        if conflicts and not isinstance(lease, Fault) and _serves_lost_port(reader, rule, key, lease):
+            yield Absent("Service", key)
+        return
+    vips = [vip for vip in (lease.v4, lease.v6) if vip]
+    annotations = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
+    yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
+    yield from lb_service.outcome(rule, key)
+
+
+def _missing(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterator[Fault]:
+    """Yield the rule's first unmet dependency."""
+    if reader.get(Vpc, rule.spec.vpc) is None:
+        yield Fault("spec.vpc", f"there is no Vpc {rule.spec.vpc!r}", waits=True)
+    elif isinstance(lease, Fault):
+        yield lease
+    elif fault := link_fault(reader, rule.spec.vpc, lease.subnet, balancer=True):
+        yield fault
+
+
+def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:
+    """Yield an error if the OvnEip belongs to another VPC, or an older object uses one of the ports."""
+    slots = [contention.port_slot(port.protocol, port.port) for port in rule.spec.ports]
+    if rule.spec.ovn_eip and (taken := _taken(reader, rule, rule.spec.vpc, slots)):
+        yield Fault("spec.ports", taken)
+
+
+def _taken(reader: Reader, rule: RouterLBRule, vpc: str, slots: list[str]) -> str:
+    return contention.conflict(reader, contention.user_of(rule), vpc, slots, eip=rule.spec.ovn_eip)
+
+
+def _serves_lost_port(reader: Reader, rule: RouterLBRule, key: str, lease: Lease) -> bool:
+    """Return whether the rule's Service still serves something that another object has won.
+
+    After a rejected edit, the Service has the previous ports and stays.
+    """
+    service = reader.get(Service, key)
+    if service is None or service.metadata.annotation(ROUTER_VIP_NOTE) != join(lease.v4, lease.v6):
+        return False
+    slots = [contention.port_slot(port.protocol, port.port) for port in service.spec.ports or ()]
+    return bool(_taken(reader, rule, service.metadata.annotation(ROUTER_NOTE), slots))
+
+
+def _service(reader: Reader, key: str) -> Iterator[Item]:
+    return lb_service.leftover(reader, key, RouterLBRule, _PREFIX, ROUTER_VIP_NOTE)
+
+
+FEATURE = Feature(
+    name="router-lb-rule",
+    kinds=(
+        Kind(ROUTER_LB_RULE, RouterLBRule, optional=True),
+        Kind(SERVICE, Service),
+        lb_service.ENDPOINTS_KIND,
+        Kind(OVN_EIP, OvnEip),
+        Kind(VPC, Vpc),
+    ),
+    units=(Unit("router-lb-rule", _KIND, _rule), Unit("router-lb-service", "Service", _service)),
+    indexes=contention.INDEXES,
+    writes=WRITES,
+)
