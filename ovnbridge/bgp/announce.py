@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.bgp.configuration import VIA
 from ovnbridge.compile.announcement import BGP, CLUSTER, LOCAL, POLICIES
 from ovnbridge.compile.workloads.sticky import alive, virtual_machine
 from ovnbridge.engine.engine import Engine
@@ -24,10 +25,12 @@ from ovnbridge.engine.world import Index, World
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.nat_gateway import IptablesEIP
+from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.external_gateway import ROUTER_ADDRESSES
 from ovnbridge.model.kube import Pod, Service
 from ovnbridge.model.resource import IP as IP_RESOURCE
-from ovnbridge.model.resource import IPTABLES_EIP, POD, SERVICE, SUBNET
+from ovnbridge.model.resource import IPTABLES_EIP, OVN_EIP, POD, SERVICE, SUBNET
 
 GATEWAY_LABEL: Final = "ovn.kubernetes.io/vpc-nat-gw-name"
 _TABLE: Final = "Announcement"
@@ -113,12 +116,24 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
         yield from _announced(*_hosts((eip.spec.v4_ip, eip.spec.v6_ip)))
 
 
+def _ovn_eip(reader: Reader, name: str) -> Iterator[Item]:
+    """Announce an OvnEip with its VPC's router port as the next hop. The nodes do not forward its packets."""
+    eip = reader.get(OvnEip, name)
+    if eip is None or _speaker(reader).gateway or eip.metadata.annotation(BGP) != "true":
+        return
+    for hop in filter(address.host_family, eip.metadata.annotation(ROUTER_ADDRESSES).split(",")):
+        own = eip.status.v6_ip if ":" in hop else eip.status.v4_ip
+        if own != hop:
+            yield from _announced(*(f"{prefix}{VIA}{address.canonical(hop)}" for prefix in _hosts((own,))))
+
+
 FEATURE: Final = Feature(
     name="announcements",
     kinds=(
         Kind(SUBNET, Subnet),
         Kind(SERVICE, Service),
         Kind(IPTABLES_EIP, IptablesEIP, optional=True),
+        Kind(OVN_EIP, OvnEip, optional=True),
         Kind(IP_RESOURCE, IP),
         Kind(POD, Pod),
     ),
@@ -128,6 +143,7 @@ FEATURE: Final = Feature(
         Unit("pod", "Pod", _pod),
         Unit("service", "Service", _service),
         Unit("eip", "IptablesEIP", _eip),
+        Unit("ovn-eip", "OvnEip", _ovn_eip),
     ),
 )
 
@@ -141,7 +157,7 @@ class Announcements:
         self._engine = Engine(self.world, FEATURE.units)
 
     def prefixes(self) -> frozenset[str]:
-        """Return the prefixes to announce."""
+        """Return the prefixes to announce, in the form of `configuration.networks`."""
         self._engine.settle()
         self._engine.desired.take_touched()  # nothing consumes the changed keys, so they would accumulate
         return frozenset(map(str, self._engine.desired.members(_TABLE, "").get("prefixes", ())))

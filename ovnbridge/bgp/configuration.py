@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
 
 import msgspec
 
 from ovnbridge.model.address import host_family
+
+VIA: Final = " via "
+_OWN_MAP: Final = " route-map next-hop-"
+_OWN_TAG: Final = 1
+"""The tag of routes whose next hop is a VPC's router. The neighbours' route maps leave that next hop unchanged."""
 
 
 class Bfd(msgspec.Struct, frozen=True):
@@ -73,15 +79,28 @@ def general(settings: Settings) -> list[str]:
 
 
 def networks(settings: Settings, have: Iterable[str], want: Iterable[str]) -> list[str]:
-    """Return the commands that change the announced prefixes from `have` to `want`."""
+    """Return the commands that change the announced prefixes from `have` to `want`.
+
+    An entry is a prefix, or `PREFIX via ADDRESS` if its next hop is not this speaker's node.
+    """
     before, after = frozenset(have), frozenset(want)
-    changes = [*(f"no network {p}" for p in sorted(before - after)), *(f"network {p}" for p in sorted(after - before))]
+    changes = [f"no network {entry.partition(VIA)[0]}" for entry in sorted(before - after)]
+    changes += [f"network {entry.replace(VIA, _OWN_MAP)}" for entry in sorted(after - before)]
     lines: list[str] = []
+    for hop in sorted({entry.partition(VIA)[2] for entry in after - before} - {""}):
+        target = f"ipv6 next-hop global {hop}" if ":" in hop else f"ip next-hop {hop}"
+        lines += [f"{_OWN_MAP.strip()}{hop} permit 10", f"set {target}", f"set tag {_OWN_TAG}"]
     for family in ("ipv4", "ipv6"):
         mine = [change for change in changes if (":" in change) == (family == "ipv6")]
         if mine:
             lines += [f"router bgp {settings.local_as}", f"address-family {family} unicast", *mine]
     return lines
+
+
+def configured_networks(running_config: str) -> set[str]:
+    """Return the entries for `networks` that the output of `show running-config` contains."""
+    found = (line.removeprefix("  network ") for line in running_config.splitlines() if line.startswith("  network "))
+    return {entry.strip().replace(_OWN_MAP, VIA) for entry in found}
 
 
 def neighbour(settings: Settings, peer: str) -> list[str]:
@@ -114,6 +133,8 @@ def next_hops(settings: Settings, hops: Mapping[str, NextHop], before: Mapping[s
     """Yield the commands that change the next hops from `before` to `hops`. Both are keyed by neighbour."""
     changed = {peer: hop for peer, hop in hops.items() if before.get(peer) != hop}
     for hop in dict.fromkeys(changed.values()):
+        yield from (f"route-map {hop.route_map} permit 5", f"match tag {_OWN_TAG}", "set ip next-hop unchanged")
+        yield from _sets(settings, NextHop())
         yield from (f"route-map {hop.route_map} permit 10", *_sets(settings, hop))
     for peer, hop in changed.items():
         yield f"router bgp {settings.local_as}"

@@ -142,8 +142,7 @@ class Engine:
     async def _reconcile_prefixes(self, wanted: frozenset[str]) -> None:
         """Reconcile the announced prefixes with `wanted`. The current ones are read from bgpd each time."""
         assert self._bgpd is not None
-        text = await self._bgpd.show("show running-config")
-        have = {line.split()[1] for line in text.splitlines() if line.startswith("  network ")}
+        have = configuration.configured_networks(await self._bgpd.show("show running-config"))
         if lines := configuration.networks(self._settings, have, wanted):
             await self._bgpd.configure(lines)
             log.info("announcements changed", added=len(wanted - have), removed=len(have - wanted), total=len(wanted))

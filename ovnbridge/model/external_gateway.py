@@ -1,4 +1,4 @@
-"""The Node annotations with which the controller configures a gateway node. The node agent reads them."""
+"""The annotations with which the controller describes external gateways to node agents and speakers."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from typing import Final, TypeVar
 import msgspec
 
 BRIDGE: Final = "ovnbridge.io/external-bridge"
-"""Annotation with an `ExternalBridge` in JSON."""
+"""Node annotation with an `ExternalBridge` in JSON."""
 NEXT_HOP: Final = "ovnbridge.io/external-next-hop"
-"""Annotation with a `NextHop` in JSON."""
+"""Node annotation with a `NextHop` in JSON."""
 NEXT_HOP_READY: Final = "ovn.kubernetes.io/node-ext-gw"
 """Label that the agent sets to "true" while `ovnext0` forwards packets and answers BFD."""
+ROUTER_ADDRESSES: Final = "ovnbridge.io/router-addresses"
+"""Annotation of an OvnEip that requests BGP: the addresses of the router port that serves it."""
 
 _Value = TypeVar("_Value", bound=msgspec.Struct)
 

@@ -133,7 +133,9 @@ class Agent:
         self.underlay = Underlay(
             machine=self.machine, cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter
         )
-        self.next_hop = NextHopPort(cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter)
+        self.next_hop = NextHopPort(
+            machine=self.machine, cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter
+        )
         self.gateway = GatewayWatch(self.host, cluster, reporter, report=options.host.primary)
         self.traffic = PodTraffic(
             cluster=cluster,

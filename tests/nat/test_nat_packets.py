@@ -10,6 +10,7 @@ import contextlib
 import json
 import re
 import signal
+from itertools import pairwise
 
 import pytest
 import pytest_asyncio
@@ -22,7 +23,7 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
 FAMILIES = pytest.mark.parametrize("family", [0, 1], ids=["IPv4", "IPv6"])
-PATIENCE = 30 * SLOWDOWN
+PATIENCE = round(30 * SLOWDOWN)
 OUTSIDE = ("203.0.113.10", "2001:db8:113::10")
 INSIDE = "10.70.0.0/24,fd00:10:70::/112"
 GATEWAY = "ovn.kubernetes.io/external-gw"
@@ -165,11 +166,12 @@ async def pinging(lab, place, host, result):
         yield
         await flowing()
     finally:
-        ping.terminate()
+        with contextlib.suppress(ProcessLookupError):
+            ping.terminate()
         await ping.wait()
         await reader
     result["lost"] = replies[-1][1] - replies[0][1] + 1 - len({number for _, number in replies})
-    result["silence"] = max(after[0] - before[0] for before, after in zip(replies, replies[1:]))
+    result["silence"] = max(after[0] - before[0] for before, after in pairwise(replies))
 
 
 @FAMILIES
@@ -210,6 +212,8 @@ async def test_the_type_of_a_floating_ip_is_edited_in_place(lab, kind):
     await until(placed, timeout=PATIENCE)
     await lab.nbctl("--wait=hv", "sync")
     await expect(lab, "outside", public(22)[0], ["web", OUTSIDE[0]])
+    # OVN announces the new MAC address only for IPv4.
+    await lab.node_exec("fabric", "ip", "-6", "neighbour", "flush", "dev", "external")
     for family in (0, 1):
         await expect(lab, "web", OUTSIDE[family], [public(22)[family]])
 

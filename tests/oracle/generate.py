@@ -359,6 +359,7 @@ class _Maker:
             vpc["spec"] |= {"enableExternal": True, "extraExternalSubnets": ["ext-1"]}
             told = {"v4Ip": f"10.240.0.{number}", "macAddress": f"02:00:00:00:00:{number:02x}", "type": "lrp"}
             marks = {f"{OVN}/subnet": "ext-1", f"{OVN}/ovn_eip_type": "lrp", f"{OVN}/eip_v4_ip": told["v4Ip"]}
+            marks[f"{OVN}/eip_v6_ip"] = ""
             meta = {"name": f"{called}-ext-1", "labels": marks, "finalizers": ["kubeovn.io/kube-ovn-controller"]}
             eip = {"kind": "OvnEip", "metadata": meta, "spec": {**told, "externalSubnet": "ext-1"}}
             self.world.add({**eip, "status": {**told, "ready": True}})

@@ -65,11 +65,20 @@ def _global(world: World) -> Iterator[Row]:
         options["node_local_dns_ip"] = flags.node_local_dns_ip
     if flags.skip_conntrack_dst_cidrs:
         options["skip_conntrack_ipcidrs"] = flags.skip_conntrack_dst_cidrs
+    if any(map(vpcs.external_subnets, world.of("vpcs"))) and len(routers.gateway_chassis(world)) > 1:
+        options |= {"bfd-min-rx": "400", "bfd-min-tx": "400"}  # docs/reference/differences.md
     yield Row("NB_Global", {"options": options})
 
 
 def _balancers(world: World) -> Iterator[Row]:
     for vpc in world.of("vpcs") if world.flags.enable_lb else ():
+        for protocol, called in vpcs.eip_balancers(name(vpc), world).items():
+            options = {"prefer_local_backend": str(world.flags.enable_ovn_lb_prefer_local).lower()}
+            options |= {
+                "hairpin_snat_ip": "169.254.169.5 fd69::5",
+                **({"ct_flush": "true"} if protocol == "udp" else {}),
+            }
+            yield row("Load_Balancer", name=called, protocol=protocol, options=options)
         for kind, called in vpcs.balancer_names(name(vpc), world).items():
             protocol, _, session = kind.partition("-")
             options = {"prefer_local_backend": str(world.flags.enable_ovn_lb_prefer_local).lower()}

@@ -11,9 +11,8 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from tests.oracle import pods, subnets
 from tests.oracle.rows import Ref, Row, dotted, row
-from tests.oracle.world import OVN, Json, World, chassis, name, notes, spec
+from tests.oracle.world import OVN, Json, World, name
 
 
 class Site:
@@ -99,45 +98,6 @@ def nat(site: Site) -> None:
     site.add("NAT", place, vendor=False, type="snat", external_ip="192.0.2.60", logical_ip="10.55.0.0/24")
     columns = {"type": "dnat_and_snat", "external_ip": "192.0.2.61", "logical_ip": "10.55.0.9", "logical_port": "p.ns"}
     site.add("NAT", place, vendor=False, external_mac="0a:00:00:00:00:61", options={"stateless": "true"}, **columns)
-    place = ("Logical_Router", router, "static_routes")
-    columns = {"ip_prefix": "10.55.0.9", "nexthop": "192.0.2.1", "policy": "src-ip", "route_table": ""}
-    site.add("Logical_Router_Static_Route", place, **columns)
-
-
-def external_gateway(site: Site) -> None:
-    router = site.world.flags.cluster_router
-    site.add("Logical_Switch", name="external")
-    place = ("Logical_Switch", "external", "ports")
-    columns: Json = {"type": "localnet", "addresses": ["unknown"], "options": {"network_name": "external"}, "tag": 9}
-    site.add("Logical_Switch_Port", place, ids={"ls": "external"}, name="localnet.external", **columns)
-    columns = {"type": "router", "addresses": ["router"], "options": {"router-port": f"{router}-external"}}
-    site.add("Logical_Switch_Port", place, ids={"ls": "external"}, name=f"external-{router}", **columns)
-    columns = {"mac": "0a:00:00:00:00:62", "networks": ["192.0.2.62/24"]}
-    place = ("Logical_Router", router, "ports")
-    site.add("Logical_Router_Port", place, ids={"lr": router}, name=f"{router}-external", **columns)
-    for index, node in enumerate(site.world.nodes()):
-        one, place = chassis(node) or f"gone-{index}", ("Logical_Router_Port", f"{router}-external", "gateway_chassis")
-        columns = {"name": f"{router}-external-{one}", "chassis_name": one, "priority": 100 - index}
-        site.add("Gateway_Chassis", place, vendor=False, ids={"lrp": f"{router}-external"}, **columns)
-    if site.rng.random() < 0.5:
-        columns = {"name": "node-ext-gw", "addresses": ["0a:00:00:00:00:63 192.0.2.63"]}
-        site.add("Logical_Switch_Port", ("Logical_Switch", "external", "ports"), ids={"ls": "external"}, **columns)
-
-
-def translated_pods(site: Site) -> None:
-    """The policies and NAT rows of pods with the annotations `eip` and `snat`."""
-    world = site.world
-    for pod in pods.served(world) if world.flags.enable_eip_snat else ():
-        told, subnet = notes(pod), pods.nets(pod, world)[0].subnet
-        own = told.get(f"{OVN}/ip_address", "").split(",")[0]
-        asked = told.get(f"{OVN}/eip") or told.get(f"{OVN}/snat")
-        if not asked or not spec(pod).get("nodeName") or ":" in own or not own:
-            continue
-        if subnets.in_default_vpc(subnet, world.flags) and subnets.logical(subnet):
-            site.policy(world.flags.cluster_router, 29250, f"ip4.src == {own}", ["192.0.2.1"], subnet=name(subnet))
-            place = ("Logical_Router", world.flags.cluster_router, "nat")
-            kind = "dnat_and_snat" if told.get(f"{OVN}/eip") else "snat"
-            site.add("NAT", place, vendor=False, type=kind, external_ip=f"192.0.2.{len(site.added)}", logical_ip=own)
 
 
 def nat_gateways(site: Site) -> None:
@@ -212,7 +172,6 @@ FEATURES: list[Callable[[Site], None]] = [
     services,
     destination_nat,
     nat,
-    external_gateway,
     nat_gateways,
     egress_gateways,
     interconnection,
@@ -223,7 +182,6 @@ FEATURES: list[Callable[[Site], None]] = [
 def mixed_in(world: World, rows: list[Row], rng: random.Random) -> Site:
     """Some features, in any combination."""
     site = Site(world, list(rows), rng)
-    translated_pods(site)
     for feature in FEATURES:
         if rng.random() < 0.4:
             feature(site)
@@ -231,20 +189,13 @@ def mixed_in(world: World, rows: list[Row], rng: random.Random) -> Site:
 
 
 def eips(world: World, rng: random.Random) -> None:
-    """OvnEips of NAT rules and of nodes, which have addresses of a subnet; before anything is made of it."""
+    """OvnEips of NAT rules, which have addresses of a subnet; before anything is made of it."""
     places = [s for s in world.of("subnets") if name(s) == "ext-1"]
     for number in range(rng.randint(0, 3)) if places else ():
         told = {"v4Ip": f"10.240.0.{100 + number}", "macAddress": f"02:00:00:00:05:{number:02x}"}
-        told["type"] = rng.choice(["nat", "lsp"])
+        told["type"] = "nat"
         marks = {f"{OVN}/subnet": "ext-1", f"{OVN}/ovn_eip_type": told["type"], f"{OVN}/eip_v4_ip": told["v4Ip"]}
+        marks[f"{OVN}/eip_v6_ip"] = ""
         meta = {"name": f"eip-{number}", "labels": marks, "finalizers": ["kubeovn.io/kube-ovn-controller"]}
         eip = {"kind": "OvnEip", "metadata": meta, "spec": {**told, "externalSubnet": "ext-1"}}
         world.add({**eip, "status": {**told, "ready": True}})
-
-
-def eip_ports(site: Site) -> None:
-    """The ports of OvnEips of type lsp."""
-    for eip in site.world.of("ovn-eips"):
-        if spec(eip)["type"] == "lsp":
-            place, address = ("Logical_Switch", "ext-1", "ports"), f"{spec(eip)['macAddress']} {spec(eip)['v4Ip']}"
-            site.add("Logical_Switch_Port", place, ids={"ls": "ext-1"}, name=name(eip), addresses=[address])

@@ -41,6 +41,8 @@ def static_routes(vpc: Json, world: World) -> list[Row]:
             for cidr in cidrs(join):
                 anywhere = "0.0.0.0/0" if family(cidr) == 4 else "::/0"
                 wanted[(table, "dst-ip", anywhere, gateway(join, cidr))] = None
+    elif vpcs.external_subnets(vpc) and not any(key[:3] == ("", "dst-ip", "0.0.0.0/0") for key in wanted):
+        wanted |= dict.fromkeys(_default_routes(vpc, world, wanted))
     else:
         for subnet in subnets.of_vpc(world, name(vpc)):
             for cidr in cidrs(subnet):
@@ -51,6 +53,22 @@ def static_routes(vpc: Json, world: World) -> list[Row]:
         row("Logical_Router_Static_Route", place, route_table=table, policy=policy, ip_prefix=prefix, nexthop=hop)
         for table, policy, prefix, hop in wanted
     ]
+
+
+def _default_routes(vpc: Json, world: World, given: Any) -> Iterator[tuple[str, str, str, str]]:
+    """Default routes replace the source routes of a VPC with an external port: docs/reference/differences.md."""
+    own, external = subnets.of_vpc(world, name(vpc)), world.subnet(vpcs.external_subnets(vpc)[0])
+    hops = {(table, 4): spec(external)["gateway"] for table in ["", *(spec(s).get("routeTable", "") for s in own)]}
+    for subnet in filter(subnets.routed, own):
+        for cidr in cidrs(subnet):
+            for table in ("", spec(subnet).get("routeTable", "")):
+                hops.setdefault((table, family(cidr)), gateway(subnet, cidr))
+    routes = ((table, "dst-ip", "0.0.0.0/0" if version == 4 else "::/0", hop) for (table, version), hop in hops.items())
+    return (route for route in routes if not any(key[:3] == route[:3] for key in given))
+
+
+def gateway_chassis(world: World) -> list[str]:
+    return [chassis(n) for n in world.nodes() if labels(n).get(f"{OVN}/external-gw") == "true" and chassis(n)]
 
 
 def policy_routes(vpc: Json) -> Iterator[Row]:
@@ -91,8 +109,14 @@ def externals(vpc: Json, world: World) -> Iterator[Row]:
         told = status(eip)
         masks = {family(c): c.partition("/")[2] for c in cidrs(subnet)}
         networks = [f"{told[k]}/{masks[v]}" for v, k in ((4, "v4Ip"), (6, "v6Ip")) if told.get(k)]
-        yield from uplink_pair(external, name(vpc), told["macAddress"], networks)
-        able = [chassis(n) for n in world.nodes() if labels(n).get(f"{OVN}/external-gw") == "true" and chassis(n)]
+        # Kube-OVN sets neither gateway_mtu nor nat-addresses: docs/reference/differences.md
+        routed = (subnet, *filter(subnets.routed, subnets.of_vpc(world, name(vpc))))
+        mtus = [spec(one)["mtu"] for one in routed if spec(one).get("mtu")]
+        options = {"gateway_mtu": str(min(mtus))} if mtus else {}
+        inner, outer = uplink_pair(external, name(vpc), told["macAddress"], networks, options=options)
+        outer.columns["options"]["nat-addresses"] = "router"
+        yield from (inner, outer)
+        able = gateway_chassis(world)
         able.sort(key=lambda one: hashlib.sha256(f"{name(vpc)}{one}".encode()).hexdigest())
         for index, one in enumerate(able):
             columns = {"name": f"{port}-{one}", "chassis_name": one, "priority": 100 - index}

@@ -16,8 +16,9 @@ def statement(plural: str, obj: Json) -> Json:
     found |= {"labels": labels(obj), "finalizers": obj["metadata"].get("finalizers") or []}
     if plural not in OTHERS:
         told = dict(status(obj))
-        # Kube-OVN has no condition Supported: docs/reference/unsupported.md
-        conditions = [c for c in told.get("conditions") or () if c["type"] != "Supported"]
+        # Kube-OVN has no conditions Supported and ExternalGateway: docs/reference/unsupported.md
+        conditions = [c for c in told.get("conditions") or () if c["type"] not in ("Supported", "ExternalGateway")]
+        conditions = [] if plural == "ovn-eips" else conditions  # nor one on an OvnEip
         fields = ("type", "status", "reason", "message")
         told["conditions"] = sorted([c.get(f, "") for f in fields] for c in conditions)
         for uuid in ("dhcpV4OptionsUUID", "dhcpV6OptionsUUID"):

@@ -31,6 +31,13 @@ def external_subnets(vpc: Json) -> list[str]:
     return list(spec(vpc).get("extraExternalSubnets") or ["external"])
 
 
+def eip_balancers(vpc: str, world: World) -> dict[str, str]:
+    """Protocol → name of the load balancers for hairpin NAT, which Kube-OVN lacks: docs/reference/differences.md."""
+    found = world.one("vpcs", vpc)
+    attached = found is not None and external_subnets(found) and world.flags.enable_lb
+    return {protocol: f"vpc-{vpc}-eips-{protocol}-load" for protocol in ("tcp", "udp", "sctp")} if attached else {}
+
+
 def bfd_nodes(vpc: Json, world: World) -> tuple[list[str], int]:
     """The candidate nodes for a VPC's BFD port, and how many it uses: all that match a selector, otherwise three.
 

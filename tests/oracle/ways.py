@@ -174,9 +174,14 @@ def _translated(pod: Json, world: World) -> bool:
 
 def north(pod: Json, net: pods.Net, own: str, world: World) -> Iterator[Row]:
     hop, subnet = notes(pod).get(f"{OVN}/north_gateway"), net.subnet
+    routed = net.provider == "ovn" and spec(pod).get("nodeName") and pod not in world.gone
     if _translated(pod, world):
-        return
-    if hop and net.provider == "ovn" and spec(pod).get("nodeName") and pod not in world.gone:
+        # No generated cluster has an external gateway, so the egress is dropped: docs/reference/differences.md
+        logical = subnets.in_default_vpc(subnet, world.flags) and subnets.logical(subnet)
+        for address in parts(own) if routed and logical else ():
+            made = policy(spec(subnet)["vpc"], 29250, f"ip{family(address)}.src == {address}", subnet=name(subnet))
+            yield made._replace(columns={**made.columns, "action": "drop"})
+    elif hop and routed:
         for address in parts(own):
             if (
                 family(address) == family(hop)

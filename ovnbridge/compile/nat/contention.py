@@ -127,6 +127,11 @@ def conflict(reader: Reader, me: User, vpc: str, slots: Iterable[str], *, eip: s
     return ""
 
 
+def vpc_of_eip(reader: Reader, eip: str) -> str:
+    """Return the VPC that uses an OvnEip, or ""."""
+    return reader.query(_owning_vpc, eip, "")[1]
+
+
 def _hosts(reader: Reader, eip: str) -> tuple[str, ...]:
     """Return the addresses by which pods can name an OvnEip."""
     lease = reader.query(eip_addresses, eip)

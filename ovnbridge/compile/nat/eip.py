@@ -8,8 +8,9 @@ from typing import Final
 from ovnbridge.compile import deletion
 from ovnbridge.compile.addresses import holders
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
+from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.lease import eip_lease, eip_owner, others_lease
-from ovnbridge.compile.nat import contention
+from ovnbridge.compile.nat import contention, uplinks
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.ownership import port_scope
 from ovnbridge.compile.rows import switch_port
@@ -19,6 +20,7 @@ from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import (
     Absent,
+    Annotations,
     Fault,
     Finalizer,
     Hold,
@@ -34,6 +36,7 @@ from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip, OvnEipStatus
+from ovnbridge.model.external_gateway import ROUTER_ADDRESSES
 from ovnbridge.model.names import FINALIZER, LABEL_SUBNET, annotation, label_value
 from ovnbridge.model.resource import OVN_EIP
 
@@ -87,6 +90,7 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
             yield Status(_KIND, name, OvnEipStatus(conditions=(_ready(reason, problem),)), after_commit=False)
         return
     yield from _metadata(name, eip, lease, kind)
+    yield from _announcement(reader, eip, lease)
     unusable = ""
     if kind == "lsp":
         unusable = _port_problem(reader, name, lease)
@@ -185,6 +189,27 @@ def _metadata(name: str, eip: OvnEip, lease: Lease, kind: str) -> Iterator[Item]
         yield Spec(_KIND, name, missing)
     own = {LABEL_SUBNET: label_value(lease.subnet), annotation("ovn_eip_type"): kind}
     yield Labels(_KIND, name, {**own, **address_labels(lease.v4, lease.v6)})
+
+
+def is_announced(reader: Reader, name: str) -> bool:
+    """Return whether an OvnEip requests a BGP announcement. Memoised query."""
+    eip = reader.get(OvnEip, name)
+    return eip is not None and eip.metadata.annotation(BGP) == "true"
+
+
+def _announcement(reader: Reader, eip: OvnEip, lease: Lease) -> Iterator[Item]:
+    """Yield the next hop that the speakers announce. An OvnEip has one while a VPC with an external port uses it."""
+    name, hops = eip.metadata.name, ""
+    yield from invalid_bgp_events(_KIND, name, eip.metadata.annotation(BGP))
+    vpc = contention.vpc_of_eip(reader, name) if is_announced(reader, name) else ""
+    link = reader.query(uplinks.uplink, vpc, lease.subnet) if vpc else None
+    if link is not None and link.exists:
+        port = reader.query(external.attachment, vpc, link.subnet)
+        if isinstance(port, str):
+            return  # the port is held, and so is its announcement
+        hops = ",".join(network.partition("/")[0] for network in port.networks)
+    if hops or eip.metadata.annotation(ROUTER_ADDRESSES):
+        yield Annotations(_KIND, name, {ROUTER_ADDRESSES: hops or None})
 
 
 def _port_problem(reader: Reader, name: str, lease: Lease) -> str:

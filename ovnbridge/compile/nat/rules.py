@@ -15,7 +15,7 @@ from ovnbridge.compile import ecmp
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nat import contention, takeover, translations, uplinks
 from ovnbridge.compile.nat.contention import APPLIED, Rule, User, user_of
-from ovnbridge.compile.nat.eip import address_labels, eip_type
+from ovnbridge.compile.nat.eip import address_labels, eip_type, is_announced
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
 from ovnbridge.compile.nat.translations import DNAT_MARK, Forward, Translation
 from ovnbridge.compile.nodes.gateway_config import enabled_config
@@ -208,8 +208,8 @@ def _placement(reader: Reader, accepted: _Accepted) -> str | None:
         contention.in_use, spec.ovn_eip, contention.SHARED
     ):
         why = "the OvnEip has other users"
-    elif link is not None and not link.on_link:
-        why = "the OvnEip is not in the subnet of the router port"
+    elif (link is not None and not link.on_link) or reader.query(is_announced, spec.ovn_eip):
+        why = "the physical network routes the OvnEip to the router port"
     elif not reader.query(uplinks.reaches, inside.node, accepted.eip.subnet):
         why = f"node {inside.node} has no bridge to subnet {accepted.eip.subnet}"
     else:

@@ -14,7 +14,7 @@ from ovnbridge.compile.nat.targets import Target
 from ovnbridge.compile.nat.uplinks import Uplink
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
-from ovnbridge.compile.vpcs.load_balancers import eip_balancers
+from ovnbridge.compile.vpcs.load_balancers import HAIRPIN_SOURCES, eip_balancers
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
@@ -101,8 +101,9 @@ def forwarded(reader: Reader, name: str, translations: list[Translation], ports:
             for backend in backends:
                 replies = f" && {ports.protocol}.src == {backend.port}"
                 yield from uplinks.egress(reader, one.link, backend.address, uplinks.PORT, replies)
-    flush = {"ct_flush": "true"} if ports.protocol == "udp" else {}
-    yield rows.load_balancer(name, ports.protocol, flush, {DNAT_MARK: vpc}, complete=False, vips=vips)
+    # ovn-controller has one hairpin flow for a VIP, so the source must be the same as in the switches' load balancer.
+    values = {"hairpin_snat_ip": " ".join(HAIRPIN_SOURCES), **({"ct_flush": "true"} if ports.protocol == "udp" else {})}
+    yield rows.load_balancer(name, ports.protocol, values, {DNAT_MARK: vpc}, complete=False, vips=vips)
     yield Member("Logical_Router", vpc, "load_balancer", Ref("Load_Balancer", name))
 
 

@@ -6,7 +6,7 @@ default VPC's port can take its address from the ConfigMap `ovn-external-gw-conf
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -24,7 +24,7 @@ from ovnbridge.compile.subnets.view import closing, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import bfd, failover, next_hops
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row, presentable
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
@@ -39,6 +39,10 @@ from ovnbridge.model.resource import OVN_EIP
 CREATED_FOR: Final = "ovnbridge.io/created-for-vpc"
 """Label of an OvnEip that the controller created for a router port. The controller deletes it with the port."""
 CONDITION: Final = "ExternalGateway"
+_NETWORKS: Final = "GatewayPortNetworks"
+"""World table: the `networks` of each existing router port that has gateway chassis. Key: name."""
+_GATEWAYS: Final = "GatewayPortNextHops"
+"""World table: the last valid gateways of the ConfigMap's port, which its external IDs record. Key: name."""
 _MANY_ROUTERS: Final = 100
 """With more routers on a switch, flooding an ARP request to all of them nears Open vSwitch's limit of resubmits."""
 
@@ -82,8 +86,10 @@ def _config(reader: Reader, vpc: str, subnet: str) -> GatewayConfig | None:
 
 
 def gateways(reader: Reader, vpc: str, subnet: str) -> tuple[str, str]:
-    """Return the physical gateways of a port, as (IPv4, IPv6). An invalid subnet keeps them. Memoised query."""
+    """Return the physical gateways of a port, as (IPv4, IPv6). An invalid edit keeps them. Memoised query."""
     config, view = _config(reader, vpc, subnet), reader.query(subnet_view, subnet)
+    if config is not None and config.faults:
+        return address.split(reader.get(_GATEWAYS, router_port_name(vpc, subnet)) or "")
     found = reader.query(described, subnet)
     text = view.gateway if view is not None else found.spec.gateway if found is not None else ""
     v4, v6 = address.split(",".join(filter(address.host_family, text.split(","))))
@@ -260,7 +266,7 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
         name, config = router_port_name(router, subnet), _config(reader, router, subnet)
         allocates = reader.query(described, subnet) is not None and not reader.query(closing, subnet)
         if allocates and (config is None or not (config.networks or config.faults)):
-            yield Object("OvnEip", name, _eip(name, router, subnet))
+            yield Object("OvnEip", name, _eip(reader, name, router, subnet))
         watched = subnet == opts.external_gateway_switch and _wants_bfd(vpc, opts)
         if isinstance(found, Attachment):
             lost_on = _failover_state(reader, router, found).lost_on if watched else ()
@@ -293,9 +299,13 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
     return (Condition(type=CONDITION, status=status, reason=reason, message=message), *others)
 
 
-def _eip(name: str, vpc: str, subnet: str) -> dict[str, Any]:
+def _eip(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any]:
+    """Build the OvnEip of a port. An existing port keeps the addresses that are in the subnet."""
     metadata = {"name": name, "labels": {CREATED_FOR: label_value(vpc)}}
-    spec = {"externalSubnet": subnet, "type": "lrp"}
+    spec, view = {"externalSubnet": subnet, "type": "lrp"}, reader.query(subnet_view, subnet)
+    for host in (network.partition("/")[0] for network in reader.get(_NETWORKS, name) or ()):
+        if view is not None and address.contains(view.cidr_block, host) and host not in view.gateway.split(","):
+            spec[f"v{address.family(host)}Ip"] = host
     return {"apiVersion": "kubeovn.io/v1", "kind": "OvnEip", "metadata": metadata, "spec": spec}
 
 
@@ -307,7 +317,9 @@ def _port(reader: Reader, router: str, name: str, found: Attachment, chassis_ord
         "options": {"gateway_mtu": str(mtu)} if mtu else {},
         "ipv6_ra_configs": {},
     }
-    yield router_port(name, router, router_mac(reader, name, found.mac), columns, members=("gateway_chassis",))
+    hops = address.join(*reader.query(gateways, router, found.subnet)) if _config(reader, router, found.subnet) else ""
+    mac, ids = router_mac(reader, name, found.mac), {"gateways": hops} if hops else {}
+    yield router_port(name, router, mac, columns, ids, members=("gateway_chassis",))
     # With nat-addresses, the active chassis announces the EIPs with gratuitous ARP.
     peer = {"router-port": name, "nat-addresses": "router"}
     uplink: dict[str, Value] = {"type": "router", "addresses": frozenset({"router"}), "options": peer}
@@ -341,6 +353,14 @@ def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:
     return Row("BFD", (port, peer), {"logical_port": port, "dst_ip": peer, **timers, "external_ids": marked(ids)})
 
 
+def _networks(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
+    return str(key), tuple(sorted(row.get("networks") or ())) if row.get("gateway_chassis") else None
+
+
+def _gateways(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
+    return str(key), (row.get("external_ids") or {}).get("gateways")
+
+
 def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
     return () if external_id(row, "pod") else (port_scope(router_port_of(row) or name_of(row)),)
 
@@ -349,6 +369,7 @@ FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
     indexes=next_hops.INDEXES,
+    facts=(Fact("Logical_Router_Port", _NETWORKS, _networks), Fact("Logical_Router_Port", _GATEWAYS, _gateways)),
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
         "Logical_Switch_Port": _switch_port_scopes,

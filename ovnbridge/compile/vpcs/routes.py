@@ -193,9 +193,8 @@ def _neighbour_routes(
     OVN sends the neighbour solicitation for a next hop to the right multicast group only if a static route has that
     next hop. The policies of NAT rules need the gateway's MAC address too.
     """
-    attached = (
-        name for name in reader.query(external.attached_subnets, router) if external.has_port(reader, router, name)
-    )
+    subnets = reader.query(external.attached_subnets, router)
+    attached = (name for name in subnets if external.has_port(reader, router, name))
     unused = {reader.query(external.gateways, router, name)[1] for name in attached} - {"", *(key[3] for key in given)}
     return [("", "dst-ip", f"{gateway}/128", gateway) for gateway in sorted(unused)]
 

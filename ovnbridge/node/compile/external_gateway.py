@@ -1,19 +1,21 @@
-"""Reads the controller's external gateway annotations of this Node: the bridge for the default VPC, and `ovnext0`."""
+"""The node's part of external gateways: the bridge that the controller requests, and the port of `ovnext0`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.external_gateway import BRIDGE, NEXT_HOP, ExternalBridge, from_text
+from ovnbridge.model.external_gateway import BRIDGE, ExternalBridge, from_text
 from ovnbridge.model.kube import Node
-from ovnbridge.model.resource import NODE
-from ovnbridge.node.compile.options import OPTIONS, this_node
 from ovnbridge.node.compile.provider_network import Uplink
 from ovnbridge.node.compile.rows import port
 from ovnbridge.node.names import NEXT_HOP_INTERFACE
+
+NEXT_HOP_LINK: Final = "NextHopLink"
+"""World table: the node's name, by the host end of the veth pair that `provider/next_hop.py` has created."""
 
 
 def requested_uplink(node: Node) -> Uplink | None:
@@ -22,16 +24,14 @@ def requested_uplink(node: Node) -> Uplink | None:
     return Uplink(wanted.network, wanted.interface, tuple(sorted({0, wanted.vlan}))) if wanted is not None else None
 
 
-def _next_hop(reader: Reader, _: str) -> Iterator[Item]:
-    """Yield the port for the veth pair that `provider/next_hop.py` creates. Kube-OVN's is an internal port."""
-    node = this_node(reader)
-    if node is not None and node.metadata.annotation(NEXT_HOP):
-        yield from port(NEXT_HOP_INTERFACE, {"iface-id": node.metadata.name}, type="")
+def _next_hop(reader: Reader, name: str) -> Iterator[Item]:
+    if (node := reader.get(NEXT_HOP_LINK, name)) is not None:
+        yield from port(name, {"iface-id": node})
 
 
 FEATURE = Feature(
     name="external-gateway",
-    kinds=(Kind(NODE, Node),),
-    units=(Unit("next-hop-port", OPTIONS, _next_hop),),
-    owns={"Port": lambda row: row.columns["name"] == NEXT_HOP_INTERFACE},
+    units=(Unit("next-hop-port", NEXT_HOP_LINK, _next_hop),),
+    # This includes Kube-OVN's internal port `ovnext0`.
+    owns={"Port": lambda row: row.columns["name"].startswith(NEXT_HOP_INTERFACE)},
 )

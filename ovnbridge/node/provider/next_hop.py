@@ -1,6 +1,6 @@
 """Makes this node a next hop for VPC routers, when the controller annotates the Node with a `NextHop`.
 
-A veth pair named `ovnext0` connects the integration bridge to a network namespace that forwards every packet to the
+A veth pair connects the integration bridge to `ovnext0` in a network namespace that forwards every packet to the
 physical gateway and answers BFD. Only the agent refers to the namespace. When the agent stops, forwarding and the
 sessions therefore end together, and the routers use the other nodes.
 """
@@ -9,12 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import os
+import secrets
 import socket
 from pathlib import Path
 from typing import Final
 
 from ovnbridge.model.external_gateway import NEXT_HOP, NEXT_HOP_READY, NextHop, from_text
 from ovnbridge.node.cluster import NODES, ClusterView
+from ovnbridge.node.compile.external_gateway import NEXT_HOP_LINK
+from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import netns, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import NEXT_HOP_INTERFACE
@@ -41,7 +44,10 @@ _SYSCTLS: Final = {
 class NextHopPort:
     """Reconciles `ovnext0`, its BFD speaker and the Node label that reports them."""
 
-    def __init__(self, *, cluster: ClusterView, switch: LocalSwitch, kernel: Kernel, reporter: Reporter) -> None:
+    def __init__(
+        self, *, machine: Machine, cluster: ClusterView, switch: LocalSwitch, kernel: Kernel, reporter: Reporter
+    ) -> None:
+        self._machine = machine
         self._cluster = cluster
         self._switch = switch
         self._kernel = kernel
@@ -50,6 +56,7 @@ class NextHopPort:
         self._namespace: int | None = None
         self._speaker: bfd.Speaker | None = None
         self._built: NextHop | None = None
+        self._link = ""
         self._problem = ""
         cluster.subscribe(lambda plural, _: self._dirty.set() if plural == NODES else None)
 
@@ -94,12 +101,16 @@ class NextHopPort:
         return not problem
 
     async def _build(self, wanted: NextHop) -> None:
+        if self._link not in (name for _, name in socket.if_nameindex()):
+            self._close()
         if self._namespace is None:
             self._namespace = await self._kernel.run(netns.create)
+            # The userspace datapath receives nothing from a new link that has the name of an earlier one.
+            self._link = f"{NEXT_HOP_INTERFACE}-{secrets.token_hex(3)}"
         path = f"/proc/self/fd/{self._namespace}"
         interface = veth.Interface(
             name=NEXT_HOP_INTERFACE,
-            host=NEXT_HOP_INTERFACE,
+            host=self._link,
             alias="",
             mac=wanted.mac,
             mtu=_MTU,
@@ -108,6 +119,7 @@ class NextHopPort:
             software_checksum=self._switch.userspace,
         )
         await self._kernel.run(_configure, path, interface)
+        self._publish({self._link: self._cluster.node_name})
         timers = bfd.Timers(wanted.min_tx * 1000, wanted.min_rx * 1000, wanted.detect_mult)
         if self._speaker is None:
             self._speaker = bfd.Speaker(await self._kernel.run(_sockets, path), timers)
@@ -121,6 +133,12 @@ class NextHopPort:
         if self._namespace is not None:
             os.close(self._namespace)
         self._speaker = self._namespace = self._built = None
+        self._publish({})
+
+    def _publish(self, links: dict[str, str]) -> None:
+        if set(self._machine.world.keys(NEXT_HOP_LINK)) != links.keys():
+            self._machine.world.replace(NEXT_HOP_LINK, links)
+            self._machine.wake()
 
 
 def _configure(path: str, interface: veth.Interface) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from msgspec.structs import replace
@@ -21,8 +21,11 @@ _WIRE: Final = Place("physical network")
 class Walker:
     """Finds the paths of connections in one topology."""
 
-    def __init__(self, topology: Topology, network: Network) -> None:
-        self._topology, self._network = topology, network
+    def __init__(
+        self, topology: Topology, network: Network, eip_entry: Callable[[Flow], Port | None] = lambda _: None
+    ) -> None:
+        """`eip_entry` returns the port at which a packet for an EIP enters OVN from the physical network."""
+        self._topology, self._network, self._eip_entry = topology, network, eip_entry
 
     def paths(self, source: End, target: End, flow: Flow) -> list[Path]:
         """Return all paths that the first packet may take. A path that ends at a pod other than `target` does not
@@ -61,7 +64,7 @@ class Walker:
                 path = replace(path, service=service_name(self._topology, before.flow) or path.service)
             if leg.port is None:
                 yield self._ended(path, leg, translated=leg.flow != before.flow)
-            elif (lost := self._lost_reply(entry, leg)) is not None:
+            elif leg.flow.source == before.flow.source and (lost := self._lost_reply(entry, leg)) is not None:
                 text = f"{leg.port} gets the packet, but its reply is dropped {lost.text}"
                 because = tuple(f"the reply is dropped: {line}" for line in lost.because) or (text,)
                 yield replace(path, verdict="unanswered", text=text, because=because)
@@ -112,6 +115,8 @@ class Walker:
         path = before.via(_WIRE)
         if len(path.places) > _MOST_PLACES:
             yield before.stopped("dropped", "in a routing loop")
+        elif (entry := self._eip_entry(before.flow)) is not None:
+            yield from self._in_ovn(path, entry)
         elif underlay is not None:
             path = path.limited(f"the physical network must route {path.flow.source} to subnet {underlay.switch}")
             yield from self._in_ovn(path, topology.localnets[underlay.switch])

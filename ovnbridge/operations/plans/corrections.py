@@ -77,7 +77,7 @@ def _corrected(before: Any, body: Mapping[str, Any], path: str = "") -> list[str
         old = before.get(name) if isinstance(before, Mapping) else None
         if value == old or (path == ".metadata" and name == "uid") or (not path and name in ("apiVersion", "kind")):
             continue
-        if path == ".status" and name == "conditions" and _states(old or ()) == _states(value):
+        if path == ".status" and name == "conditions" and _states(old or ()) in (_states(value), _failed(value, old)):
             found.append(UNSUPPORTED if any(c.get("type") == CONDITION for c in value) else CONDITIONS)
         elif isinstance(value, Mapping) and isinstance(old, Mapping):
             found += _corrected(old, value, f"{path}.{name}")
@@ -89,6 +89,12 @@ def _corrected(before: Any, body: Mapping[str, Any], path: str = "") -> list[str
 def _states(conditions: Any) -> Any:
     """Return the type and status of each condition, except `Error` and the condition for unsupported settings."""
     return sorted((c.get("type"), c.get("status")) for c in conditions if c.get("type") not in ("Error", CONDITION))
+
+
+def _failed(conditions: Any, old: Any) -> Any:
+    """Return the states of the conditions, without those that are new and true. Kube-OVN omits some conditions."""
+    known = {condition.get("type") for condition in old or ()}
+    return [state for state in _states(conditions) if state[0] in known or state[1] != "True"]
 
 
 def _reordered(before: Any, after: Any) -> bool:

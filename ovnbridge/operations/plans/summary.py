@@ -16,6 +16,7 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
+from ovnbridge.operations import translations
 from ovnbridge.operations.formatting import failing
 
 
@@ -24,9 +25,10 @@ def answer(state: ControllerState, kind: str, key: str) -> dict[str, Any]:
     value = state.world.get(kind, key)
     if value is None:
         return {"problems": [f"there is no {kind} {key}; it would be created"]}
+    translated = translations.of_object(state, kind, key)
+    known: dict[str, Any] = {"translations": translated} if translated else {}
     if isinstance(value, Pod):
-        return _pod(state, key, value)
-    known: dict[str, Any] = {}
+        return {**known, **_pod(state, key, value)}
     if isinstance(value, Subnet):
         known = _subnet(state, key, value)
     elif isinstance(value, IP):

@@ -117,7 +117,9 @@ def trace(
     if request.protocol == "arp":
         paths = [tracer.arp(first_port(topology, source), flow)]
     else:
-        paths = sorted(Walker(topology, tracer).paths(source, target, flow), key=lambda path: path.arrives)
+        paths = sorted(
+            Walker(topology, tracer, tracer.eip_entry).paths(source, target, flow), key=lambda path: path.arrives
+        )
     report = Report(
         source=name,
         target=target.name,

@@ -20,6 +20,7 @@ from ovnbridge.operations.paths.walk import service_name
 from ovnbridge.operations.policy.network import no_backend, no_port
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.tracing.endpoints import first_flow, first_port, receiver, sender
+from ovnbridge.operations.tracing.nat import Nat
 from ovnbridge.operations.tracing.ovn_trace import BROADCAST, Hop, Packet, Step, ask, read
 
 __all__ = ["Hop", "Packet", "Step", "Tracer", "ask", "read"]
@@ -54,6 +55,7 @@ class Tracer:
         """The output of ovn-trace for each of `packets`."""
         self.limits: list[str] = []
         self._state, self._run, self._mac = state, run, mac
+        self._nat = Nat(self.topology)
 
     def packet(self, source: str, target: str, protocol: str, port: int) -> Packet:
         """Return the packet that `[namespace/]pod` or `node//name` sends into OVN. Raises InputError."""
@@ -73,6 +75,8 @@ class Tracer:
         if hop is None and not (entry.switch in topology.localnets and topology.on_link(entry.switch, flow.target)):
             hop = topology.gateway(entry.switch)
         found = BROADCAST if flow.protocol == "arp" else hop.mac if hop is not None else _EXTERNAL_MAC
+        if (translated := self._nat.entry(flow)) is not None and translated[0] == entry:
+            found = translated[1]
         return Packet(
             switch=entry.switch,
             port=entry.name,
@@ -98,7 +102,7 @@ class Tracer:
         leg = self._leg(flow, hops)
         if flow.reply:
             return [self._untracked(packet, hops, leg)]
-        if _stopped_before_balancing(hops):
+        if _stopped_before_balancing(hops) or leg.flow.target != flow.target:
             return [leg]
         steps = (step for hop in hops for step in hop.steps)
         picked = next((parse_backends(found[1]) for step in steps if (found := _BACKENDS.search(step.actions))), None)
@@ -118,6 +122,11 @@ class Tracer:
         first = leg if picked else None
         legs = self._to_backends(entry, packet, flow, backends[:_MOST_BACKENDS], first, only=len(backends) == 1)
         return [_noted(one, entry.switch, note) for one in legs]
+
+    def eip_entry(self, flow: Flow) -> Port | None:
+        """Return the port at which a packet from the physical network enters OVN, if a NAT rule has its destination."""
+        found = self._nat.entry(flow)
+        return found[0] if found is not None else None
 
     def _untracked(self, packet: Packet, hops: Sequence[Hop], leg: Leg) -> Leg:
         """Trace a routed reply through the ACLs of its last switch again, without connection state.
@@ -169,10 +178,15 @@ class Tracer:
             return Leg(flow=flow, verdict="dropped", text=text)
         leg, host = Leg(flow=flow), flow.target
         for number, hop in enumerate(hops):
-            leg = replace(leg, places=(*leg.places, self._place(hop)))
+            place = self._place(hop)
+            for step in hop.steps if not flow.reply else ():
+                translated, note = self._nat.apply(hop.datapath, step, leg.flow)
+                if translated != leg.flow:
+                    leg, place = replace(leg, flow=translated), replace(place, notes=(*place.notes, note))
+            leg = replace(leg, places=(*leg.places, place))
             for at, step in enumerate(hop.steps):
                 if found := _NEXT_HOP.search(step.actions):
-                    host = flow.target if found[1].endswith("dst") else found[1]
+                    host = leg.flow.target if found[1].endswith("dst") else found[1]
                 if step.stage == "lr_in_arp_request" and _RESOLVES.search(step.actions):
                     return self._unresolved(leg, hops[number + 1 :], host)
                 if _REJECTS.search(step.actions):
@@ -194,6 +208,10 @@ class Tracer:
         """
         switch = rest[0].datapath if rest else ""
         if switch in self.topology.localnets:
+            *before, router = leg.places
+            flow, note = self._nat.leave(router.name, switch, leg.flow) if not leg.flow.reply else (leg.flow, "")
+            if note:
+                leg = replace(leg, flow=flow, places=(*before, replace(router, notes=(*router.notes, note))))
             place = Place("subnet", switch, (f"the router asks the physical network for the MAC address of {host}",))
             return replace(leg, port=self.topology.localnets[switch], places=(*leg.places, place))
         return replace(

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from ovnbridge import cli
-from ovnbridge.compile.options import STRICT, TOPOLOGY_OFF, Options
+from ovnbridge.compile.options import TOPOLOGY_OFF, Options
 from ovnbridge.engine.items import Event
 from ovnbridge.engine.option import option_fields
 from ovnbridge.features import FEATURES
@@ -128,7 +128,7 @@ def test_supported_objects_get_no_warning() -> None:
 
 @pytest.mark.parametrize(
     ("value", "field", "wrong"),
-    [(S2, "enableExternalLBAddress", True), (vpc("v1"), "bfdPort", BFD), (EIP, "type", "lsp")],
+    [(S2, "enableExternalLBAddress", True), (vpc("v1"), "bfdPort", BFD)],
 )
 def test_the_condition_is_removed_with_the_setting(value: Json, field: str, wrong: Any) -> None:
     cluster = settled(*BASE, S2, made(value, **{field: wrong}))
@@ -140,16 +140,10 @@ def test_the_condition_is_removed_with_the_setting(value: Json, field: str, wron
 
 def test_the_status_that_kube_ovn_wrote_is_kept() -> None:
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": "2025-01-01T00:00:00Z"}
-    status = {"ready": True, "v4Eip": "172.16.0.9", "v4Ip": "10.16.0.4", "vpc": "ovn-cluster", "conditions": [ready]}
-    after = settled(obj("OvnFip", status=status)).get("OvnFip", "x")["status"]
+    status = {"ready": True, "v4ip": "172.16.0.9", "internalIp": "10.16.0.4", "conditions": [ready]}
+    after = settled(obj("IptablesFIPRule", status=status)).get("IptablesFIPRule", "x")["status"]
     assert [one["type"] for one in after["conditions"]] == ["Ready", "Supported"]
     assert {name: value for name, value in after.items() if value} | {"conditions": after["conditions"][:1]} == status
-
-
-def test_under_strict_tenancy_a_pod_with_an_eip_stays_with_its_gateway() -> None:
-    pods = (pod("app/p", "n-1", eip="172.16.0.9"), pod("app/q", "n-1", snat="172.16.0.9"))
-    cluster = settled(*BASE, *pods, options=Options(tenancy=STRICT))
-    assert len(cluster.row("Port_Group", "ovn.default.n.1")["ports"]) == 2
 
 
 # -- plan and doctor
@@ -157,7 +151,7 @@ def test_under_strict_tenancy_a_pod_with_an_eip_stays_with_its_gateway() -> None
 
 def report(where: Path, capsys: pytest.CaptureFixture[str], *arguments: str) -> str:
     underlay = subnet("u", cidrBlock="10.19.0.0/24", vlan="v10")
-    objects = [*BASE, ip("n-3", "join", "100.64.0.4"), underlay, obj("OvnFip", "a"), obj("OvnFip", "b")]
+    objects = [*BASE, ip("n-3", "join", "100.64.0.4"), underlay, obj("EvpnConf", "a"), obj("EvpnConf", "b")]
     (where / "objects.json").write_text(json.dumps({"kind": "List", "items": objects}))
     (where / "nb").write_text(json.dumps({"NB_Global": [{"options": {"bcast_arp_req_flood": "false"}}]}))
     cli.main([*arguments, "--from-dir", str(where), "--nb", str(where / "nb")])
@@ -169,7 +163,7 @@ def test_plan_lists_obstacles(tmp_path: Path, capsys: pytest.CaptureFixture[str]
     found = json.loads(report(tmp_path, capsys, "plan", "--output", "json", *flags))["summary"]["obstacles"]
     assert {(one["kind"], one["setting"], *one["objects"]) for one in found} == {
         ("flag", "--enable-external-vpc"),
-        ("OvnFip", WHOLE_KIND, "a", "b"),
+        ("EvpnConf", WHOLE_KIND, "a", "b"),
         ("Subnet", "spec.vlan", "u"),
         ("NB_Global", "options:bcast_arp_req_flood"),
     }
@@ -179,7 +173,7 @@ def test_plan_lists_obstacles(tmp_path: Path, capsys: pytest.CaptureFixture[str]
 
 def test_doctor_lists_them_as_notes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     findings = json.loads(report(tmp_path, capsys, "doctor", "--output", "json"))["findings"]
-    about = [(one["check"], one["severity"]) for one in findings if "OvnFip b" in one["objects"]]
+    about = [(one["check"], one["severity"]) for one in findings if "EvpnConf b" in one["objects"]]
     assert about == [("not-supported", "note")]
 
 

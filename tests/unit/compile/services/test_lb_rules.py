@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.cluster import Json, ip, namespace, pod, subnet, vpc
+from tests.support.cluster import Json, ip, namespace, node, pod, subnet, vpc
 from tests.support.scenarios.nodes import ready
 from tests.support.scenarios.services import PORTS, READY, A, condition, rule, vips
 
@@ -166,11 +166,16 @@ def eip(name: str, *, kind: str = "nat", address: str = "172.31.0.50") -> Json:
 
 def test_a_rule_of_the_router() -> None:
     """The router balances the rule's VIP and no other; conditions say what is missing, and who was first."""
-    cluster = ready(*TENANT, subnet("ext", vpc="b", cidrBlock="172.31.0.0/16"))
+    gateway = node("gw", "192.168.0.77", labels={"ovn.kubernetes.io/external-gw": "true"}, chassis="gw")
+    cluster = ready(*TENANT, gateway, subnet("ext", cidrBlock="172.31.0.0/16"))
+    cluster.api.patch("Vpc", "b", {"spec": {"enableExternal": True, "extraExternalSubnets": ["ext"]}})
     balanced = rule("r", "RouterLBRule", vpc="b", ovnEip="e", endpoints=["10.20.0.5"])
     cluster.apply(balanced).run()
-    assert condition(cluster, "RouterLBRule", "r") == ("False", "there is no OvnEip 'e'")
-    cluster.apply(eip("e"), eip("b-ext", kind="lrp", address="172.31.0.2")).run()
+    assert condition(cluster, "RouterLBRule", "r") == (
+        "False",
+        "OvnEip e does not exist: create it, or name another one",
+    )
+    cluster.apply(eip("e")).run()
     assert condition(cluster, "RouterLBRule", "r") == ("True", "")
     vip = {"172.31.0.50:80": "10.20.0.5:8080"}
     assert vips(cluster) == {"vpc-b-tcp-load": vip, "vpc-b-router-tcp-load": vip}
@@ -178,7 +183,10 @@ def test_a_rule_of_the_router() -> None:
     assert router["load_balancer"] == {("Load_Balancer", "vpc-b-router-tcp-load")}
     late = rule("z", "RouterLBRule", vpc="b", ovnEip="e", endpoints=["10.20.0.6"])  # of the same second
     cluster.apply(late).run()
-    assert condition(cluster, "RouterLBRule", "z") == ("False", "RouterLBRule r already uses port 80 of OvnEip e")
+    assert condition(cluster, "RouterLBRule", "z") == (
+        "False",
+        "the older RouterLBRule r uses tcp port 80 of OvnEip e: use another port or address",
+    )
     assert vips(cluster)["vpc-b-router-tcp-load"] == vip
     cluster.delete("RouterLBRule", "z").delete("RouterLBRule", "r").run()
     assert vips(cluster) == {}

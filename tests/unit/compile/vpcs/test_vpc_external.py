@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from ovnbridge.model.ovn import Ref
 from tests.support.cluster import Cluster, Json, merged, node, pod, subnet, vpc
 from tests.support.scenarios.vpcs import HOP, N1, ROUTE, VENDOR, keys, ready, status, warnings
 
@@ -34,22 +33,14 @@ def eip(name: str, v4: str = "172.16.0.9", mac: str = "00:00:00:00:00:09") -> Js
 
 
 def test_external_port() -> None:
-    cluster = ready(G1, G2, PLAIN, EXTERNAL, vpc("v1", enableExternal=True))
-    made = cluster.get("OvnEip", "v1-external")
-    assert made["spec"] == {"externalSubnet": "external", "type": "lrp"}
-    assert "v1-external" not in keys(cluster, "Logical_Router_Port")
-    assert "external-v1" not in keys(cluster, "Logical_Switch_Port")
-    assert "OvnEip v1-external has no address" in warnings(cluster, "v1")[0]
-    assert not status(cluster, "v1")["enableExternal"]
-
-    cluster.apply(eip("v1-external")).run()
+    cluster = ready(G1, G2, PLAIN, EXTERNAL, eip("v1-external"), vpc("v1", enableExternal=True))
     assert warnings(cluster, "v1") == []
     row = cluster.row("Logical_Router_Port", "v1-external")
     assert (row["networks"], row["mac"]) == ({"172.16.0.9/16"}, "00:00:00:00:00:09")
     assert row["external_ids"] == {**VENDOR, "lr": "v1"}
     port = cluster.row("Logical_Switch_Port", "external-v1")
     assert (port["type"], port["addresses"]) == ("router", {"router"})
-    assert port["options"] == {"router-port": "v1-external"}
+    assert port["options"] == {"router-port": "v1-external", "nat-addresses": "router"}
     order = sorted(["chassis-1", "chassis-2"], key=lambda c: hashlib.sha256(f"v1{c}".encode()).hexdigest())
     for priority, chassis in zip((100, 99), order):
         assert cluster.row("Gateway_Chassis", f"v1-external-{chassis}") == {
@@ -132,7 +123,7 @@ def test_an_input_that_is_lost_leaves_the_port_as_it_is(lost: Json, words: str) 
 @pytest.mark.parametrize(
     ("spec", "words"),
     [
-        ({"enableExternal": True}, "OvnEip v1-external has no address"),
+        ({"enableExternal": True}, "no node with label"),
         ({"enableExternal": True, "extraExternalSubnets": ["gone"]}, "external subnet gone does not exist"),
         ({"enableBfd": True}, "enableBfd needs the router to be attached to external"),
         ({"bfdPort": {"enabled": True, "ip": "10.255.255.1"}}, "none of the selected nodes has a chassis"),
@@ -162,22 +153,6 @@ def test_subnets_of_other_providers_do_not_keep_a_vpc() -> None:
     assert ("Vpc", "v1") not in cluster.api.objects
 
 
-def test_the_default_vpcs_external_gateway_is_another_features() -> None:
-    cluster = ready(G1, EXTERNAL, vpc("ovn-cluster", enableExternal=True))
-    put, name = cluster.memory.put, "ovn-cluster-external"
-    put("Logical_Router_Port", Ref("Logical_Router", "ovn-cluster"), "ports", name=name, mac="00:00:00:00:00:01",
-        networks=frozenset({"172.16.0.2/16"}), external_ids={**VENDOR, "lr": "ovn-cluster"})  # fmt: skip
-    chassis = {"name": f"{name}-c", "chassis_name": "c", "priority": 100, "external_ids": {"lrp": name}}
-    put("Gateway_Chassis", Ref("Logical_Router_Port", name), "gateway_chassis", **chassis)
-    put("Logical_Switch_Port", Ref("Logical_Switch", "external"), "ports", name="external-ovn-cluster", type="router",
-        options={"router-port": name}, external_ids={**VENDOR, "ls": "external"})  # fmt: skip
-    before = cluster.memory.snapshot()
-    cluster.run()
-    cluster.start()
-    assert cluster.run() == []
-    assert cluster.memory.snapshot() == before
-
-
 def test_bfd_with_the_external_gateway() -> None:
     spec = {"enableExternal": True, "enableBfd": True}
     cluster = ready(G1, EXTERNAL, eip("v1-external"), vpc("v1", **spec))
@@ -194,18 +169,6 @@ def test_bfd_with_the_external_gateway() -> None:
     says(cluster, "up")
     cluster.apply(vpc("v1", enableExternal=True)).run()
     assert keys(cluster, "BFD") == set()
-
-
-@pytest.mark.parametrize("ecmp", [True, False])
-def test_sessions_with_nodes_are_another_features(ecmp: bool) -> None:
-    """With enableEcmp of one of the VPC's subnets there are some with the OvnEips of type lsp."""
-    spec = {"enableExternal": True, "enableBfd": True}
-    inside = subnet("s1", cidrBlock="10.17.0.0/24", vpc="v1", enableEcmp=ecmp)
-    cluster = ready(G1, EXTERNAL, inside, eip("v1-external"), vpc("v1", **spec))
-    cluster.memory.put("BFD", logical_port="v1-external", dst_ip="172.16.0.20", external_ids=VENDOR)
-    cluster.run()
-    own, others = ("v1-external", "172.16.0.1"), ("v1-external", "172.16.0.20")
-    assert keys(cluster, "BFD") == ({own, others} if ecmp else {own})
 
 
 def says(cluster: Cluster, status: str) -> None:

@@ -145,20 +145,6 @@ def test_only_routes_with_our_mark_are_ours() -> None:
     assert keys(cluster, ROUTE, "v1") == {("v1", "", "dst-ip", "10.1.0.0/16", "10.1.1.1")}
 
 
-@pytest.mark.parametrize("nat", ["", "10.16.0.8", "10.16.0.7"])
-def test_routes_of_eips_are_another_features(nat: str) -> None:
-    """With an external gateway, the default VPC has a route by source for every NAT address."""
-    cluster = ready()
-    if nat:
-        columns = {"type": "snat", "external_ip": "172.16.0.3", "logical_ip": nat}
-        cluster.memory.put("NAT", Ref("Logical_Router", "ovn-cluster"), "nat", **columns)
-    columns = {"ip_prefix": "10.16.0.7", "nexthop": "172.16.0.1", "policy": "src-ip", "external_ids": VENDOR}
-    cluster.memory.put(ROUTE, Ref("Logical_Router", "ovn-cluster"), "static_routes", **columns)
-    cluster.run()
-    left = {key[3] for key in keys(cluster, ROUTE, "ovn-cluster")}
-    assert left == ({"0.0.0.0/0", "10.16.0.7"} if nat == "10.16.0.7" else {"0.0.0.0/0"})
-
-
 # -- what is refused
 
 
