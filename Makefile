@@ -12,12 +12,12 @@ SIDE_BY_SIDE := -n 3 --dist loadfile --no-loadscope-reorder
 LONG := -m "slow or real_kubernetes or real_nodes"
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
 MATRICES := tests/unit tests/oracle
-OWN_PARTS := $(addprefix tests/,cluster conformance emulated faults install kernel)
+OWN_PARTS := $(addprefix tests/,cluster conformance emulated faults install kernel nat)
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them.
-PARTS := test-image test-kernel test-emulated test-cluster test-cluster-real test-faults test-components test-install \
+PARTS := test-image test-kernel test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real test-faults test-components test-install \
 	test-upgrade test-conformance $(CONFORMANCE) test-matrices test-properties test-properties-live
 
 .DEFAULT_GOAL := help
@@ -75,15 +75,18 @@ test-image: test-tools
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes and not real_nodes"
 
 # The first command caches pytest's bytecode, which an emulated processor would compile for minutes.
-test-kernel: test-tools
-	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only tests/kernel > /dev/null
-	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 tests/kernel
+test-kernel: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py
+test-kernel-ipvs: KERNEL_TESTS := tests/kernel/test_kube_proxy_ipvs.py
+test-kernel-nat: KERNEL_TESTS := tests/nat -k kernel
+test-kernel test-kernel-ipvs test-kernel-nat: test-tools
+	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
+	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 $(KERNEL_TESTS)
 
 test-emulated: test-tools
 	@$(IMAGE_PYTEST) $(LONG) tests/emulated
 
 test-cluster: test-tools
-	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "slow and not real_kubernetes and not real_nodes" tests/cluster
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "slow and not real_kubernetes and not real_nodes" tests/cluster tests/nat
 
 test-cluster-real: test-tools nodes
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "real_kubernetes or real_nodes" tests/cluster

@@ -41,6 +41,7 @@ nav:
       - guide/vpcs.md
       - guide/underlay.md
       - guide/egress.md
+      - guide/nat.md
       - guide/services.md
       - guide/load-balancers.md
       - guide/vpc-services.md
@@ -76,6 +77,7 @@ nav:
       - reference/logs.md
       - reference/services.md
       - reference/policies.md
+      - reference/nat.md
       - reference/host-networking.md
       - reference/api-access.md
       - reference/differences.md

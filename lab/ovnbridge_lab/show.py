@@ -23,6 +23,7 @@ from ovnbridge_lab.due import Due
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.lab import Lab
 from ovnbridge_lab.matrix import Matrix
+from ovnbridge_lab.show_nat import show_nat
 from ovnbridge_lab.show_services import show_services
 
 _POLL = 0.2
@@ -134,7 +135,7 @@ async def _show_reach(lab: Lab) -> bool:
             print(counted.table())
         print()
         good = good and counted.ok
-    return all([good, await show_services(lab, pods, due), await _show_egress(lab, pods, due)])
+    return all([good, await show_services(lab, pods, due), await _show_egress(lab, pods, due), await show_nat(lab)])
 
 
 async def _show_egress(lab: Lab, pods: list[str], due: Due) -> bool:

@@ -38,6 +38,8 @@ _OVN: Final = "ovn.kubernetes.io/"
 _EACH: Final = "PROVIDER.kubernetes.io/"
 _UPLINK: Final = "NETWORK.provider-network.kubernetes.io/"
 
+_NAT_RULES: Final = ("OvnFip", "OvnSnatRule", "OvnDnatRule")
+
 _ANYONE: Final = "anyone"
 _ADMIN: Final = "only a namespace with the label `ovnbridge.io/network-admin`"
 _SUBNET: Final = "anyone, for a subnet that the namespace is entitled to"
@@ -46,6 +48,7 @@ _STATIC: Final = (
     "anyone, for a free address. An address in another namespace's IPPool, or in `excludeIps` of a shared physical"
     " network, needs `ovnbridge.io/external-ips`"
 )
+_EXTERNAL: Final = "a namespace that has the address in `ovnbridge.io/external-ips`"
 _BGP: Final = "a namespace with `ovnbridge.io/allow-bgp`"
 _RULE: Final = "no user: the controller takes the value from the rule"
 _RESTORED: Final = "no user: the controller restores it"
@@ -86,8 +89,8 @@ ANNOTATIONS: Final = (
         (f"{_EACH}north_gateway", _IN, "Next hop for the pod's traffic out of the cluster", _ADMIN),
         (f"{_EACH}security_groups", _IN, "SecurityGroups of the port",
          "a namespace that each group lists in `ovnbridge.io/namespaces`"),
-        (f"{_OVN}eip", _IN, "[Creates no NAT row](unsupported.md). The pod leaves its gateway's port group", _ADMIN),
-        (f"{_OVN}snat", _IN, "The same as `eip`", _ADMIN),
+        (f"{_OVN}eip", _IN, "The pod's [floating IP](../guide/nat.md), or one of each family", _EXTERNAL),
+        (f"{_OVN}snat", _IN, "The source address of the pod's egress, or one of each family", _EXTERNAL),
         (f"{_OVN}bgp", _IN, "`true`, `cluster` or `local`: speakers announce the pod's addresses", _BGP),
         (f"{_EACH}mirror", _IN, "`true`, `gre://ADDRESS/KEY` or `erspan://ADDRESS/ID`: copy the pod's packets",
          "anyone for `true`. An address must be in `ovnbridge.io/mirror-targets`"),
@@ -216,6 +219,8 @@ ANNOTATIONS: Final = (
         (f"{_UPLINK}err_mesg", _MESSAGE, "Why the provider bridge is not ready"),
         ("ovnbridge.io/ovn-version-mismatch", _MESSAGE, "ovn-controller and ovn-northd differ in version"),
         ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "The node's addresses that are not tunnel endpoints"),
+        ("ovnbridge.io/external-bridge", _MESSAGE, "The NIC for the default VPC's external gateway, as JSON"),
+        ("ovnbridge.io/external-next-hop", _MESSAGE, "The addresses and BFD peers of `ovnext0`, as JSON"),
         ("ovnbridge.io/rate-demands", _MESSAGE, "The demand of the node's pods for each total rate"),
         ("ovnbridge.io/rate-shares", _RECORD, "The node's shares. They stay while a total rate is invalid"),
     ),
@@ -241,6 +246,20 @@ ANNOTATIONS: Final = (
         (f"{_OVN}logical_router", _IN, "The VPC of the rule"),
         (f"{_OVN}logical_switch", _IN, "The subnet of the rule"),
         (f"{_OVN}service_health_check", _IN, "`false`: OVN does not probe the backends"),
+    ),
+    *_of(
+        "OvnEip",
+        (f"{_OVN}bgp", _IN, "`true`: the speakers announce the addresses"),
+        ("ovnbridge.io/router-addresses", _MESSAGE, "The next hops that the speakers announce"),
+    ),
+    *(
+        entry
+        for kind in _NAT_RULES
+        for entry in _of(
+            kind,
+            (f"{_OVN}vpc_eip", _OUT, "The OvnEip in force"),
+            ("ovnbridge.io/applied-spec", _RECORD, "The spec in force, as JSON. It stays after an invalid edit"),
+        )
     ),
     *_of("IptablesEIP", (f"{_OVN}bgp", _IN, "`true`: the gateway's speaker announces the address")),
     *_of("AdminNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
@@ -287,6 +306,7 @@ LABELS: Final = (
         (f"{_OVN}external-gw", _IN, "`true`: the node is a gateway chassis for external subnets"),
         (f"{_OVN}ovs_dp_type", _IN, "`userspace`: tunnels end at `--dpdk-tunnel-iface`"),
         ("topology.kubernetes.io/zone", _IN, "Zone, for Services that prefer near endpoints"),
+        (f"{_OVN}node-ext-gw", _MESSAGE, "`true`: `ovnext0` is configured"),
         (f"{_OVN}ic-gw", _MESSAGE, "`true`: the node is a gateway of OVN-IC"),
         (f"{_UPLINK}ready", _MESSAGE, "`true`: the provider bridge is ready"),
         (f"{_UPLINK}exclude", _MESSAGE, "`true`: the node is not in the provider network"),
@@ -307,7 +327,21 @@ LABELS: Final = (
         (f"{_OVN}switch_lb_health_check", _RECORD, "The controller created the Vip for health checks"),
     ),
     *_of("Vpc", (f"{_OVN}vpc_external", _IN, "`true`: another program owns the router")),
-    *_of("OvnEip", (f"{_OVN}subnet", _IN, "The subnet, as Kube-OVN wrote it")),
+    *_of(
+        "OvnEip",
+        (f"{_OVN}subnet", _RECORD, "The subnet of the allocated addresses"),
+        (f"{_OVN}ovn_eip_type", _OUT, "The type"),
+        ("ovnbridge.io/created-for-vpc", _RECORD, "The controller deletes it with this VPC's port"),
+    ),
+    *(
+        entry
+        for kind in ("OvnEip", *_NAT_RULES)
+        for entry in _of(
+            kind,
+            (f"{_OVN}eip_v4_ip", _OUT, "The external IPv4 address"),
+            (f"{_OVN}eip_v6_ip", _OUT, "The external IPv6 address, with dashes for colons"),
+        )
+    ),
     *_of(
         "IptablesEIP",
         (f"{_OVN}subnet", _IN, "The subnet, as Kube-OVN wrote it"),
@@ -363,7 +397,7 @@ FIELDS: Final = (
         ("spec.replicas", _RECORD, "Of a Deployment that the controller created", _RESTORED),
         ("spec.template", _RECORD, "Replaced when the controller's template changes", _ANYONE),
     ),
-    *_of("ConfigMap", ("data", _IN, "Settings of VpcDns and of OVN-IC", _OURS)),
+    *_of("ConfigMap", ("data", _IN, "Settings of VpcDns, of OVN-IC and of the external gateway", _OURS)),
     *_of(
         "VpcEgressGateway",
         ("spec", _IN, "[Not supported](unsupported.md)", "anyone: the controller creates nothing for it"),
@@ -384,6 +418,12 @@ STATUS_RECORDS: Final = (
         ("enableBfd bfdPort", _RECORD, "Keep the BFD sessions and their nodes"),
     ),
     *_of("Vip", ("v4ip v6ip mac selector", _RECORD, "The allocated addresses. A Vip has no IP object")),
+    *_of("OvnEip", ("v4Ip v6Ip macAddress type", _RECORD, "The allocated addresses. An OvnEip has no IP object")),
+    *(
+        entry
+        for kind in _NAT_RULES
+        for entry in _of(kind, ("vpc v4Eip v6Eip", _RECORD, "The rule keeps its address while its pod is recreated"))
+    ),
     *_of("ProviderNetwork", ("ready readyNodes notReadyNodes", _RECORD, "They stay while no node agent reports")),
     *_of("SwitchLBRule", ("service ports", _RECORD, "They describe what still runs while the rule is invalid")),
     *_of("RouterLBRule", ("service ports", _RECORD, "They describe what still runs while the rule is invalid")),

@@ -143,7 +143,7 @@ class OvnDnatRuleSpec(Value, frozen=True, kw_only=True):
     ip_name: Annotated[str, doc("Vip or IP object that provides the internal address.")] = ""
     internal_port: Annotated[str, doc("Port on the internal address, 1 to 65535.")] = ""
     external_port: Annotated[str, doc("Port on the external address, 1 to 65535.")] = ""
-    protocol: Annotated[str, doc("tcp or udp.")] = ""
+    protocol: Annotated[str, doc("tcp (when empty), udp or sctp.")] = ""
     vpc: Annotated[str, doc("Vpc of v4Ip and v6Ip; needed when ipName is empty.")] = ""
     v4_ip: Annotated[str, doc("Internal IPv4 address, instead of ipName.")] = ""
     v6_ip: Annotated[str, doc("Internal IPv6 address, instead of ipName.")] = ""
@@ -160,7 +160,7 @@ class OvnDnatRuleStatus(Status, frozen=True, kw_only=True):
     v4_ip: Annotated[str, doc("Internal IPv4 address.")] = ""
     v6_ip: Annotated[str, doc("Internal IPv6 address.")] = ""
     internal_port: Annotated[str, doc("Port on the internal address.")] = ""
-    protocol: Annotated[str, doc("tcp or udp.")] = ""
+    protocol: Annotated[str, doc("tcp, udp or sctp.")] = ""
     ip_name: Annotated[str, doc("Vip or IP object that provides the internal address.")] = ""
     ready: Annotated[bool, doc("Whether the NAT rule is in effect.")] = False
 

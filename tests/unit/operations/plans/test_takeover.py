@@ -41,28 +41,6 @@ def layer2_forward(site: Site) -> None:
     site.annotate("web1", layer2_forward="true")
 
 
-def external_gateway(site: Site) -> None:
-    site.add("Logical_Switch", {"name": "external"})
-    site.port("external", "localnet.external", "localnet", {"network_name": "external"})
-    site.port("external", "external-ovn-cluster", "router", {"router-port": "ovn-cluster-external"})
-    site.port("external", "node-node1-eip")
-    site.router_port("ovn-cluster", "ovn-cluster-external")
-    site.nb["Gateway_Chassis"] = [{"name": "ovn-cluster-external-c1", "chassis_name": "c1", "priority": 100}]
-    site.row("Logical_Router_Port", "ovn-cluster-external")["gateway_chassis"] = (
-        "Gateway_Chassis:ovn-cluster-external-c1"
-    )
-    site.nb["NAT"] = [
-        {"type": "snat", "external_ip": "192.0.2.60", "logical_ip": "10.17.0.11"},
-        {"type": "dnat_and_snat", "external_ip": "192.0.2.61", "logical_ip": "10.17.0.12"},
-    ]
-    site.row("Logical_Router", "ovn-cluster")["nat"] = ["NAT:192.0.2.60", "NAT:192.0.2.61"]
-    site.policy(29250, "ip4.src == 10.17.0.11", subnet="sub-dist")
-    site.annotate("web1", eip="192.0.2.60")
-    site.row("Port_Group", "sub.dist.node1").pop("ports")
-    route = {"ip_prefix": "10.17.0.12", "nexthop": "192.0.2.254", "policy": "src-ip"}
-    site.add("Logical_Router_Static_Route", route, ("Logical_Router", "ovn-cluster", "static_routes"))
-
-
 def gateways(site: Site) -> None:
     site.policy(29200, "ip4.src == 10.20.0.0/24", "vpc1", **{"vpc-nat-gateway": "gw1", "af": "4"})
     site.policy(29190, "ip4.src == 10.20.0.0/24", "vpc1", **{"vpc-nat-gateway": "gw1", "af": "4"})
@@ -100,7 +78,6 @@ FEATURES: list[Callable[[Site], None]] = [
     default_security_group,
     balancers,
     layer2_forward,
-    external_gateway,
     gateways,
     interconnection,
     rows_of_others,

@@ -317,6 +317,7 @@ def custom_vpc_with_externals(site: Built) -> None:
     vpc["status"] |= {"enableExternal": True, "extraExternalSubnets": ["ext"]}
     told = {"v4Ip": "10.70.0.9", "macAddress": MAC.format(9), "type": "lrp"}
     labels = {"ovn.kubernetes.io/subnet": "ext", "ovn.kubernetes.io/ovn_eip_type": "lrp"}
+    labels |= {"ovn.kubernetes.io/eip_v4_ip": told["v4Ip"], "ovn.kubernetes.io/eip_v6_ip": ""}
     meta = {"name": "vpc1-ext", "labels": labels, "finalizers": ["kubeovn.io/kube-ovn-controller"]}
     eip = {"apiVersion": "kubeovn.io/v1", "kind": "OvnEip", "metadata": meta}
     site.objects["ovn-eips"].append(
@@ -453,7 +454,6 @@ FEATURES: list[Callable[[Built], None]] = [
     u2o_for_overlay_only,
     u2o_in_a_custom_vpc,
     u2o_without_load_balancer,
-    custom_vpc_with_externals,
     a_whole_cluster_of_two_families,
 ]
 
@@ -469,18 +469,27 @@ def plan(site: Built, where: Path, capsys: pytest.CaptureFixture[str]) -> list[J
     return ecmp.other_operations([o for o in found if o.get("corrected_once") != corrections.UNSUPPORTED])
 
 
-COUNTED_WITH_THE_LEDGER = {"custom_vpc_with_externals": "ext"}
-"""Subnets whose counts have an OvnEip in them: `test_takeover_addresses` looks at these."""
-
-
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda f: f.__name__)
 def test_what_kube_ovn_wrote_needs_nothing(
     feature: Callable[[Built], None], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     site = Built()
     feature(site)
-    counted = COUNTED_WITH_THE_LEDGER.get(feature.__name__, "")
-    assert [o for o in plan(site, tmp_path, capsys) if (o.get("kind"), o.get("key")) != ("Subnet", counted)] == []
+    assert plan(site, tmp_path, capsys) == []
+
+
+def test_an_external_port_is_adopted_with_the_documented_differences(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    site = Built()
+    custom_vpc_with_externals(site)
+    found = {(o["table"], o["operation"]) for o in plan(site, tmp_path, capsys) if o["target"] != "kubernetes"}
+    assert found == {
+        ("Load_Balancer", "insert"),  # for connections from inside the VPC to its EIPs
+        ("Logical_Switch", "update"),
+        ("Logical_Switch_Port", "update"),  # nat-addresses
+        ("NB_Global", "mutate"),  # the BFD interval
+    }
 
 
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda f: f.__name__)
