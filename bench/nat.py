@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import re
 import signal
 import statistics
@@ -66,6 +67,7 @@ def measure_compile(eips: int) -> dict[str, float]:
     given = objects(eips)
     engine = Engine(World(FEATURES.indexes), FEATURES.units)
     reactor = Reactor(world=engine.world, engine=engine)
+    gc.disable()  # as the controller does while it starts
     start = cpu()
     engine.world.put("Options", "", Options(vpc_source_routes=False))
     for obj in given:
@@ -74,6 +76,8 @@ def measure_compile(eips: int) -> dict[str, float]:
     reactor.allocator.decide()
     reactor.settle()
     whole, evaluations, steps = cpu() - start, engine.evaluations, []
+    gc.freeze()
+    gc.enable()
     statuses = (item for key in engine.desired.object_keys() for item in engine.desired.items(*key))
     ready = sum(item.kind != "OvnEip" and getattr(getattr(item, "value", None), "ready", False) for item in statuses)
     for port in range(100, 121):

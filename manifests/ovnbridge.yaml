@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (700e42019755d862) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (0833d8f572ac7aaf) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -1162,7 +1162,7 @@ spec:
                   description: OvnEip that provides the external address.
                   type: string
                 protocol:
-                  description: tcp or udp.
+                  description: tcp (when empty), udp or sctp.
                   type: string
                 v4Ip:
                   description: Internal IPv4 address, instead of ipName.
@@ -1217,7 +1217,7 @@ spec:
                   description: Vip or IP object that provides the internal address.
                   type: string
                 protocol:
-                  description: tcp or udp.
+                  description: tcp, udp or sctp.
                   type: string
                 ready:
                   description: Whether the NAT rule is in effect.
@@ -7421,7 +7421,7 @@ webhooks:
       - operations: [CREATE, UPDATE, DELETE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [ippools, provider-networks, subnets, vips, vlans, vpcs]
+        resources: [ippools, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, subnets, vips, vlans, vpcs]
     failurePolicy: Ignore
     admissionReviewVersions: [v1]
     sideEffects: None
@@ -7440,7 +7440,7 @@ webhooks:
       - operations: [CREATE, UPDATE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [ips, iptables-eips, ovn-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses]
+        resources: [ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (700e42019755d862) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (0833d8f572ac7aaf) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (700e42019755d862) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (0833d8f572ac7aaf) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -123,7 +123,7 @@ webhooks:
       - operations: [CREATE, UPDATE, DELETE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [ippools, provider-networks, subnets, vips, vlans, vpcs]
+        resources: [ippools, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, subnets, vips, vlans, vpcs]
     failurePolicy: Ignore
     admissionReviewVersions: [v1]
     sideEffects: None
@@ -142,7 +142,7 @@ webhooks:
       - operations: [CREATE, UPDATE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [ips, iptables-eips, ovn-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses]
+        resources: [ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

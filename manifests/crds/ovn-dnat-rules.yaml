@@ -84,7 +84,7 @@ spec:
                   description: OvnEip that provides the external address.
                   type: string
                 protocol:
-                  description: tcp or udp.
+                  description: tcp (when empty), udp or sctp.
                   type: string
                 v4Ip:
                   description: Internal IPv4 address, instead of ipName.
@@ -139,7 +139,7 @@ spec:
                   description: Vip or IP object that provides the internal address.
                   type: string
                 protocol:
-                  description: tcp or udp.
+                  description: tcp, udp or sctp.
                   type: string
                 ready:
                   description: Whether the NAT rule is in effect.

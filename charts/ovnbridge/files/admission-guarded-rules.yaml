@@ -2,4 +2,4 @@
 - operations: [CREATE, UPDATE, DELETE]
   apiGroups: [kubeovn.io]
   apiVersions: [v1]
-  resources: [ippools, provider-networks, subnets, vips, vlans, vpcs]
+  resources: [ippools, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, subnets, vips, vlans, vpcs]

@@ -3,7 +3,7 @@
   resources: [pods, services]
   verbs: [get, list, watch]
 - apiGroups: [kubeovn.io]
-  resources: [ips, iptables-eips, subnets]
+  resources: [ips, iptables-eips, ovn-eips, subnets]
   verbs: [get, list, watch]
 - apiGroups: [authentication.k8s.io]
   resources: [tokenreviews]
