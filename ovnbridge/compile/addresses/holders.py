@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from ovnbridge.compile.lease import eip_lease
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.admission import CONFLICT, Denial
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, Vip
+from ovnbridge.model.crd.ovn_nat import OvnEip
 
 
 def _texts(*addresses: str) -> Iterator[str]:
@@ -31,13 +33,22 @@ def _by_vip(vip: Vip) -> Iterable[str]:
     return () if vip.metadata.deleting else [f"{vip.spec.subnet} {a}" for a in sorted(held)]
 
 
-INDEXES = (Index("admission-lease", "IP", _by_lease), Index("admission-vip", "Vip", _by_vip))
+def _by_eip(eip: OvnEip) -> Iterable[str]:
+    lease = eip_lease(eip) if not eip.metadata.deleting else None
+    return [f"{lease.subnet} {a}" for a in _texts(lease.v4, lease.v6)] if lease is not None else ()
+
+
+INDEXES = (
+    Index("admission-lease", "IP", _by_lease),
+    Index("admission-vip", "Vip", _by_vip),
+    Index("admission-eip", "OvnEip", _by_eip),
+)
 
 
 def holder(reader: Reader, subnet: str, text: str, *, own: Iterable[str] = ()) -> str:
-    """Return `ip NAME` or `vip NAME` for the holder of an address, or "". Holders listed in `own` are ignored."""
+    """Return `ip NAME`, `vip NAME` or `eip NAME` for the holder of an address, or "". Those in `own` are ignored."""
     entry = f"{subnet} {address.canonical(text)}"
-    for kind, index in (("ip", "admission-lease"), ("vip", "admission-vip")):
+    for kind, index in (("ip", "admission-lease"), ("vip", "admission-vip"), ("eip", "admission-eip")):
         for name in reader.by(index, entry):
             if f"{kind} {name}" not in own:
                 return f"{kind} {name}"

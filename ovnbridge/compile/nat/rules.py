@@ -22,7 +22,7 @@ from ovnbridge.compile.nodes.gateway_config import enabled_config
 from ovnbridge.compile.options import PROTOCOLS, options, ours, unknown
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.vpcs import external
-from ovnbridge.engine.admission import CONFLICT, UPDATE, Check, Denial, Request
+from ovnbridge.engine.admission import CONFLICT, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import (
     Annotations,
@@ -179,9 +179,14 @@ def _syntax_fault(reader: Reader, rule: Rule, spec: RuleSpec) -> Fault | None:
 
 def _reserved_name(reader: Reader, rule: Rule) -> bool:
     """Return whether the load balancer of an OvnDnatRule would replace one of a VPC."""
-    name, opts = rule.metadata.name, options(reader)
+    name = rule.metadata.name
     of_vpc = name.startswith("vpc-") and name.endswith("-load")
-    return isinstance(rule, OvnDnatRule) and (of_vpc or name in opts.load_balancer_names(opts.cluster_router))
+    return isinstance(rule, OvnDnatRule) and (of_vpc or name in reader.query(_default_balancers))
+
+
+def _default_balancers(reader: Reader) -> frozenset[str]:
+    """Return the names of the default VPC's load balancers. Memoised query."""
+    return frozenset(options(reader).load_balancer_names(options(reader).cluster_router))
 
 
 def _source(spec: OvnSnatRuleSpec) -> str:
@@ -287,11 +292,11 @@ def _status(rule: Rule, accepted: _Accepted | None, condition: Condition, mac: s
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Reject an edit that takes a slot from a younger rule. The controller would let the older rule win."""
+    """Reject a write that would take a slot from another rule: an edit, or a new rule of the same second."""
     new, old = request.value, request.old
-    if request.operation != UPDATE or not request.changes_spec or new is None or old is None:
+    if not request.changes_spec or new is None:
         return
-    before = contention.slots_of(old.spec) if old.spec.ovn_eip == new.spec.ovn_eip else ()
+    before = contention.slots_of(old.spec) if old is not None and old.spec.ovn_eip == new.spec.ovn_eip else ()
     for slot in set(contention.slots_of(new.spec)).difference(before):
         for user in contention.users(reader, new.spec.ovn_eip, slot):
             if user > user_of(new) and (user.kind, user.key) != (request.kind, request.key):

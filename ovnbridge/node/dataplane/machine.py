@@ -35,6 +35,7 @@ from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.routing import Routing
 from ovnbridge.node.linux import snapshot
 from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.names import NEXT_HOP_INTERFACE
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import Encapsulation
 from ovnbridge.observe.log import logger
@@ -143,6 +144,9 @@ class Machine:
         self._running = True
         await self._settle()
         self.switch.touch([("Mirror", key) for key in self.switch.replica.keys("Mirror")])  # from before a restart
+        self.switch.touch(
+            [("Port", k) for k in self.switch.replica.keys("Port") if str(k).startswith(NEXT_HOP_INTERFACE)]
+        )
         with (
             socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
             snapshot.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),
