@@ -3,6 +3,8 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: network-attachment-definitions.k8s.cni.cncf.io
+  labels:
+    lab.ovnbridge.io/multus: "true"  # the lab's nodes then attach secondary networks, as Multus does
 spec:
   group: k8s.cni.cncf.io
   scope: Namespaced

@@ -188,11 +188,11 @@ class Launcher:
 
 
 def _environment() -> dict[str, str]:
-    """Return this process's environment, with the sbin directories on PATH and the running packages on PYTHONPATH."""
+    """Return this process's environment, with sbin and `ovnbridge` on PATH and the running packages on PYTHONPATH."""
     packages = (str(Path(module.__path__[0]).parent) for module in (ovnbridge, ovnbridge_lab))
     return {
         **os.environ,
-        "PATH": f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin",
+        "PATH": f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin:{Path(sys.executable).parent}",
         "PYTHONPATH": os.pathsep.join(filter(None, (*packages, os.environ.get("PYTHONPATH")))),
     }
 

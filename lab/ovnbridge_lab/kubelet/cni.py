@@ -13,6 +13,8 @@ from typing import Any
 import orjson
 
 from ovnbridge_lab.client import Object
+from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.kubelet import multus
 from ovnbridge_lab.kubelet.environment import NodeEnvironment
 from ovnbridge_lab.namespaces import NETNS_DIRECTORY
 
@@ -35,6 +37,8 @@ class Sandbox:
     addresses: tuple[str, ...] = ()
     result: Object = field(default_factory=dict)
     skipped: tuple[str, ...] = ()
+    attachments: dict[str, Object] = field(default_factory=dict)
+    """The configuration of each secondary interface."""
 
 
 class Network:
@@ -48,6 +52,28 @@ class Network:
         """Run ADD of every plug-in, and store the sandbox's addresses."""
         async with self._slots:
             await self._add(sandbox, pod)
+            for interface in sandbox.attachments:
+                await self._attachment("ADD", interface, sandbox, pod)
+
+    async def _attachment(self, command: str, interface: str, sandbox: Sandbox, pod: Object) -> None:
+        """Run the plug-in of a secondary interface. Of macvlan, only the IPAM plug-in is a real program."""
+        configuration = sandbox.attachments[interface]
+        plugin = (configuration.get("plugins") or [configuration])[0]
+        is_macvlan = plugin.get("type") == "macvlan"
+        program = (plugin.get("ipam") or {}) if is_macvlan else plugin
+        binary = self._binary(program)
+        if binary is None:
+            if command == "ADD":
+                raise CniError(f"interface {interface}: the lab has no plug-in {program.get('type')}")
+            return
+        # Manifests name the usual path of the agent's socket, and a lab's nodes have another.
+        program["server_socket"] = self._configuration()["plugins"][0].get("server_socket")
+        result = await self._execute(command, configuration, plugin, None, sandbox, pod, interface, binary)
+        if is_macvlan and command == "ADD":
+            try:
+                await multus.macvlan(self._environment.name, sandbox.netns, interface, plugin["master"], result)
+            except (LabError, KeyError) as error:
+                raise CniError(f"macvlan interface {interface}: {error}") from None
 
     async def _add(self, sandbox: Sandbox, pod: Object) -> None:
         configuration = self._configuration()
@@ -73,6 +99,8 @@ class Network:
             configuration = self._configuration()
         except CniError:
             return  # nothing was ever added
+        for interface in reversed(sandbox.attachments):
+            await self._attachment("DEL", interface, sandbox, pod)
         for plugin in reversed(configuration["plugins"]):
             if self._binary(plugin) is not None:
                 await self._execute("DEL", configuration, plugin, sandbox.result or None, sandbox, pod)
@@ -116,8 +144,10 @@ class Network:
         previous: Object | None,
         sandbox: Sandbox,
         pod: Object,
+        interface: str = "eth0",
+        binary: Path | None = None,
     ) -> Object:
-        binary = self._binary(plugin)
+        binary = binary or self._binary(plugin)
         assert binary is not None
         stdin: dict[str, Any] = {
             **plugin,
@@ -131,7 +161,7 @@ class Network:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
-            env={**os.environ, **self._variables(command, sandbox, pod)},
+            env={**os.environ, **self._variables(command, sandbox, pod), "CNI_IFNAME": interface},
         )
         try:
             async with asyncio.timeout(_TIMEOUT):
@@ -168,7 +198,6 @@ class Network:
             "CNI_COMMAND": command,
             "CNI_CONTAINERID": sandbox.container_id,
             "CNI_NETNS": str(NETNS_DIRECTORY / sandbox.netns),
-            "CNI_IFNAME": "eth0",
             "CNI_ARGS": ";".join(f"{key}={value}" for key, value in arguments.items()),
             "CNI_PATH": str(self._environment.cni_binaries),
         }

@@ -16,6 +16,7 @@ import structlog
 from ovnbridge.model.resource import POD
 from ovnbridge_lab.client import CONNECTION_ERRORS, STRATEGIC, ApiError, Client, Object
 from ovnbridge_lab.events import Events
+from ovnbridge_lab.kubelet import multus, volumes
 from ovnbridge_lab.kubelet.cni import CniError, Network, Sandbox
 from ovnbridge_lab.kubelet.container import program_of
 from ovnbridge_lab.kubelet.environment import NodeEnvironment
@@ -79,6 +80,7 @@ class PodWorker:
 
     def update(self, pod: Object) -> None:
         self._pod = pod
+        volumes.refresh(self._environment.pod_root, pod)
         if pod["metadata"].get("deletionTimestamp"):
             self._deleting.set()
             if not self._grace():
@@ -113,6 +115,7 @@ class PodWorker:
             await asyncio.wait({life})
             await self._remove_sandbox()
         finally:
+            volumes.remove(self._environment.pod_root, self._pod)
             for task in (writer, deleting, life):
                 task.cancel()
         if not life.cancelled():
@@ -206,9 +209,10 @@ class PodWorker:
             self._sandbox = sandbox
             try:
                 self._network.check()
+                sandbox.attachments = await multus.attachments(self._client, self._pod)
                 await self._create_namespace(sandbox)
                 await self._network.add(sandbox, self._pod)
-            except (CniError, OSError) as error:
+            except (CniError, OSError, ApiError, ValueError, *CONNECTION_ERRORS) as error:
                 if str(error) != last_error:
                     last_error = str(error)
                     message = f"Failed to create pod sandbox: {last_error}"

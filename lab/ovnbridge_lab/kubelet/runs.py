@@ -9,6 +9,7 @@ from pathlib import Path
 
 from ovnbridge_lab.client import CONNECTION_ERRORS, ApiError, Client, Object
 from ovnbridge_lab.events import Events
+from ovnbridge_lab.kubelet import volumes
 from ovnbridge_lab.kubelet.container import ProcessContainer, Running, StandIn, declared_ports, expand, program_of
 from ovnbridge_lab.kubelet.environment import NodeEnvironment
 from ovnbridge_lab.kubelet.probes import probe
@@ -105,6 +106,7 @@ class ContainerRuns:
             return await StandIn.start(server, ports, address, completes=not always and not ports)
         variables = await variables_of(context.client, pod, state.spec, context.addresses, environment.address)
         command = [expand(word, variables) for word in (*state.spec["command"], *(state.spec.get("args") or ()))]
+        command = volumes.mounted(pod, state.spec, command)
         return await ProcessContainer.start(environment, context.netns, command, variables, self._log(metadata))
 
     def _log(self, metadata: Object) -> Path:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.kubelet.container import declared_ports, program_of
+from ovnbridge_lab.kubelet.volumes import files_of
 
 _PROBES = ("startupProbe", "readinessProbe", "livenessProbe")
 
@@ -19,7 +20,9 @@ def words_of(pod: Object) -> list[str]:
         if program_of(container) is None:
             found.append(f"init container {container['name']}: {_missing(container)}; it counts as done")
     volumes = [
-        volume["name"] for volume in spec.get("volumes") or () if not volume["name"].startswith("kube-api-access-")
+        volume["name"]
+        for volume in spec.get("volumes") or ()
+        if not volume["name"].startswith("kube-api-access-") and not files_of(volume)
     ]
     if volumes:
         found.append(f"volumes are not mounted: {', '.join(volumes)}")

@@ -1,0 +1,53 @@
+"""A stand-in for Multus: finds the secondary networks of a pod, and creates macvlan interfaces.
+
+`examples/multus-lab-crd.yaml` turns it on, with a label on the NetworkAttachmentDefinition CRD.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import orjson
+
+from ovnbridge.compile.workloads.networks import NETWORKS, elements
+from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, NETWORK_ATTACHMENT_DEFINITION
+from ovnbridge_lab.client import ApiError, Client, Object
+from ovnbridge_lab.processes import run
+
+LABEL: Final = "lab.ovnbridge.io/multus"
+_DEFINITION: Final = "network-attachment-definitions.k8s.cni.cncf.io"
+
+
+async def attachments(client: Client, pod: Object) -> dict[str, Object]:
+    """Return the CNI configuration of each secondary interface. Raises ApiError and ValueError."""
+    metadata = pod["metadata"]
+    text = (metadata.get("annotations") or {}).get(NETWORKS, "")
+    if not text or not await _installed(client):
+        return {}
+    found = {}
+    for number, element in enumerate(elements(text, metadata["namespace"]), 1):
+        definition = await client.get(NETWORK_ATTACHMENT_DEFINITION, element.namespace, element.name)
+        configuration = orjson.loads(definition["spec"]["config"])
+        found[element.interface or f"net{number}"] = {"name": element.name, **configuration}
+    return found
+
+
+async def _installed(client: Client) -> bool:
+    try:
+        definition = await client.get(CUSTOM_RESOURCE_DEFINITION, "", _DEFINITION)
+    except ApiError as error:
+        if error.not_found:
+            return False
+        raise
+    return LABEL in (definition["metadata"].get("labels") or {})
+
+
+async def macvlan(node: str, netns: str, interface: str, master: str, result: Object) -> None:
+    """Do what the macvlan plug-in does with the result of its IPAM plug-in. Raises LabError."""
+    link = ("link", "add", "link", master, "name", interface, "netns", netns, "type", "macvlan", "mode", "bridge")
+    await run("ip", "-netns", node, "-batch", "-", stdin=f"link set {master} up\n{' '.join(link)}\n")
+    lines = [f"addr add {entry['address']} dev {interface} nodad" for entry in result.get("ips") or ()]
+    lines.append(f"link set {interface} up")
+    for route in result.get("routes") or ():
+        lines.append(f"route replace {route['dst']}{' via ' + route['gw'] if route.get('gw') else ''} dev {interface}")
+    await run("ip", "-netns", netns, "-batch", "-", stdin="\n".join(lines) + "\n")
