@@ -42,6 +42,7 @@ nav:
       - guide/underlay.md
       - guide/egress.md
       - guide/nat.md
+      - guide/egress-gateway.md
       - guide/services.md
       - guide/load-balancers.md
       - guide/vpc-services.md

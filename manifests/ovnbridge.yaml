@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (0833d8f572ac7aaf) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (3696b6c1678b9a48) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6255,7 +6255,7 @@ rules:
     resources: [services/status]
     verbs: [patch]
   - apiGroups: [apps]
-    resources: [statefulsets]
+    resources: [replicasets, statefulsets]
     verbs: [get, list, watch]
   - apiGroups: [apps]
     resources: [deployments]
@@ -6358,7 +6358,7 @@ rules:
     resources: [configmaps, endpoints, namespaces, nodes, pods, services]
     verbs: [get, list, watch]
   - apiGroups: [apps]
-    resources: [deployments, statefulsets]
+    resources: [deployments, replicasets, statefulsets]
     verbs: [get, list, watch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -7440,7 +7440,7 @@ webhooks:
       - operations: [CREATE, UPDATE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses]
+        resources: [bgp-confs, ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (0833d8f572ac7aaf) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (3696b6c1678b9a48) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -19,7 +19,7 @@ rules:
     resources: [configmaps, endpoints, namespaces, nodes, pods, services]
     verbs: [get, list, watch]
   - apiGroups: [apps]
-    resources: [deployments, statefulsets]
+    resources: [deployments, replicasets, statefulsets]
     verbs: [get, list, watch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -142,7 +142,7 @@ webhooks:
       - operations: [CREATE, UPDATE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses]
+        resources: [bgp-confs, ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

@@ -10,6 +10,7 @@ from typing import Final
 
 from ovnbridge.compile import announcement, grants, problem, unsupported
 from ovnbridge.compile.addresses import ippool
+from ovnbridge.compile.gateways import egress_gateway
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, pod, reservation
@@ -67,6 +68,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     eip.FEATURE,
     rules.FEATURE,
     gateway.FEATURE,
+    egress_gateway.FEATURE,
     interconnection.FEATURE,
     announcement.FEATURE,
     shared_rate.FEATURE,

@@ -32,6 +32,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     router_id: str
     password: str = ""
     hold_time: int = 90
+    keepalive_time: int = 0
+    """0 means a third of the hold time."""
+    connect_time: int = 3
     restart_time: int = 0
     """Graceful restart time (RFC 4724): how long neighbours keep the routes during a restart. 0 disables it."""
     deferral_time: int = 360
@@ -66,7 +69,7 @@ def general(settings: Settings) -> list[str]:
         "no bgp ebgp-requires-policy",
         "no bgp network import-check",
         "no bgp default ipv4-unicast",
-        f"timers bgp {max(1, settings.hold_time // 3)} {settings.hold_time}",
+        f"timers bgp {settings.keepalive_time or max(1, settings.hold_time // 3)} {settings.hold_time}",
     ]
     if settings.restart_time:
         lines += [
@@ -105,7 +108,11 @@ def configured_networks(running_config: str) -> set[str]:
 
 def neighbour(settings: Settings, peer: str) -> list[str]:
     """Return the commands that configure a neighbour, without its next hop."""
-    about = [f"remote-as {settings.neighbour_as}", "timers connect 3", "advertisement-interval 0"]
+    about = [
+        f"remote-as {settings.neighbour_as}",
+        f"timers connect {settings.connect_time}",
+        "advertisement-interval 0",
+    ]
     if settings.password:
         about.append(f"password {settings.password}")
     if settings.multihop != 1:

@@ -28,6 +28,12 @@ POD_EGRESS: Final = 29250
 """Egress of a pod with the annotation `eip`, `snat` or `north_gateway`."""
 NAT_EGRESS: Final = 29210
 """The lowest of 24 priorities that send the packets of NAT rules in the default VPC to the external gateway."""
+LOCAL_GATEWAY_EGRESS: Final = 29150
+"""Egress through a VpcEgressGateway's pods on the sender's node. The next priority chooses among several."""
+GATEWAY_EGRESS: Final = 29100
+"""Egress through a VpcEgressGateway. The next priority keeps each source on one of several pods."""
+GATEWAY_DROP: Final = 29090
+"""Drops the packets of a VpcEgressGateway's sources while it has no next hop."""
 ECMP_EGRESS: Final = 29001
 """Keeps each pod of an ECMP subnet on one gateway."""
 SUBNET_EGRESS: Final = 29000

@@ -10,6 +10,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ovnbridge.compile import ecmp, source_routes
+from ovnbridge.compile.deployment import is_owned
 from ovnbridge.compile.options import TOPOLOGY_OFF, options
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
@@ -19,6 +20,7 @@ from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Deployment
 from ovnbridge.model.names import annotation
 from ovnbridge.model.unsupported import CONDITION, NUMEROUS, REASON, SETTINGS, WHOLE_KIND, Setting
 
@@ -54,6 +56,12 @@ class _Context:
 
     def hides_destinations(self, vpc: Vpc) -> bool:
         return source_routes.hides_destinations(self._reader, vpc)
+
+    def runs_kube_ovn_pods(self, gateway: Any) -> bool:
+        meta = gateway.metadata
+        found = self._reader.get(Deployment, f"{meta.namespace}/{gateway.spec.prefix}{meta.name}")
+        owners = found.metadata.owner_references or () if found and not is_owned(found.metadata) else ()
+        return any(owner.uid == meta.uid for owner in owners)
 
     def ignores_local_policy(self) -> bool:
         return options(self._reader).service_topology == TOPOLOGY_OFF

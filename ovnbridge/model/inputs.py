@@ -121,6 +121,8 @@ ANNOTATIONS: Final = (
         (f"{_EACH}provider_network", _OUT, "ProviderNetwork of an underlay subnet", _RESTORED),
         (f"{_OVN}name_server", _MESSAGE, "On the pods of a VpcDns: the address that the node agent probes",
          "anyone: the agent sends the query from inside this pod"),
+        ("ovnbridge.io/egress-plan", _MESSAGE, "On the pods of a VpcEgressGateway: their configuration",
+         "no user: the controller restores it, and it configures only this pod"),
         (f"{_UPLINK}err_mesg", _IN, "On the pod of Kube-OVN's node agent: its error", _OURS),
         ("k8s.v1.cni.cncf.io/networks", _IN, "Secondary networks, with their `ips` and `mac`",
          "anyone, for an attachment of the namespace or a subnet that it is entitled to. `ips` follows `ip_address`"),
@@ -168,7 +170,12 @@ ANNOTATIONS: Final = (
         (f"{_EACH}logical_switch", _IN, "In the pod template: a new subnet releases the kept address", _ANYONE),
         (f"{_OVN}ip_pool", _IN, "In the pod template: the same, for an IPPool's subnet", _ANYONE),
     ),
-    *_of("Deployment", *_WORKLOAD_HASHES),
+    *_of(
+        "Deployment",
+        *_WORKLOAD_HASHES,
+        ("ovnbridge.io/adopted-hash", _RECORD, "Hash of the VpcEgressGateway with which Kube-OVN's pods keep running",
+         "anyone: the controller replaces that Deployment"),
+    ),
     *_of("StatefulSet", *_WORKLOAD_HASHES),
     *_of(
         "Endpoints",
@@ -271,6 +278,8 @@ LABELS: Final = (
     *_of(
         "Pod",
         ("app", _IN, "Finds Kube-OVN's node agent and the pod of `--enable-lb-svc`", "anyone, within the namespace"),
+        (f"{_OVN}vpc-egress-gateway", _IN, "Finds the pods of a VpcEgressGateway",
+         "anyone: the pod's owners must lead to the gateway"),
         ("service", _IN, "The Service of a pod of `--enable-lb-svc`", "anyone, within the namespace"),
         ("vm.kubevirt.io/name", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
         ("vmi.kubevirt.io/id", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
@@ -395,13 +404,25 @@ FIELDS: Final = (
     *_of(
         "Deployment",
         ("spec.replicas", _RECORD, "Of a Deployment that the controller created", _RESTORED),
+        ("status.readyReplicas", _IN, "Whether the pods of a VpcEgressGateway are ready", _RBAC),
         ("spec.template", _RECORD, "Replaced when the controller's template changes", _ANYONE),
     ),
     *_of("ConfigMap", ("data", _IN, "Settings of VpcDns, of OVN-IC and of the external gateway", _OURS)),
     *_of(
         "VpcEgressGateway",
-        ("spec", _IN, "[Not supported](unsupported.md)", "anyone: the controller creates nothing for it"),
-        ("status", _RECORD, "Stays as Kube-OVN wrote it", _RBAC),
+        ("spec.vpc", _IN, "The VPC of the sources", "anyone, for a custom VPC that lists only this namespace"),
+        ("spec.selectors", _IN, "The pods that use the gateway", "anyone: they select only in this namespace"),
+        ("spec.policies", _IN, "The subnets and CIDRs that use the gateway",
+         "anyone, with SNAT and inside subnets of this namespace alone"),
+        ("spec.internalSubnet spec.externalSubnet", _IN, "The networks of the gateway pods", _SUBNET),
+        ("spec.internalIPs spec.externalIPs", _IN, "The addresses of the gateway pods", _STATIC),
+        ("spec.internalIPPool spec.externalIPPool", _IN, "The IPPools of the gateway pods", _POOL),
+        ("spec.image spec.bgpConf", _IN, "The program and the BGP sessions of the gateway pods", _ADMIN),
+        ("spec.replicas spec.prefix spec.trafficPolicy spec.podAntiAffinity spec.bfd spec.nodeSelector"
+         " spec.tolerations spec.resources spec.bandwidth", _IN, "The number, placement and limits of the gateway pods",
+         _ANYONE),
+        ("spec.evpnConf spec.observability", _IN, "[Not supported](unsupported.md)", "anyone: they create nothing"),
+        ("status", _OUT, "The pods that are next hops, and the conditions", _RBAC),
     ),
 )
 """`name` lists field paths, separated by spaces. A path includes the fields below it."""

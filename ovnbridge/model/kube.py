@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import force_setattr
 
 from ovnbridge.model.address import shortest
+from ovnbridge.model.egress_plan import GATEWAY_LABEL
 from ovnbridge.model.meta import ObjectMeta, OwnerReference, shared_tuple
 
 STATELESS: Final = frozenset({"ReplicaSet", "ReplicationController", "DaemonSet", "Job"})
@@ -107,9 +108,12 @@ class Pod(Struct, frozen=True, kw_only=True):
     status: PodStatus = PodStatus()
 
     def __post_init__(self) -> None:
-        """Replace the references to stateless owners with one shared placeholder, to save memory."""
+        """Replace the references to stateless owners with one shared placeholder, to save memory.
+
+        A pod of a VpcEgressGateway keeps its references, because they exempt it from port security.
+        """
         owners = self.metadata.owner_references
-        if owners:
+        if owners and not self.metadata.label(GATEWAY_LABEL):
             kept = tuple(_ANONYMOUS if owner.kind in STATELESS else owner for owner in owners)
             force_setattr(self.metadata, "owner_references", shared_tuple(kept) or None)
 
@@ -456,8 +460,21 @@ class DeploymentSpec(Struct, frozen=True, kw_only=True):
     template: PodTemplate = PodTemplate()
 
 
+class DeploymentStatus(Struct, frozen=True, kw_only=True):
+    """`status` of a Deployment."""
+
+    ready_replicas: int = 0
+
+
+class ReplicaSet(Struct, frozen=True, kw_only=True):
+    """A ReplicaSet. Only its owner matters."""
+
+    metadata: ObjectMeta
+
+
 class Deployment(Struct, frozen=True, kw_only=True):
     """A Deployment. Those that the controller owns have a hash of their pod template in an annotation."""
 
     metadata: ObjectMeta
     spec: DeploymentSpec = DeploymentSpec()
+    status: DeploymentStatus = DeploymentStatus()

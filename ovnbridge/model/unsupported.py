@@ -39,6 +39,9 @@ class Context(Protocol):
     def hides_destinations(self, vpc: Any) -> bool:
         """Return whether a source route of the Vpc captures packets that a destination route should get."""
 
+    def runs_kube_ovn_pods(self, gateway: Any) -> bool:
+        """Return whether a VpcEgressGateway still has the Deployment that Kube-OVN created."""
+
     def ignores_local_policy(self) -> bool:
         """Return whether the controller runs with `--service-topology=off`."""
 
@@ -159,13 +162,41 @@ SETTINGS: Final = (
         lambda subnet, c: subnet.spec.enable_ecmp and c.lacks_bfd(subnet.spec.vpc),
     ),
     # Egress gateways
-    Setting("VpcEgressGateway", WHOLE_KIND, "no gateway pod or policy is created, updated or removed", _KEEP),
-    *(Setting(kind, WHOLE_KIND, "no egress gateway reads it", _KEEP) for kind in ("BgpConf", "EvpnConf")),
+    Setting("EvpnConf", WHOLE_KIND, "no egress gateway reads it", _KEEP),
+    Setting(
+        "VpcEgressGateway",
+        "spec.evpnConf",
+        "the controller creates and updates no gateway pod, and only Kube-OVN's existing Deployment forwards",
+        _KEEP,
+        lambda gateway, _: gateway.spec.evpn_conf,
+    ),
+    Setting(
+        "VpcEgressGateway",
+        "spec.observability",
+        "the controller creates no observer container, Service or ServiceMonitor",
+        "Remove the field",
+        lambda gateway, _: gateway.spec.observability is not None,
+    ),
+    Setting(
+        "VpcEgressGateway",
+        "spec.bfd",
+        "Kube-OVN's pods keep running, and no replica takes over from one that fails",
+        "Delete the gateway's Deployment at a quiet time, so that the controller creates its own",
+        lambda gateway, c: gateway.spec.bfd.enabled and c.runs_kube_ovn_pods(gateway),
+    ),
+    Setting(
+        "VpcEgressGateway",
+        "spec.replicas",
+        "the takeover assigns each source to one of Kube-OVN's pods, which ends its translated connections on others",
+        "Take over at a quiet time",
+        lambda gateway, c: gateway.spec.replicas > 1 and c.runs_kube_ovn_pods(gateway),
+        advisory=True,
+    ),
     Setting(
         "Vpc",
         "spec.bfdPort",
-        "unpatched OVN sends no BFD packets from this port, so a failed next hop stays in use",
-        "Keep Kube-OVN if you need this failover",
+        "unpatched OVN sends no BFD packets from this port, and egress gateways do not need it",
+        "Remove the field: with spec.bfd, the pods of a VpcEgressGateway run BFD with each other",
         lambda vpc, _: vpc.spec.bfd_port is not None and vpc.spec.bfd_port.enabled,
     ),
     # KubeVirt
@@ -313,7 +344,7 @@ _VSWITCH_FLAGS: Final = ("database.vswitch.name", "database.vswitch.file.pid.pat
 FLAGS: Final = (
     FlagSetting("controller", ("enable-external-vpc",), "no Vpc mirrors the routers of other programs", _KEEP),
     FlagSetting("controller", ("enable-live-migration-optimize",), "ports are not prepared for live migration"),
-    FlagSetting("controller", ("frr-image",), "egress gateways are not implemented"),
+    FlagSetting("controller", ("frr-image",), "egress gateways run the FRR of their own image"),
     FlagSetting("controller", ("cert-manager-ipsec-cert",), _SIGNED),
     FlagSetting(
         "controller",

@@ -2,7 +2,7 @@
 - operations: [CREATE, UPDATE]
   apiGroups: [kubeovn.io]
   apiVersions: [v1]
-  resources: [ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses]
+  resources: [bgp-confs, ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways]
 - operations: [CREATE, UPDATE]
   apiGroups: [policy.networking.k8s.io]
   apiVersions: [v1alpha1]

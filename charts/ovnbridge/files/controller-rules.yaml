@@ -15,7 +15,7 @@
   resources: [services/status]
   verbs: [patch]
 - apiGroups: [apps]
-  resources: [statefulsets]
+  resources: [replicasets, statefulsets]
   verbs: [get, list, watch]
 - apiGroups: [apps]
   resources: [deployments]

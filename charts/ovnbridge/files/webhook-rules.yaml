@@ -3,7 +3,7 @@
   resources: [configmaps, endpoints, namespaces, nodes, pods, services]
   verbs: [get, list, watch]
 - apiGroups: [apps]
-  resources: [deployments, statefulsets]
+  resources: [deployments, replicasets, statefulsets]
   verbs: [get, list, watch]
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]

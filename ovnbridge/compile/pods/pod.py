@@ -14,6 +14,7 @@ from ovnbridge.compile import priorities
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.gateways import egress_replicas
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nat import pod as pod_nat
 from ovnbridge.compile.nodes.chassis import chassis_of
@@ -215,7 +216,9 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
     # Only a running pod gets here with denied annotations. Its rows keep their values, and nothing is added.
     denied = denied_annotations(reader, pod.metadata.namespace, net, requested)
     forwards = requested.get("layer2_forward") == "true" and "layer2_forward" not in denied
-    if requested.get("port_security") == "true" or (me.opts.port_security and not forwards):
+    if requested.get("port_security") == "true" or (
+        me.opts.port_security and not forwards and not egress_replicas.forwards(reader, pod, net)
+    ):
         security = frozenset(" ".join((element, *vips)) for element in addresses)
     row = switch_port(
         owner,

@@ -1,0 +1,1 @@
+"""Gateways that run in pods: VpcNatGateway and VpcEgressGateway."""

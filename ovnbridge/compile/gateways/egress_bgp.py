@@ -1,0 +1,80 @@
+"""Validates the BgpConf of a VpcEgressGateway, and turns it into the BGP part of a pod's plan."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from ovnbridge.engine.items import Fault, Item, warning
+from ovnbridge.engine.reader import Reader
+from ovnbridge.ipam import Lease
+from ovnbridge.model import address
+from ovnbridge.model.crd.bgp import BgpConf, BgpConfSpec
+from ovnbridge.model.egress_plan import Bgp, is_password
+
+_DURATION: Final = re.compile(r"(?:([0-9]{1,5})h)?(?:([0-9]{1,5})m)?(?:([0-9]{1,5})s)?")
+_LONGEST_SECONDS: Final = 65535
+
+
+def _seconds(text: str) -> int | None:
+    """Parse a duration of whole seconds. An empty one is 0, which means the default."""
+    found = _DURATION.fullmatch(text)
+    return sum(int(part or 0) * unit for part, unit in zip(found.groups(), (3600, 60, 1))) if found else None
+
+
+def _faults(spec: BgpConfSpec) -> Iterator[Fault]:
+    for field, number in (("localASN", spec.local_asn), ("peerASN", spec.peer_asn)):
+        if not 0 < number < 2**32:
+            yield Fault(f"spec.{field}", f"{field} {number} is not an AS number: write one from 1")
+    if not spec.neighbours or not all(address.host_family(peer) and "%" not in peer for peer in spec.neighbours):
+        yield Fault("spec.neighbours", "neighbours must be a list of IP addresses with at least one entry")
+    if spec.router_id and address.host_family(spec.router_id) != 4:
+        yield Fault("spec.routerId", f"routerId {spec.router_id!r} is not valid: write an IPv4 address")
+    if not is_password(spec.password):
+        yield Fault("spec.password", "password must have at most 80 printable ASCII characters, without space and ?")
+    times = (("holdTime", spec.hold_time, 3), ("keepaliveTime", spec.keepalive_time, 1))
+    for field, text, least in (*times, ("connectTime", spec.connect_time, 1)):
+        seconds = _seconds(text)
+        if seconds is None or (seconds and not least <= seconds <= _LONGEST_SECONDS):
+            yield Fault(f"spec.{field}", f"{field} {text!r} is not valid: write {least}s to {_LONGEST_SECONDS}s")
+
+
+def report(reader: Reader, name: str) -> Iterator[Item]:
+    """Yield the event of an invalid BgpConf. The kind has no status."""
+    found = reader.get(BgpConf, name)
+    if found is not None and (faults := list(_faults(found.spec))):
+        yield warning("BgpConf", name, "ValidateBgpConfFailed", *faults)
+
+
+def sessions(reader: Reader, name: str) -> Bgp | Fault:
+    """Return the settings of a BgpConf, without the parts that depend on the gateway or the pod."""
+    found = reader.get(BgpConf, name)
+    if found is None:
+        return Fault("spec.bgpConf", f"BgpConf {name} does not exist: create it, or name another one", waits=True)
+    spec = found.spec
+    if fault := next(_faults(spec), None):
+        return Fault("spec.bgpConf", f"BgpConf {name}: {fault.message}", waits=True)
+    hold = _seconds(spec.hold_time) or 180
+    return Bgp(
+        local_as=spec.local_asn,
+        neighbour_as=spec.peer_asn,
+        neighbours=tuple(dict.fromkeys(map(address.canonical, spec.neighbours))),
+        router_id=spec.router_id,
+        prefixes=(),
+        password=spec.password,
+        hold_time=hold,
+        keepalive_time=_seconds(spec.keepalive_time) or hold // 3,
+        connect_time=_seconds(spec.connect_time) or 3,
+        multihop=spec.ebgp_multi_hop,
+        graceful_restart=spec.graceful_restart,
+    )
+
+
+def for_pod(bgp: Bgp, external: Lease, prefixes: tuple[str, ...]) -> Bgp:
+    """Complete the settings. Without an IPv4 address, the pod's router ID is derived from its IPv6 address."""
+    derived = ".".join(str(1 + byte % 223) for byte in hashlib.sha256(external.v6.encode()).digest()[:4])
+    return replace(bgp, router_id=bgp.router_id or external.v4 or derived, prefixes=prefixes)

@@ -1,0 +1,95 @@
+"""Builds the OVN rows of a VpcEgressGateway: its sets, its router policies and its floating next hops.
+
+The policies at `GATEWAY_EGRESS` and `LOCAL_GATEWAY_EGRESS` list all next hops, as Kube-OVN's do. With several next
+hops, policies one priority higher choose one by the source address (`compile/ecmp.py`). The drop policy is always
+there, so a source without a next hop does not fall back to its subnet's egress.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from ovnbridge.compile import ecmp, priorities
+from ovnbridge.compile.gateways.egress_replicas import Replica
+from ovnbridge.compile.gateways.egress_sources import Sources, group_name
+from ovnbridge.compile.options import has_column, options
+from ovnbridge.compile.rows import address_set, port_group, router_policy, switch_port
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.engine.items import Row
+from ovnbridge.engine.reader import Reader
+from ovnbridge.ipam import Lease
+from ovnbridge.model.address import family
+from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
+from ovnbridge.model.names import node_group
+
+MARK: Final = "vpc-egress-gateway"
+"""The external_ids key whose value is the gateway's `namespace/name`."""
+
+
+def address_of(lease: Lease, version: int) -> str:
+    """Return a lease's address of one family, or ""."""
+    return lease.v4 if version == 4 else lease.v6
+
+
+def _vpc_families(reader: Reader, vpc: str) -> frozenset[int]:
+    """Return the address families of a VPC's subnets. Memoised query."""
+    views = filter(None, (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc)))
+    return frozenset(family(cidr) or 4 for view in views if view.is_ovn for cidr, _ in view.pairs())
+
+
+def families(reader: Reader, gateway: VpcEgressGateway, vpc: str, found: Sources) -> list[int]:
+    """Return the address families in which a gateway can have sources."""
+    selected = reader.query(_vpc_families, vpc) if gateway.spec.selectors else ()
+    return sorted({*selected, *(family(cidr) or 4 for cidr in found.cidrs)})
+
+
+def policies(
+    reader: Reader, gateway: VpcEgressGateway, vpc: str, found: Sources, hops: Sequence[tuple[Replica, Lease]]
+) -> Iterator[Row]:
+    """Yield the sets and the policies. `hops` has each serving replica with its next-hop addresses."""
+    key, spec = gateway.metadata.key, gateway.spec
+    group, versions = group_name(key), families(reader, gateway, vpc, found)
+    local = spec.traffic_policy == "Local" and vpc == options(reader).cluster_router
+    if spec.selectors:
+        yield port_group(group, {MARK: key, "af": str(max(versions, default=4))})
+    for version in versions:
+        ids, source = {MARK: key, "af": str(version)}, f"ip{version}.src"
+        yield address_set(f"{group}.ipv{version}", ids, (cidr for cidr in found.cidrs if family(cidr) == version))
+        by_node: dict[str, list[str]] = {}
+        for replica, lease in hops:
+            if address_of(lease, version) and address_of(replica.external, version):
+                by_node.setdefault(replica.node, []).append(address_of(lease, version))
+        for name in (f"{group}.ipv{version}", *((f"{group}_ip{version}",) if spec.selectors else ())):
+            match = f"{source} == ${name}"
+            yield router_policy(vpc, priorities.GATEWAY_DROP, match, "drop", (), ids)
+            every = [hop for own in by_node.values() for hop in own]
+            yield from _reroute(reader, vpc, priorities.GATEWAY_EGRESS, match, every, ids)
+            for node, own in by_node.items() if local else ():
+                nearby = f"{source} == ${node_group(node)}_ip{version} && {match}"
+                yield from _reroute(reader, vpc, priorities.LOCAL_GATEWAY_EGRESS, nearby, own, ids)
+
+
+def _reroute(
+    reader: Reader, vpc: str, priority: int, match: str, hops: Sequence[str], ids: Mapping[str, str]
+) -> Iterator[Row]:
+    if not hops:
+        return
+    row = router_policy(vpc, priority, match, "reroute", hops, ids)
+    if has_column(reader, row.table, "bfd_sessions"):  # Kube-OVN's sessions never come up on unpatched OVN.
+        row = replace(row, columns={**row.columns, "bfd_sessions": frozenset()})
+    yield row
+    if len(hops) > 1:
+        yield from ecmp.policies(vpc, priority + 1, match, hops, ids)
+
+
+def virtual_ports(key: str, replica: Replica, next_hop: Lease, everyone: Sequence[Replica]) -> Iterator[Row]:
+    """Yield a virtual port for each family of a floating next hop. OVN binds it to the replica that announces it."""
+    parents = ",".join(other.port for other in everyone if other.internal.subnet == next_hop.subnet)
+    for version in (4, 6):
+        if host := address_of(next_hop, version):
+            columns = {"virtual-ip": host, "virtual-parents": parents}
+            name = f"{replica.next_hop_owner}:ipv{version}"  # No pod's port has a colon in its name.
+            yield switch_port(name, next_hop.subnet, {"type": "virtual", "options": columns}, {MARK: key})

@@ -1,0 +1,191 @@
+"""Determines whose packets a VpcEgressGateway carries, and adds the selected pods to its port group."""
+
+from __future__ import annotations
+
+import hashlib
+import ipaddress
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from ovnbridge.compile.lease import own_lease
+from ovnbridge.compile.options import options
+from ovnbridge.compile.selector import Selection, catalogues, memberships, terms
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.compile.workloads.networks import pod_nets
+from ovnbridge.compile.workloads.sticky import alive, holder
+from ovnbridge.compile.workloads.tenancy import has_alone, restricted
+from ovnbridge.engine.items import Fault, Item, Member
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.model import address
+from ovnbridge.model.crd.egress_gateway import EgressPolicy, VpcEgressGateway
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.egress_plan import GATEWAY_LABEL
+from ovnbridge.model.grants import NETWORK_ADMIN
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import port_name
+from ovnbridge.model.ovn import Ref
+
+KIND: Final = "VpcEgressGateway"
+ADMIN_ONLY: Final = f"requires a namespace with the label {NETWORK_ADMIN}=true"
+_SELECTIONS: Final = "egress-selections"
+_BY_VPC: Final = "egress-vpc"
+
+
+class Sources(NamedTuple):
+    """The CIDRs of a gateway's policies. `routed` are those without SNAT. `missing` reports skipped subnets."""
+
+    cidrs: tuple[str, ...]
+    routed: tuple[str, ...]
+    missing: tuple[Fault, ...]
+
+
+def group_name(key: str) -> str:
+    """Return Kube-OVN's name for a gateway's port group. It is also the prefix of the address sets."""
+    return f"VEG.{hashlib.sha256(key.encode()).hexdigest()[:12]}"
+
+
+def served_vpc(reader: Reader, key: str) -> str | Fault | None:
+    """Return a gateway's VPC, why it may not serve it, or None if the gateway is gone. Memoised query."""
+    gateway = reader.get(VpcEgressGateway, key)
+    if gateway is None or gateway.metadata.deleting:
+        return None
+    name, namespace = gateway.spec.vpc or options(reader).cluster_router, gateway.metadata.namespace
+    if reader.get(Vpc, name) is None:
+        return Fault("spec.vpc", f"Vpc {name} does not exist: create it, or name another one", waits=True)
+    # The namespace's users control the gateway pods, which can send from any address.
+    if reader.query(restricted, namespace) and not reader.query(has_vpc_alone, namespace, name):
+        message = f"a gateway in a shared VPC {ADMIN_ONLY}: use a Vpc whose spec.namespaces lists only {namespace}"
+        return Fault("spec.vpc", message)
+    return name
+
+
+def has_vpc_alone(reader: Reader, namespace: str, name: str) -> bool:
+    """Return whether a custom VPC lists this namespace and no other. Memoised query."""
+    vpc = reader.get(Vpc, name)
+    return vpc is not None and name != options(reader).cluster_router and vpc.spec.namespaces == (namespace,)
+
+
+def sources(reader: Reader, key: str) -> Sources | Fault | None:
+    """Return a gateway's source CIDRs or their first error, or None if it serves no VPC. Memoised query."""
+    gateway, vpc = reader.get(VpcEgressGateway, key), reader.query(served_vpc, key)
+    if gateway is None or not isinstance(vpc, str):
+        return None
+    cidrs: set[str] = set()
+    routed: set[str] = set()
+    missing = []
+    for number, policy in enumerate(gateway.spec.policies):
+        for found in _policy_cidrs(reader, gateway, vpc, policy, f"spec.policies[{number}]"):
+            if isinstance(found, str):
+                cidrs.add(found)
+                routed.update(() if policy.snat else (found,))
+            elif found.waits:
+                missing.append(found)
+            else:
+                return found
+    return Sources(tuple(sorted(cidrs)), tuple(sorted(routed)), tuple(missing))
+
+
+def _policy_cidrs(
+    reader: Reader, gateway: VpcEgressGateway, vpc: str, policy: EgressPolicy, field: str
+) -> Iterator[str | Fault]:
+    namespace = gateway.metadata.namespace
+    limited = reader.query(restricted, namespace)
+    if limited and not policy.snat:
+        yield Fault(f"{field}.snat", f"a policy without SNAT {ADMIN_ONLY}: set snat to true")
+    for text in policy.ip_blocks:
+        if address.family(text) is None or "%" in text:
+            yield Fault(f"{field}.ipBlocks", f"{text!r} in ipBlocks is not valid: write an address or a CIDR")
+        elif limited and not _own_block(reader, namespace, vpc, text):
+            message = f"{text} is not inside a subnet of namespace {namespace} alone: use selectors instead"
+            yield Fault(f"{field}.ipBlocks", message)
+        else:
+            yield str(ipaddress.ip_network(text, strict=False))
+    for name in policy.subnets:
+        view = reader.query(subnet_view, name)
+        if reader.get(Subnet, name) is None:
+            yield Fault(f"{field}.subnets", f"subnet {name} does not exist: create it, or remove it", waits=True)
+        elif view is None:
+            yield Fault(f"{field}.subnets", f"subnet {name} is not valid: see its conditions")
+        elif limited and not has_alone(reader, namespace, name):
+            message = f"subnet {name} is not bound to namespace {namespace} alone: use selectors instead"
+            yield Fault(f"{field}.subnets", message)
+        else:
+            yield from (cidr for cidr, _ in view.pairs())
+
+
+def _own_block(reader: Reader, namespace: str, vpc: str, text: str) -> bool:
+    block = ipaddress.ip_network(text, strict=False)
+    ends = f"{block.network_address}", f"{block.broadcast_address}"
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc))
+    return any(
+        view and all(address.contains(view.cidr_block, end) for end in ends) and has_alone(reader, namespace, view.name)
+        for view in views
+    )
+
+
+def overlap(reader: Reader, gateway: VpcEgressGateway, vpc: str, own: Sources) -> Fault | None:
+    """Return a fault if an older gateway of the VPC has one of the sources, because OVN then chooses either."""
+    keys = [*reader.by(_BY_VPC, vpc), *(reader.by(_BY_VPC, "") if vpc == options(reader).cluster_router else ())]
+    for key in keys:
+        other = reader.query(sources, key) if reader.query(_age, key) < _age(reader, gateway.metadata.key) else None
+        for cidr in own.cidrs if isinstance(other, Sources) else ():
+            if isinstance(other, Sources) and any(address.overlaps(cidr, theirs) for theirs in other.cidrs):
+                message = f"the older VpcEgressGateway {key} also has sources in {cidr}, and OVN can use either"
+                return Fault("spec.policies", f"{message}: remove them from one gateway", waits=True)
+    return None
+
+
+def _age(reader: Reader, key: str) -> tuple[str, str]:
+    """Return a value that sorts older gateways first. Memoised query."""
+    gateway = reader.get(VpcEgressGateway, key)
+    return gateway.metadata.creation_timestamp if gateway is not None else "", key
+
+
+def any_gateway(reader: Reader) -> bool:
+    """Return whether a VpcEgressGateway exists. Memoised query."""
+    return bool(reader.keys(KIND))
+
+
+def pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
+    """Add each port of a pod to the port group of the oldest gateway in its VPC that selects the pod.
+
+    The transaction that creates a port also writes its memberships (`controller/memberships.py`).
+    """
+    pod = reader.get(Pod, key) if reader.query(any_gateway) else None
+    if pod is None or pod.spec.host_network or not alive(pod) or pod.metadata.label(GATEWAY_LABEL):
+        return
+    namespace, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
+    selecting = {str(found.narrowed[0]) for found in reader.query(memberships, _SELECTIONS, namespace, labels)}
+    gateways = [
+        gateway
+        for gateway in sorted(selecting, key=lambda gateway: reader.query(_age, gateway))
+        if (home := gateway.partition("/")[0]) == namespace or not reader.query(restricted, home)
+    ]
+    own = holder(reader, pod)[0]
+    for net in pod_nets(reader, pod)[0] if gateways else ():
+        port = port_name(own, namespace, net.provider)
+        lease = own_lease(reader, port, namespace, own) if net.is_ovn else None
+        vpc = reader.query(_subnet_vpc, lease.spec.subnet) if lease is not None else None
+        chosen = next((gateway for gateway in gateways if vpc and reader.query(served_vpc, gateway) == vpc), None)
+        if chosen is not None:
+            yield Member("Port_Group", group_name(chosen), "ports", Ref("Logical_Switch_Port", port))
+
+
+def _subnet_vpc(reader: Reader, name: str) -> str | None:
+    """Return a subnet's VPC, even while the subnet is invalid. Memoised query."""
+    subnet = reader.get(Subnet, name)
+    return subnet.spec.vpc or options(reader).cluster_router if subnet is not None else None
+
+
+def _selections(gateway: VpcEgressGateway) -> Iterator[Selection]:
+    for selector in gateway.spec.selectors:
+        pods, spaces = (terms(s) if s else () for s in (selector.pod_selector, selector.namespace_selector))
+        yield Selection(pods, "", spaces, (gateway.metadata.key,))
+
+
+INDEXES: Final[tuple[Index | Catalogue, ...]] = (
+    *catalogues(_SELECTIONS, KIND, _selections),
+    Index(_BY_VPC, KIND, lambda found: (found.spec.vpc,)),
+)

@@ -1,0 +1,263 @@
+"""Validates the networks of a VpcEgressGateway, and builds or adopts its Deployment."""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import re
+from collections.abc import Iterator
+from fractions import Fraction
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from ovnbridge.compile.addresses.ippool import pool_facts
+from ovnbridge.compile.deployment import is_owned, owner_reference, workload
+from ovnbridge.compile.gateways.egress_replicas import deployment_key, owned_by
+from ovnbridge.compile.gateways.egress_sources import ADMIN_ONLY, KIND
+from ovnbridge.compile.options import options
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.workloads.networks import NETWORKS, attachment_kind
+from ovnbridge.compile.workloads.tenancy import pool_problem, restricted, static_problem, subnet_problem
+from ovnbridge.engine.items import Annotations, Fault, Item, Spec
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address, egress_plan
+from ovnbridge.model.crd.egress_gateway import EgressNodeSelector, VpcEgressGateway, VpcEgressGatewaySpec
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Deployment
+from ovnbridge.model.names import LONGEST_NAME, OVN_PROVIDER, annotation, label_value
+from ovnbridge.model.resource import VPC_EGRESS_GATEWAY
+
+APP: Final = "vpc-egress-gateway"
+_ADOPTED: Final = "ovnbridge.io/adopted-hash"
+_QUANTITY: Final = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?|\.[0-9]{1,20})(|M|Mi|G|Gi)")
+_MEGABITS: Final[dict[str, int | Fraction]] = {
+    "": 1,
+    "M": 1,
+    "G": 1000,
+    "Mi": Fraction(2**20, 10**6),
+    "Gi": Fraction(2**30, 10**6),
+}
+_RESOURCES: Final = {"requests": {"cpu": "10m", "memory": "64Mi"}}
+
+
+class Networks(NamedTuple):
+    """The two subnets of the gateway pods."""
+
+    internal: SubnetView
+    external: SubnetView
+
+
+def labels(gateway: VpcEgressGateway) -> dict[str, str]:
+    """Return the labels of a gateway's Deployment and pods."""
+    return {"app": APP, egress_plan.GATEWAY_LABEL: label_value(gateway.metadata.name)}
+
+
+def networks(reader: Reader, gateway: VpcEgressGateway, vpc: str) -> Networks | Fault:
+    """Return a gateway's subnets, or the first reason why the controller cannot write its Deployment."""
+    spec, found = gateway.spec, reader.get(Vpc, vpc)
+    default = options(reader).default_ls if vpc == options(reader).cluster_router else ""
+    name = spec.internal_subnet or default or (found.status.default_logical_switch if found is not None else "")
+    if not name:
+        return Fault("spec.internalSubnet", f"Vpc {vpc} has no default subnet: set internalSubnet", waits=True)
+    internal = _side(reader, gateway, "internal", name, spec.internal_ips, spec.internal_ip_pool)
+    if isinstance(internal, Fault):
+        return internal
+    if internal.vpc != vpc or not internal.is_ovn or not internal.logical or name == options(reader).node_switch:
+        return Fault("spec.internalSubnet", f"subnet {name} is not a pod subnet whose gateway is Vpc {vpc}: name one")
+    external = _side(reader, gateway, "external", spec.external_subnet, spec.external_ips, spec.external_ip_pool)
+    if isinstance(external, Fault):
+        return external
+    if external.provider in (OVN_PROVIDER, internal.provider):
+        message = f"subnet {external.name} needs a provider of its own: set it to NAME.NAMESPACE of an attachment"
+        return Fault("spec.externalSubnet", message)
+    if not {address.family(c) for c, _ in internal.pairs()} & {address.family(c) for c, _ in external.pairs()}:
+        message = f"subnets {name} and {external.name} have no address family in common: add one to either"
+        return Fault("spec.externalSubnet", message)
+    return next(_pod_faults(reader, gateway), None) or Networks(internal, external)
+
+
+def _side(
+    reader: Reader, gateway: VpcEgressGateway, side: str, name: str, ips: tuple[str, ...], pool: str
+) -> SubnetView | Fault:
+    """Validate the subnet and the addresses of one side, which is `internal` or `external`."""
+    namespace, view = gateway.metadata.namespace, reader.query(subnet_view, name)
+    field, limited = f"spec.{side}Subnet", reader.query(restricted, namespace)
+    if view is None or not view.cidr_block:
+        return Fault(field, f"subnet {name} does not exist, is not valid or has no CIDR: create or fix it", waits=True)
+    if limited and (problem := reader.query(subnet_problem, namespace, name)):
+        return Fault(field, problem)
+    if view.provider != OVN_PROVIDER:
+        kind = reader.query(attachment_kind, _attachment(view))
+        if kind != view.is_ovn:
+            why = kind if isinstance(kind, str) else f"{_attachment(view)} does not use the provider {view.provider}"
+            return Fault(field, f"subnet {name} needs an attachment that uses kube-ovn: {why}", waits=True)
+    if pool and ((facts := reader.query(pool_facts, pool)) is None or facts.subnet != name):
+        return Fault(f"spec.{side}IPPool", f"{pool} is not a valid IPPool of subnet {name}: name one", waits=not facts)
+    problem = pool_problem(reader, namespace, pool) if pool and limited else ""
+    if problem:
+        return Fault(f"spec.{side}IPPool", problem)
+    if ips and (pool or len(ips) < gateway.spec.replicas):
+        problem = f"list at least {gateway.spec.replicas} entries in {side}IPs, and no {side}IPPool"
+    for host in (host for entry in ips for host in entry.split(",")):
+        if not (address.host_family(host) and address.contains(view.cidr_block, host)):
+            problem = f"{host!r} is not an address of subnet {name}: write one inside {view.cidr_block}"
+        elif limited:
+            problem = problem or static_problem(reader, namespace, name, host)
+    return Fault(f"spec.{side}IPs", problem) if problem else view
+
+
+def _pod_faults(reader: Reader, gateway: VpcEgressGateway) -> Iterator[Fault]:
+    spec, key = gateway.spec, deployment_key(gateway)
+    for field, value in (("image", spec.image), ("bgpConf", spec.bgp_conf), ("evpnConf", spec.evpn_conf)):
+        if value and reader.query(restricted, gateway.metadata.namespace):
+            yield Fault(f"spec.{field}", f"{field} {ADMIN_ONLY}: remove the field")
+    for name, limit in _limits(spec).items():
+        if _megabits(limit) is None:
+            yield Fault(f"spec.bandwidth.{name}", f"{limit!r} is not a bandwidth: write Mbit/s, or a quantity like 1G")
+    if len(spec.prefix + gateway.metadata.name) > LONGEST_NAME - 11:  # A ReplicaSet's name has a suffix.
+        yield Fault("spec.prefix", f"prefix and name have more than {LONGEST_NAME - 11} characters: shorten them")
+    present = reader.get(Deployment, key)
+    if present is not None and not owned_by(present.metadata, KIND, gateway.metadata):
+        message = f"Deployment {key} belongs to something else: delete it, or give the gateway another name or prefix"
+        yield Fault("metadata.name", message, waits=True)
+    if (
+        is_adopted(reader, gateway)
+        and present is not None
+        and present.metadata.annotation(_ADOPTED) in ("", _hash(spec))
+    ):
+        return
+    if spec.evpn_conf:
+        message = "EVPN is not supported, and the packets would leave without a tunnel: remove evpnConf"
+        yield Fault("spec.evpnConf", message, waits=True)
+    if not (spec.image or options(reader).image):
+        yield Fault("spec.image", "no image is known: set image, or the controller's flag --image", waits=True)
+
+
+def _attachment(view: SubnetView) -> str:
+    name, _, namespace = view.provider.removesuffix(f".{OVN_PROVIDER}").rpartition(".")
+    return f"{namespace}/{name}"
+
+
+def _limits(spec: VpcEgressGatewaySpec) -> dict[str, int | str]:
+    given = {"ingress": spec.bandwidth.ingress, "egress": spec.bandwidth.egress} if spec.bandwidth else {}
+    return {name: limit for name, limit in given.items() if limit is not None}
+
+
+def _megabits(limit: int | str) -> int | None:
+    found = _QUANTITY.fullmatch(str(limit))
+    return math.ceil(Fraction(found[1]) * _MEGABITS[found[2]]) if found else None
+
+
+def is_adopted(reader: Reader, gateway: VpcEgressGateway) -> bool:
+    """Return whether a gateway still runs the Deployment that Kube-OVN created."""
+    present = reader.get(Deployment, deployment_key(gateway))
+    return present is not None and owned_by(present.metadata, KIND, gateway.metadata) and not is_owned(present.metadata)
+
+
+def _hash(spec: VpcEgressGatewaySpec) -> str:
+    """Hash the fields that Kube-OVN compiles into its pod template."""
+    routed = tuple(policy for policy in spec.policies if not policy.snat)
+    fixed = msgspec.structs.replace(spec, replicas=1, selectors=(), policies=routed, traffic_policy="Cluster")
+    return hashlib.blake2s(msgspec.json.encode(fixed, order="sorted"), digest_size=8).hexdigest()
+
+
+def deployment(reader: Reader, gateway: VpcEgressGateway, nets: Networks) -> Iterator[Item]:
+    """Yield the gateway's Deployment. Kube-OVN's keeps running until an edit needs other pods."""
+    spec, key, own = gateway.spec, deployment_key(gateway), labels(gateway)
+    present = reader.get(Deployment, key)
+    if (
+        present is not None
+        and is_adopted(reader, gateway)
+        and present.metadata.annotation(_ADOPTED) in ("", _hash(spec))
+    ):
+        yield Annotations("Deployment", key, {_ADOPTED: _hash(spec)})
+        yield Spec("Deployment", key, {"replicas": spec.replicas})
+        return
+    fields = {
+        "replicas": spec.replicas,
+        "selector": {"matchLabels": own},
+        # No additional pod, because it could find no free node or address.
+        "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}},
+        "template": {
+            "metadata": {"labels": own, "annotations": _annotations(spec, nets)},
+            "spec": _pod(reader, gateway),
+        },
+    }
+    owner = {**owner_reference(VPC_EGRESS_GATEWAY, gateway.metadata), "controller": True}
+    yield from workload(reader, Deployment, key, fields, owner=owner, labels=own)
+
+
+def _annotations(spec: VpcEgressGatewaySpec, nets: Networks) -> dict[str, str]:
+    """Return the pods' annotations. Unused ones are empty, because a merge patch does not remove omitted keys."""
+    found = {NETWORKS: ",".join(_attachment(view) for view in nets if view.provider != OVN_PROVIDER)}
+    pools = (";".join(spec.internal_ips) or spec.internal_ip_pool, ";".join(spec.external_ips) or spec.external_ip_pool)
+    for view, pool in zip(nets, pools, strict=True):
+        found[annotation("logical_switch", view.provider)] = view.name
+        found[annotation("ip_pool", view.provider)] = pool
+    # What enters the cluster leaves the pod's internal interface.
+    for name, suffix in (("ingress", "egress_rate"), ("egress", "ingress_rate")):
+        found[annotation(suffix, nets.internal.provider)] = str(_megabits(_limits(spec).get(name, 0)) or "")
+    return found
+
+
+def _pod(reader: Reader, gateway: VpcEgressGateway) -> dict[str, Any]:
+    spec = gateway.spec
+    common = {
+        "image": spec.image or options(reader).image,
+        "imagePullPolicy": "IfNotPresent",
+        "resources": msgspec.to_builtins(spec.resources) if spec.resources else _RESOURCES,
+        "volumeMounts": [{"name": "plan", "mountPath": egress_plan.DIRECTORY, "readOnly": True}],
+    }
+    command = ["ovnbridge", "--role=egress-gateway"]
+    # FRR's daemons change their user, and bgpd does not start without SYS_ADMIN.
+    for_frr = ("CHOWN", "DAC_OVERRIDE", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID", "SYS_ADMIN")
+    capabilities = {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW", *(for_frr if spec.bgp_conf else ())]}
+    probe = ["bash", "-c", f": </dev/tcp/127.0.0.1/{egress_plan.READY_PORT}"]  # The kubelet cannot reach a custom VPC.
+    plan = {"path": egress_plan.FILE, "fieldRef": {"fieldPath": f"metadata.annotations['{egress_plan.ANNOTATION}']"}}
+    prepare = {"command": [*command, "--prepare=true"], "securityContext": {"privileged": True, "runAsUser": 0}}
+    serve = {
+        "command": command,
+        "securityContext": {
+            "runAsUser": 0,
+            "allowPrivilegeEscalation": bool(spec.bgp_conf),
+            "capabilities": capabilities,
+        },
+        "readinessProbe": {"exec": {"command": probe}, "periodSeconds": 2, "timeoutSeconds": 2, "failureThreshold": 2},
+    }
+    return {
+        "initContainers": [{"name": "init", **common, **prepare}],
+        "containers": [{"name": "gateway", **common, **serve}],
+        "volumes": [{"name": "plan", "downwardAPI": {"items": [plan]}}],
+        "affinity": _affinity(gateway),
+        "tolerations": msgspec.to_builtins(spec.tolerations),
+        "automountServiceAccountToken": False,
+        "enableServiceLinks": False,
+        "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
+        "terminationGracePeriodSeconds": 10,
+    }
+
+
+def _affinity(gateway: VpcEgressGateway) -> dict[str, Any]:
+    """Return the affinity. It always has the same keys, so that an edit rolls the pods instead of recreating them."""
+    apart = {"labelSelector": {"matchLabels": labels(gateway)}, "topologyKey": "kubernetes.io/hostname"}
+    required = gateway.spec.pod_anti_affinity != "Preferred"
+    anywhere = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
+    nodes = [_node_term(selector) for selector in gateway.spec.node_selector] or [anywhere]
+    return {
+        "nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": nodes}},
+        "podAntiAffinity": {
+            "requiredDuringSchedulingIgnoredDuringExecution": [apart] if required else [],
+            "preferredDuringSchedulingIgnoredDuringExecution": (
+                [] if required else [{"weight": 100, "podAffinityTerm": apart}]
+            ),
+        },
+    }
+
+
+def _node_term(selector: EgressNodeSelector) -> dict[str, Any]:
+    exact = [{"key": key, "operator": "In", "values": [value]} for key, value in sorted(selector.match_labels.items())]
+    return {
+        "matchExpressions": [*exact, *msgspec.to_builtins(selector.match_expressions)],
+        "matchFields": msgspec.to_builtins(selector.match_fields),
+    }

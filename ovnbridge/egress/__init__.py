@@ -1,0 +1,1 @@
+"""The program in the pods of a VpcEgressGateway: forwarding, failover between replicas, and BGP."""

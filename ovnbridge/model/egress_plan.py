@@ -1,0 +1,118 @@
+"""The configuration of one VpcEgressGateway pod.
+
+The controller writes it to an annotation of the pod, and the kubelet projects that annotation into a file. A change
+therefore restarts nothing, and the pod needs no access to the API server.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from ovnbridge.model import address
+
+ANNOTATION: Final = "ovnbridge.io/egress-plan"
+GATEWAY_LABEL: Final = "ovn.kubernetes.io/vpc-egress-gateway"
+"""Label of a gateway's Deployment, ReplicaSets and pods."""
+DIRECTORY: Final = "/etc/ovnbridge-egress"
+FILE: Final = "plan.json"
+READY_PORT: Final = 10669
+"""The pod listens on this loopback port while it is ready."""
+
+_Positive = Annotated[int, msgspec.Meta(ge=1)]
+
+
+class _Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="camel"):
+    """Base of the plan's parts."""
+
+
+class Side(_Part, frozen=True, kw_only=True):
+    """The pod's addresses on one network, and that network's CIDRs and gateways."""
+
+    addresses: tuple[str, ...]
+    cidrs: tuple[str, ...]
+    gateways: tuple[str, ...]
+
+
+class Member(_Part, frozen=True, kw_only=True):
+    """A replica: the internal address of its BFD sessions, and the floating next hops that it normally holds."""
+
+    address: str
+    next_hops: tuple[str, ...]
+
+
+class Failover(_Part, frozen=True, kw_only=True):
+    """The running replicas and their BFD settings. The intervals are in milliseconds."""
+
+    own: Member
+    peers: tuple[Member, ...] = ()
+    min_tx: _Positive
+    min_rx: _Positive
+    multiplier: Annotated[int, msgspec.Meta(ge=1, le=255)]
+
+
+class Bgp(_Part, frozen=True, kw_only=True):
+    """The BGP sessions and the prefixes to announce. Times are in seconds."""
+
+    local_as: _Positive
+    neighbour_as: _Positive
+    neighbours: tuple[str, ...]
+    router_id: str
+    prefixes: tuple[str, ...]
+    password: str = ""
+    hold_time: int = 180
+    keepalive_time: int = 60
+    connect_time: int = 3
+    multihop: bool = False
+    graceful_restart: bool = False
+
+
+class Plan(_Part, frozen=True, kw_only=True):
+    """Everything that a gateway pod does.
+
+    `routed` lists the source CIDRs that keep their addresses. `router_mac` is the only sender whose packets the pod
+    forwards to the external network, or "" for any.
+    """
+
+    internal: Side
+    external: Side
+    routed: tuple[str, ...] = ()
+    router_mac: str = ""
+    failover: Failover | None = None
+    bgp: Bgp | None = None
+
+
+def is_password(text: str) -> bool:
+    """Return whether FRR reads this text as one word, and TCP MD5 accepts its length."""
+    return len(text) <= 80 and all("!" <= character <= "~" and character != "?" for character in text)
+
+
+def encode(plan: Plan) -> str:
+    """Return the value of the annotation."""
+    return msgspec.json.encode(plan).decode()
+
+
+def decode(text: bytes) -> Plan:
+    """Parse a plan. Raise ValueError unless all of its text is safe in nftables, `ip` and FRR commands."""
+    plan = msgspec.json.decode(text, type=Plan)
+    sides = (plan.internal, plan.external)
+    hosts = [host for side in sides for host in (*side.addresses, *side.gateways)]
+    cidrs = [*plan.routed, *(cidr for side in sides for cidr in side.cidrs)]
+    for member in (plan.failover.own, *plan.failover.peers) if plan.failover else ():
+        hosts += (member.address, *member.next_hops)
+    if plan.bgp is not None:
+        hosts += (plan.bgp.router_id, *plan.bgp.neighbours)
+        cidrs += plan.bgp.prefixes
+    wrong = [host for host in hosts if not address.host_family(host)]
+    wrong += [cidr for cidr in cidrs if not address.family(cidr)]
+    wrong += [one for one in (*hosts, *cidrs) if one.strip("0123456789abcdef.:/")]
+    if wrong:
+        raise ValueError(f"{wrong[0]!r} is not an address or a CIDR")
+    if not all(side.addresses for side in sides):
+        raise ValueError("a network has no address")
+    if plan.router_mac and not address.valid_mac(plan.router_mac):
+        raise ValueError(f"{plan.router_mac!r} is not a MAC address")
+    if plan.bgp is not None and not is_password(plan.bgp.password):
+        raise ValueError("the BGP password is not one word")
+    return plan

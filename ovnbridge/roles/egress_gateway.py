@@ -1,0 +1,36 @@
+"""The egress-gateway role: the program in the pods that the controller creates for a VpcEgressGateway."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from ovnbridge.egress import pod
+from ovnbridge.model.egress_plan import DIRECTORY, FILE
+from ovnbridge.roles.shared import Shared
+from ovnbridge.settings import Flag, boolean
+
+FLAGS: Final = (
+    Flag("plan-file", f"{DIRECTORY}/{FILE}", "file with the pod's configuration, which the controller writes"),
+    Flag("prepare", False, "configure the pod's network namespace, turn on forwarding, and exit", boolean),
+)
+
+
+class _Role:
+    name = "egress-gateway"
+    flags = FLAGS
+
+    def problems(self, settings: argparse.Namespace) -> Iterable[str]:
+        """Refuse to run outside a gateway pod, where the directory of the plan is missing."""
+        if not Path(settings.plan_file).parent.is_dir():
+            yield f"the directory of --plan-file {settings.plan_file} does not exist: only a gateway pod runs this role"
+
+    async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
+        """Prepare the pod, or serve until cancelled."""
+        file = pod.PlanFile(Path(settings.plan_file))
+        await (pod.prepare(file) if settings.prepare else pod.serve(file))
+
+
+role = _Role()
