@@ -179,6 +179,13 @@ SETTINGS: Final = (
     ),
     Setting(
         "VpcEgressGateway",
+        "spec.resources.claims",
+        "the gateway pods get no resource claims",
+        "Remove the field",
+        lambda gateway, _: gateway.spec.resources is not None and gateway.spec.resources.claims,
+    ),
+    Setting(
+        "VpcEgressGateway",
         "spec.bfd",
         "Kube-OVN's pods keep running, and no replica takes over from one that fails",
         "Delete the gateway's Deployment at a quiet time, so that the controller creates its own",

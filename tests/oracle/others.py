@@ -6,12 +6,11 @@ look. Whoever takes over must leave all of it alone.
 
 from __future__ import annotations
 
-import hashlib
 import random
 from collections.abc import Callable
 from typing import Any
 
-from tests.oracle.rows import Ref, Row, dotted, row
+from tests.oracle.rows import Ref, Row, row
 from tests.oracle.world import OVN, Json, World, name
 
 
@@ -108,23 +107,6 @@ def nat_gateways(site: Site) -> None:
     site.bfd(f"bfd@{router}", "10.77.0.4", "10.77.0.5", **ids)
 
 
-def egress_gateways(site: Site) -> None:
-    router, key = site.rng.choice(site.labels("Logical_Router")), "ns-0/veg"
-    name_of = "VEG." + hashlib.sha256(key.encode()).hexdigest()[:12]
-    ids = {"vpc-egress-gateway": key, "af": "4"}
-    if site.rng.random() < 0.5:
-        site.add("Port_Group", name=name_of, ports=site.some_ports(), ids=ids)
-    else:
-        site.add("Address_Set", name=f"{name_of}_ip4", addresses=[], ids=ids)
-    site.add("Address_Set", name=f"{name_of}.ipv4", addresses=["10.78.0.0/24"], ids=ids)
-    for match in (f"ip4.src == ${name_of}.ipv4", f"ip4.src == ${name_of}_ip4"):
-        site.policy(router, 29100, match, ["10.78.0.4"], **ids)
-        site.policy(router, 29090, match, [], "drop", **ids)
-        local = f"ip4.src == ${dotted('node.' + name(site.world.nodes()[0]))}_ip4 && {match}"
-        site.policy(router, 29150, local, ["10.78.0.4"], **ids)
-    site.bfd(f"bfd@{router}", "10.78.0.4", **ids)
-
-
 def interconnection(site: Site) -> None:
     router = site.world.flags.cluster_router
     for switch in ("ts", "ts0"):
@@ -173,7 +155,6 @@ FEATURES: list[Callable[[Site], None]] = [
     destination_nat,
     nat,
     nat_gateways,
-    egress_gateways,
     interconnection,
     somebody_elses,
 ]

@@ -206,7 +206,7 @@ def _pod(reader: Reader, gateway: VpcEgressGateway) -> dict[str, Any]:
     common = {
         "image": spec.image or options(reader).image,
         "imagePullPolicy": "IfNotPresent",
-        "resources": msgspec.to_builtins(spec.resources) if spec.resources else _RESOURCES,
+        "resources": {"limits": given.limits, "requests": given.requests} if (given := spec.resources) else _RESOURCES,
         "volumeMounts": [{"name": "plan", "mountPath": egress_plan.DIRECTORY, "readOnly": True}],
     }
     command = ["ovnbridge", "--role=egress-gateway"]

@@ -21,7 +21,7 @@ from ovnbridge.model import unsupported
 from ovnbridge.model.crd.core import LabelSelector
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.unsupported import SETTINGS, WHOLE_KIND, Setting
-from tests.support import fields
+from tests.support import egress, fields
 from tests.support.cluster import Cluster, Json, ip, key_of, merged, node, pod, settled, subnet, vpc
 from tests.support.fields import BASE, BFD, S2, U2O, VIP, made
 from tests.support.scenarios.services import service
@@ -68,6 +68,14 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ),
     ("Vpc", "spec.enableExternal"): (vpc("ovn-cluster", enableExternal=True),),
     ("Vpc", "spec.enableBfd"): (vpc("ovn-cluster", enableBfd=True),),
+    ("VpcEgressGateway", "spec.evpnConf"): (egress.gateway(evpnConf="e"),),
+    ("VpcEgressGateway", "spec.observability"): (egress.gateway(observability={}),),
+    ("VpcEgressGateway", "spec.resources.claims"): (egress.gateway(resources={"claims": [{"name": "c"}]}),),
+    # The gateway is the object after the Deployment, and the test API numbers the UIDs.
+    ("VpcEgressGateway", "spec.bfd"): (
+        egress.kube_ovn_deployment(merged(egress.gateway(), {"metadata": {"uid": f"uid-{len(BASE) + 2}"}})),
+        egress.gateway(bfd={"enabled": True}),
+    ),
     ("Vpc", "spec.bfdPort"): (vpc("v1", bfdPort=BFD),),
     ("Vpc", f"{OVN}/vpc_external"): (EXTERNAL,),
     ("Vpc", f"{OVN}/vpc_lb"): (annotated(vpc("v1"), "vpc_lb", "on"),),
@@ -251,12 +259,13 @@ def attributes(holder: type[msgspec.Struct], prefix: str) -> dict[str, str]:
 def test_every_field_of_a_crd_is_read_or_listed() -> None:
     """A field counts as read if code outside the type definitions and the table names its attribute."""
     read = set(re.findall(r"\.([a-z_0-9]+)", source("model/crd/", "model/unsupported.py")))
-    listed = {(setting.kind, setting.name) for setting in SETTINGS}
+    copied = {("VpcEgressGateway", "spec.tolerations")}  # into the pod template, as a whole
+    listed = {(setting.kind, setting.name) for setting in SETTINGS} | copied
     unread = [
         (kind, path)
         for kind in KINDS.keys() - UNBUILT
         for path, attribute in attributes(fields.part(kind, "spec"), "spec").items()
-        if attribute not in read and (kind, path) not in listed
+        if attribute not in read and not any(k == kind and f"{path}.".startswith(f"{name}.") for k, name in listed)
     ]
     assert unread == []
 

@@ -30,6 +30,7 @@ KEY = re.compile(r"[\w.-]*\b(kubernetes\.io|ovnbridge\.io|kubevirt\.io|cncf\.io|
 NO_KEYS = {
     "kubectl.kubernetes.io/last-applied-configuration",  # dropped when an object is decoded
     "endpoints.kubernetes.io/last-change-trigger-time",  # the same
+    "kubernetes.io/hostname",  # only the scheduler reads it
     "kubernetes.io/tls",  # type of a Secret
     "node.kubernetes.io/out-of-service",  # a taint
     "authentication.kubernetes.io/pod-",  # extra fields of a user

@@ -210,7 +210,7 @@ def test_placement_and_limits_reach_the_pod_template():
     rates = [found["metadata"]["annotations"][f"ovn.kubernetes.io/{side}_rate"] for side in ("egress", "ingress")]
     assert rates == ["1074", "20"]
     (container,), affinity = found["spec"]["containers"], found["spec"]["affinity"]
-    assert (container["image"], container["resources"]) == ("mine", resources)
+    assert (container["image"], container["resources"]) == ("mine", {**resources, "requests": {}})
     assert list(found["spec"]["tolerations"]) == tolerations
     (term,) = affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
     assert term["matchExpressions"] == [{"key": "edge", "operator": "In", "values": ["yes"]}]

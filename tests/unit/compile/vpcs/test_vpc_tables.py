@@ -209,7 +209,7 @@ def test_which_policies_are_the_users(router: str) -> None:
     cluster = ready(vpc(router, policyRoutes=given))
     foreign = [
         {},
-        {**VENDOR, "vpc-egress-gateway": "a/b"},
+        {**VENDOR, "another-feature": "a/b"},
         {**VENDOR, "origin": "connected"},
     ]
     for number, ids in enumerate(foreign):
