@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (3696b6c1678b9a48) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (4efcbad5a36c0c30) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -115,8 +115,6 @@ flags:
     host-tunnel-src: func.HOST_TUNNEL_SRC
     dpdk-tunnel-iface: networking.DPDK_TUNNEL_IFACE
     mtu: networking.pods.mtu
-    external-gateway-config-ns: networking.EXTERNAL_GATEWAY_CONFIG_NS
-    external-gateway-switch: networking.EXTERNAL_GATEWAY_SWITCH
     kubelet-dir: kubelet_conf.KUBELET_DIR
     ovs-vsctl-concurrency: performance.OVS_VSCTL_CONCURRENCY
     pprof-port: agent.metrics.port

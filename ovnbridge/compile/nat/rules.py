@@ -306,7 +306,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
 
 def _incomplete_input(reader: Reader, _: str) -> Iterator[Item]:
     """Keep all translations while a dump lacks one of the kinds."""
-    if any(unknown(reader, kind) for kind in ("OvnEip", *(kind.resource.kind for kind in _KINDS))):
+    if any(unknown(reader, kind) for kind in ("ConfigMap", "OvnEip", *(kind.resource.kind for kind in _KINDS))):
         yield Hold(_UNKNOWN_SCOPE)
 
 
