@@ -43,6 +43,7 @@ nav:
       - guide/egress.md
       - guide/nat.md
       - guide/egress-gateway.md
+      - guide/nat-gateway.md
       - guide/services.md
       - guide/load-balancers.md
       - guide/vpc-services.md

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (4efcbad5a36c0c30) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (297ba57099c01255) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -765,7 +765,7 @@ spec:
               description: The external address to reserve, and its gateway.
               properties:
                 externalSubnet:
-                  description: External subnet of the address; ovn-vpc-external-network when empty.
+                  description: External subnet of the address; that of the gateway when empty.
                   type: string
                 macAddress:
                   description: MAC address; allocated when empty.
@@ -820,7 +820,7 @@ spec:
                     type: object
                   type: array
                 ip:
-                  description: IPv4 address in use.
+                  description: 'Address in use: the IPv4 address, if there is one.'
                   type: string
                 nat:
                   description: Kinds of rules that use the address (fip, snat, dnat), separated by commas.
@@ -6212,7 +6212,7 @@ rules:
     resources: [endpointslices]
     verbs: [get, list, watch]
   - apiGroups: [kubeovn.io]
-    resources: [provider-networks, subnets, vlans]
+    resources: [iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, provider-networks, subnets, vlans, vpc-nat-gateways]
     verbs: [get, list, watch]
   - apiGroups: [kubeovn.io]
     resources: [ips]
@@ -6255,10 +6255,10 @@ rules:
     resources: [services/status]
     verbs: [patch]
   - apiGroups: [apps]
-    resources: [replicasets, statefulsets]
+    resources: [replicasets]
     verbs: [get, list, watch]
   - apiGroups: [apps]
-    resources: [deployments]
+    resources: [deployments, statefulsets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -7440,7 +7440,7 @@ webhooks:
       - operations: [CREATE, UPDATE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [bgp-confs, ips, iptables-eips, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways]
+        resources: [bgp-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

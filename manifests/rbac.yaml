@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (4efcbad5a36c0c30) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (297ba57099c01255) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -30,10 +30,10 @@ rules:
     resources: [services/status]
     verbs: [patch]
   - apiGroups: [apps]
-    resources: [replicasets, statefulsets]
+    resources: [replicasets]
     verbs: [get, list, watch]
   - apiGroups: [apps]
-    resources: [deployments]
+    resources: [deployments, statefulsets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -165,7 +165,7 @@ rules:
     resources: [endpointslices]
     verbs: [get, list, watch]
   - apiGroups: [kubeovn.io]
-    resources: [provider-networks, subnets, vlans]
+    resources: [iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, provider-networks, subnets, vlans, vpc-nat-gateways]
     verbs: [get, list, watch]
   - apiGroups: [kubeovn.io]
     resources: [ips]

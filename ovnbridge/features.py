@@ -10,12 +10,12 @@ from typing import Final
 
 from ovnbridge.compile import announcement, grants, problem, unsupported
 from ovnbridge.compile.addresses import ippool
-from ovnbridge.compile.gateways import egress_gateway
+from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, pod, reservation
 from ovnbridge.compile.policies import admin_policy, match_names, network_policy, security_group
-from ovnbridge.compile.qos import shared_rate
+from ovnbridge.compile.qos import policy, shared_rate
 from ovnbridge.compile.services import (
     external_address,
     hairpin,
@@ -72,6 +72,10 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     interconnection.FEATURE,
     announcement.FEATURE,
     shared_rate.FEATURE,
+    policy.FEATURE,
+    nat_gateway.FEATURE,
+    iptables_eip.FEATURE,
+    iptables_rules.FEATURE,
     problem.FEATURE,
     match_names.FEATURE,
     tunnel_keys.FEATURE,

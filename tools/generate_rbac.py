@@ -21,6 +21,7 @@ from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import IP, NODE, OTHER_VERSIONS, POD, SUBNET, Resource
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY as NODE_FEATURES
 from ovnbridge.node.ipsec.keys import SIGNER as TUNNELS_SIGNER
+from ovnbridge.node.nat_gateway.watch import KINDS as NAT_KINDS
 from ovnbridge.ovn.certificate import SIGNER
 
 FILES: Final = Path(__file__).parent.parent / "charts" / "ovnbridge" / "files"
@@ -73,7 +74,7 @@ def controller() -> str:
 
 def agent() -> str:
     """Return the rules of the service account `kube-ovn-cni`: its features' kinds, and the writes of its reporter."""
-    kinds = (kind.resource for kind in (*NODE_FEATURES.kinds, *CONNECTS_PODS))
+    kinds = (*(kind.resource for kind in (*NODE_FEATURES.kinds, *CONNECTS_PODS)), *NAT_KINDS)
     verbs: dict[tuple[str, str], tuple[str, ...]] = {(kind.group, kind.plural): READ for kind in kinds}
     verbs["", "nodes"] = (*READ, "patch")
     verbs["", "nodes/status"] = ("patch",)

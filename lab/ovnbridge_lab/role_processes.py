@@ -52,6 +52,7 @@ def network_flags(options: LabOptions) -> tuple[str, ...]:
         f"--default-cidr={network.pods}",
         f"--node-switch-cidr={network.join}",
         f"--service-cluster-ip-range={network.services}",
+        "--image=localhost/ovnbridge/ovnbridge",
         "--vpc-source-routes=false",  # the distribution's OVN lacks Kube-OVN's patches
         *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
         *options.controller_args,

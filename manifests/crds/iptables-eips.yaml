@@ -53,7 +53,7 @@ spec:
               description: The external address to reserve, and its gateway.
               properties:
                 externalSubnet:
-                  description: External subnet of the address; ovn-vpc-external-network when empty.
+                  description: External subnet of the address; that of the gateway when empty.
                   type: string
                 macAddress:
                   description: MAC address; allocated when empty.
@@ -108,7 +108,7 @@ spec:
                     type: object
                   type: array
                 ip:
-                  description: IPv4 address in use.
+                  description: 'Address in use: the IPv4 address, if there is one.'
                   type: string
                 nat:
                   description: Kinds of rules that use the address (fip, snat, dnat), separated by commas.

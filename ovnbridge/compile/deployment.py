@@ -23,8 +23,12 @@ OWNED: Final = "ovnbridge.io/workload"
 """Label of every workload that the controller owns."""
 LABEL: Final = "ovn.kubernetes.io/vpc-dns"
 """Kube-OVN's label of a VpcDns Deployment. Earlier versions of ovnbridge set it on all their Deployments."""
-KIND: Final = Kind(DEPLOYMENT, Deployment)
-"""All Deployments are watched, because one label selector cannot match either of two labels."""
+KIND: Final = Kind(DEPLOYMENT, Deployment, labels=f"{OWNED}=true")
+ADOPTED: Final = tuple(
+    Kind(DEPLOYMENT, Deployment, labels=selector)
+    for selector in (f"{LABEL}=true", "app,namespace,service", "app=vpc-egress-gateway")
+)
+"""Kube-OVN's Deployments of a VpcDns, a LoadBalancer Service and a VpcEgressGateway. Each selector has a watch."""
 _HASH: Final = annotation("generate-hash")
 _LAYOUT: Final = "ovnbridge.io/layout-hash"
 

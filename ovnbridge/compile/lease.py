@@ -11,7 +11,7 @@ import msgspec
 
 from ovnbridge.engine.engine import Reader
 from ovnbridge.ipam import AddressRequest, Lease
-from ovnbridge.model.address import host_family, join, split, valid_mac
+from ovnbridge.model.address import canonical, host_family, join, split, valid_mac
 from ovnbridge.model.crd.address import IP, IPSpec, Vip
 from ovnbridge.model.crd.nat_gateway import IptablesEIP
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -27,6 +27,7 @@ from ovnbridge.model.names import (
     node_port_name,
     port_name,
 )
+from ovnbridge.model.nat_gateway import binding_of
 
 GRANT: Final = "Grant"
 """World table: an allocation that is not yet written to its existing object. Key: owner."""
@@ -64,12 +65,16 @@ def iptables_eip_owner(name: str) -> str:
 
 
 def iptables_eip_lease(eip: IptablesEIP) -> Lease | None:
-    """Return the lease that an IptablesEIP records. Kube-OVN fills in the spec first and then sets the subnet label."""
+    """Return the lease in an IptablesEIP's binding. For one that Kube-OVN allocated, read its status and spec."""
     spec, label = eip.spec, eip.metadata.label(LABEL_SUBNET)
-    v4 = eip.status.ip or (spec.v4_ip if label else "")
-    if not v4:
+    mac = spec.mac_address if valid_mac(spec.mac_address) else ""
+    if binding := binding_of(eip):
+        return Lease(binding.subnet, *split(",".join(binding.hosts)), mac)
+    if not host_family(eip.status.ip):
         return None
-    return Lease(spec.external_subnet or label or _EXTERNAL_NETWORK, v4, spec.v6_ip, spec.mac_address)
+    v4, v6 = split(canonical(eip.status.ip))
+    v6 = v6 or (canonical(spec.v6_ip) if host_family(spec.v6_ip) == 6 else "")
+    return Lease(spec.external_subnet or label or _EXTERNAL_NETWORK, v4, v6, mac)
 
 
 def eip_lease(eip: OvnEip) -> Lease | None:

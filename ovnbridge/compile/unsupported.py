@@ -117,8 +117,7 @@ def _any_indexed(kind: str) -> Callable[[Reader], bool]:
 
 FEATURE = Feature(
     name="unsupported",
-    # Another feature already watches IptablesEIP for its addresses.
-    kinds=tuple(Kind(KINDS[k].resource, KINDS[k].type, optional=True) for k in _UNBUILT if k != "IptablesEIP"),
+    kinds=tuple(Kind(KINDS[k].resource, KINDS[k].type, optional=True) for k in _UNBUILT),
     units=tuple(
         Unit(
             f"unsupported-{kind.lower()}",

@@ -29,9 +29,14 @@ class _Selection(NamedTuple):
         field, _, value = self.field_selector.partition("=")
         return value if field == "metadata.name" and "," not in value and not self.label_selector else ""
 
+    @property
+    def by_labels(self) -> bool:
+        """Whether the selection is by labels alone."""
+        return bool(self.label_selector) and not (self.namespace or self.field_selector)
+
 
 class _Union:
-    """Merges the objects of several reflectors of one kind, each of which selects a different name."""
+    """Merges the objects of several reflectors of one kind. If selections overlap, the first reflector counts."""
 
     def __init__(self, sink: Sink[Any], siblings: list[Reflector[Any]], position: int) -> None:
         self._sink = sink
@@ -40,14 +45,15 @@ class _Union:
 
     def replace(self, resource: Resource, objects: dict[str, Any] | None) -> None:
         """Pass on the listed objects together with those of the other reflectors."""
+        merged: dict[str, Any] = {}
         for position, other in enumerate(self._siblings):
-            if objects is not None and position != self._position:
-                objects = {**other.objects, **objects}
-        self._sink.replace(resource, objects)
+            merged = {**((objects or {}) if position == self._position else other.objects), **merged}
+        self._sink.replace(resource, merged if objects is not None else None)
 
     def apply(self, resource: Resource, key: str, obj: Any | None) -> None:
-        """Pass on one change."""
-        self._sink.apply(resource, key, obj)
+        """Pass on one change. An object that leaves one selection stays while another has it."""
+        found = (obj if at == self._position else other.objects.get(key) for at, other in enumerate(self._siblings))
+        self._sink.apply(resource, key, next((one for one in found if one is not None), None))
 
 
 class _Interest:
@@ -86,9 +92,9 @@ class Cache:
     ) -> None:
         """Request a kind.
 
-        If two callers use different selectors, all objects are cached, since they share one World. The exception is
-        selection by name: each name gets its own watch. `consistent` and `optional` are as in `Reflector`, and the
-        stricter caller wins.
+        If two callers use different selectors, all objects are cached, since they share one World. If all select by
+        name, or all by labels, each selection gets its own watch instead. `consistent` and `optional` are as in
+        `Reflector`, and the stricter caller wins.
         """
         selection = _Selection(namespace, field_selector, label_selector)
         interest = self._interests.get(resource)
@@ -101,7 +107,8 @@ class Cache:
                 raise ValueError(f"{resource.kind} is cached already, with another selection")
             selections = [*interest.selections, selection]
             names = {one.name for one in selections}
-            interest.selections = selections if "" not in names and len(names) == len(selections) else [_Selection()]
+            by_name = "" not in names and len(names) == len(selections)
+            interest.selections = selections if by_name or all(one.by_labels for one in selections) else [_Selection()]
         interest.consistent |= consistent
         interest.optional &= optional
         if self._tasks is not None and resource.kind not in self._reflectors:
@@ -163,10 +170,9 @@ class Cache:
         return [reflector for reflectors in self._reflectors.values() for reflector in reflectors]
 
     def observe(self, kind: str, reply: bytes | dict[str, Any]) -> None:
-        """Store the reply to a write before the watch delivers it. Kinds with several watches ignore replies."""
-        reflectors = self._reflectors.get(kind, ())
-        if len(reflectors) == 1:
-            reflectors[0].observe(reply)
+        """Store the reply to a write before the watch delivers it. A selective watch ignores an unknown object."""
+        for reflector in self._reflectors.get(kind, ()):
+            reflector.observe(reply)
 
     def get(self, kind: str, key: str) -> Any | None:
         """Return a cached object, or None."""

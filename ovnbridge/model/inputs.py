@@ -60,6 +60,8 @@ _WORKLOAD_HASHES: Final = (
     (f"{_OVN}generate-hash", _RECORD, "Hash of the pod template", "anyone: the controller rewrites that template"),
     ("ovnbridge.io/layout-hash", _RECORD, "Hash of what cannot be patched", "anyone: the controller recreates it"),
 )
+_IPTABLES_RULES: Final = ("IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
+_BY_OWNER: Final = "anyone: only the pod that a VpcNatGateway owns is a gateway"
 _WORKLOAD: Final = ("ovnbridge.io/workload", _RECORD, "The controller owns it", "anyone: the controller can delete it")
 
 
@@ -71,6 +73,8 @@ def _of(kind: str, *rows: tuple[str, Use, str] | tuple[str, Use, str, str]) -> t
 ANNOTATIONS: Final = (
     *_of(
         "Pod",
+        (f"{_OVN}vpc_nat_gw", _IN, "The VpcNatGateway of a gateway pod", _BY_OWNER),
+        ("k8s.v1.cni.cncf.io/network-status", _IN, "From Multus: names a gateway's external interface", _BY_OWNER),
         (f"{_EACH}logical_switch", _RECORD, "Requests a subnet, and records the allocated one", _SUBNET),
         (f"{_EACH}ip_address", _RECORD, "Requests and records the pod's addresses. Restores a lost IP object",
          _STATIC),
@@ -176,7 +180,13 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/adopted-hash", _RECORD, "Hash of the VpcEgressGateway with which Kube-OVN's pods keep running",
          "anyone: the controller replaces that Deployment"),
     ),
-    *_of("StatefulSet", *_WORKLOAD_HASHES),
+    *_of(
+        "StatefulSet",
+        *_WORKLOAD_HASHES,
+        (f"{_OVN}vpc_nat_gw", _IN, "In the pod template: the VpcNatGateway", _BY_OWNER),
+        ("ovnbridge.io/placement", _RECORD, "Hash of a gateway's spec when the controller adopted its workload",
+         "anyone: the controller recreates it"),
+    ),
     *_of(
         "Endpoints",
         (f"{_OVN}generate-hash", _RECORD, "Hash of an Endpoints object that the controller created for a rule",
@@ -209,6 +219,7 @@ ANNOTATIONS: Final = (
     ),
     *_of(
         "Node",
+        ("ovnbridge.io/nat-gateways", _MESSAGE, "What the agent has applied in each NAT gateway pod"),
         (f"{_OVN}tunnel_interface", _IN, "The tunnel endpoint interface"),
         (f"{_OVN}node_networks", _IN, "Tunnel addresses by node network, as JSON"),
         (f"{_UPLINK}interface", _IN, "Moves into `customInterfaces` of the ProviderNetwork"),
@@ -268,7 +279,13 @@ ANNOTATIONS: Final = (
             ("ovnbridge.io/applied-spec", _RECORD, "The spec in force, as JSON. It stays after an invalid edit"),
         )
     ),
-    *_of("IptablesEIP", (f"{_OVN}bgp", _IN, "`true`: the gateway's speaker announces the address")),
+    *_of("VpcNatGateway", ("ovnbridge.io/nat-plan", _RECORD, "The pod, routes and limits, for the node agent")),
+    *_of(
+        "IptablesEIP",
+        (f"{_OVN}bgp", _IN, "`true`: the gateway's speaker announces the address"),
+        ("ovnbridge.io/nat-binding", _RECORD, "The allocated addresses and their limits, for the node agent"),
+    ),
+    *(Entry(kind, f"{_OVN}vpc_eip", _OUT, "The rule's IptablesEIP") for kind in _IPTABLES_RULES),
     *_of("AdminNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
     *_of("BaselineAdminNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
     *_of("ClusterNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
@@ -281,6 +298,7 @@ LABELS: Final = (
         (f"{_OVN}vpc-egress-gateway", _IN, "Finds the pods of a VpcEgressGateway",
          "anyone: the pod's owners must lead to the gateway"),
         ("service", _IN, "The Service of a pod of `--enable-lb-svc`", "anyone, within the namespace"),
+        (f"{_OVN}vpc-nat-gw", _IN, "`true`: the pod forwards nothing until it has a gateway's rules", _BY_OWNER),
         ("vm.kubevirt.io/name", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
         ("vmi.kubevirt.io/id", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
         ("kubevirt.io/migrationJobUID", _IN, "[Not supported](unsupported.md)", _ANYONE),
@@ -299,7 +317,11 @@ LABELS: Final = (
         (f"{_OVN}vpc-dns", _RECORD, "The Deployment belongs to a VpcDns, or an earlier version created it",
          "anyone: the controller can delete that Deployment"),
     ),
-    *_of("StatefulSet", _WORKLOAD),
+    *_of(
+        "StatefulSet",
+        _WORKLOAD,
+        *((name, _OUT, "Marks a NAT gateway's workload", _RESTORED) for name in ("app", f"{_OVN}vpc-nat-gw")),
+    ),
     *_of(
         "Endpoints",
         ("endpointslice.kubernetes.io/skip-mirror", _MESSAGE, "Disables mirroring: the rule has its own slices",
@@ -353,9 +375,13 @@ LABELS: Final = (
     ),
     *_of(
         "IptablesEIP",
-        (f"{_OVN}subnet", _IN, "The subnet, as Kube-OVN wrote it"),
-        (f"{_OVN}vpc-nat-gw-name", _IN, "The gateway whose speaker announces the address"),
+        (f"{_OVN}subnet", _RECORD, "The subnet of the allocated address"),
+        (f"{_OVN}vpc-nat-gw-name", _RECORD, "The gateway that has the address"),
     ),
+    *(Entry(kind, f"{_OVN}vpc-nat-gw-name", _RECORD, "The gateway that has the rule") for kind in _IPTABLES_RULES),
+    *(Entry(kind, f"{_OVN}eip_v4_ip", _OUT, "The external address") for kind in ("IptablesEIP", *_IPTABLES_RULES)),
+    *_of("IptablesDnatRule", (f"{_OVN}vpc_dnat_eport", _OUT, "The external port")),
+    *(Entry(kind, f"{_OVN}qos", _OUT, "The QoSPolicy in force") for kind in ("IptablesEIP", "VpcNatGateway")),
 )
 
 FIELDS: Final = (
@@ -445,6 +471,14 @@ STATUS_RECORDS: Final = (
         for kind in _NAT_RULES
         for entry in _of(kind, ("vpc v4Eip v6Eip", _RECORD, "The rule keeps its address while its pod is recreated"))
     ),
+    *_of("VpcNatGateway", ("externalSubnets selector replicas lanIp tolerations affinity workload qosPolicy", _RECORD,
+                           "They describe what still runs while the gateway is invalid")),
+    *_of("IptablesEIP", ("ip ready qosPolicy", _RECORD, "The allocated address, and what is in force")),
+    *_of("IptablesFIPRule", ("ready v4ip v6ip natGwDp internalIp", _RECORD, "The translation in force")),
+    *_of("IptablesSnatRule", ("ready v4ip v6ip natGwDp internalCIDR", _RECORD, "The translation in force")),
+    *_of("IptablesDnatRule", ("ready v4ip v6ip natGwDp internalIp protocol externalPort internalPort", _RECORD,
+                              "The translation in force")),
+    *_of("QoSPolicy", ("bandwidthLimitRules", _RECORD, "They stay in force while the spec is invalid")),
     *_of("ProviderNetwork", ("ready readyNodes notReadyNodes", _RECORD, "They stay while no node agent reports")),
     *_of("SwitchLBRule", ("service ports", _RECORD, "They describe what still runs while the rule is invalid")),
     *_of("RouterLBRule", ("service ports", _RECORD, "They describe what still runs while the rule is invalid")),

@@ -84,10 +84,9 @@ class FlagSetting(NamedTuple):
 NUMEROUS: Final = frozenset({"Pod", "IP", "Node"})
 """Kinds whose entries are evaluated in an index, so that a cluster without such settings runs no unit for them."""
 WHOLE_KIND: Final = "the whole kind"
-CONFIG_MAPS: Final = ("ovn-vpc-nat-gw-config", "ovn-vpc-nat-config")
 
 _KEEP: Final = "Keep Kube-OVN if you need this"
-_FINALIZER: Final = "To delete the object, remove its finalizers"
+_ROUTE_TO_GATEWAY: Final = "Name lanIp as the next hop in spec.staticRoutes or spec.policyRoutes of the Vpc"
 _PATCHED: Final = "only Kube-OVN's patched OVN reads this option"
 _VLAN_INTERFACES: Final = "the host's VLAN interfaces stay as they are and do not become ports of the bridge"
 _UNUSED: Final = "nothing reads this field"
@@ -99,14 +98,14 @@ def _annotated(suffix: str) -> Callable[[Any, Any], object]:
     return lambda value, _: value.metadata.annotation(key)
 
 
-def _named(name: str, switch: str = "") -> Callable[[Any, Any], object]:
-    """Match a ConfigMap by name, unless its key `switch` turns the feature off."""
-    return lambda value, _: value.metadata.name == name and (value.data or {}).get(switch) != "false"
-
-
 def _has_activation_strategy(pod: Any, _: None) -> bool:
     found = pod.metadata.annotations
     return bool(found) and any(key.endswith(".kubernetes.io/activation_strategy") and found[key] for key in found)
+
+
+def has_replicas_of_kube_ovn(gateway: Any) -> bool:
+    """Return whether a VpcNatGateway still runs in Kube-OVN's Deployment, which the controller leaves unchanged."""
+    return bool(gateway.spec.replicas > 1 and gateway.status.workload.kind == "Deployment")
 
 
 def _routed_underlay(subnet: Any) -> bool:
@@ -117,34 +116,38 @@ SETTINGS: Final = (
     # NAT gateways
     Setting(
         "VpcNatGateway",
-        WHOLE_KIND,
-        "no gateway pod is created or configured, and --port-security stops an existing one from forwarding",
-        _KEEP,
-    ),
-    Setting(
-        "IptablesEIP",
-        WHOLE_KIND,
-        "an existing address stays reserved, but no address is allocated or configured, and a pod can get the one in"
-        " spec.v4ip",
-        f"{_KEEP}. {_FINALIZER}",
+        "spec.replicas",
+        "a gateway has one pod, and the replicas of an existing Deployment get no rule changes",
+        "Set it to 1, delete any Deployment, and route the VPC to lanIp",
+        lambda gateway, _: gateway.spec.replicas > 1,
     ),
     *(
-        Setting(kind, WHOLE_KIND, "no rule is added to or removed from a gateway pod", f"{_KEEP}. {_FINALIZER}")
-        for kind in ("IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule", "QoSPolicy")
+        Setting("VpcNatGateway", f"spec.{name}", "no route leads to the gateway", _ROUTE_TO_GATEWAY, applies)
+        for name, applies in (
+            ("internalSubnets", lambda gateway, _: gateway.spec.internal_subnets),
+            ("internalCIDRs", lambda gateway, _: gateway.spec.internal_cidrs),
+        )
     ),
     Setting(
-        "ConfigMap",
-        "ovn-vpc-nat-gw-config",
-        "NAT gateways are not implemented",
-        "Delete the ConfigMap if the cluster has no VpcNatGateway",
-        _named("ovn-vpc-nat-gw-config", "enable-vpc-nat-gw"),
+        "VpcNatGateway",
+        "spec.bfd",
+        "the gateway pod runs no BFD session",
+        "Remove the field",
+        lambda gateway, _: gateway.spec.bfd.enabled,
+    ),
+    Setting(
+        "VpcNatGateway",
+        "spec.bgpSpeaker",
+        "a new gateway pod has no speaker, so nothing announces its EIPs",
+        "Use EIPs of a subnet on the external link",
+        lambda gateway, _: gateway.spec.bgp_speaker.enabled,
     ),
     Setting(
         "ConfigMap",
         "ovn-vpc-nat-config",
-        "its image and nodeSelector are not used; load balancer pods run the image of --image on any node",
-        "Delete the ConfigMap if the cluster has no VpcNatGateway",
-        _named("ovn-vpc-nat-config"),
+        "only natGwNamePrefix is used; gateway pods run the image of --image, and load balancer pods run on any node",
+        "Remove the other keys",
+        lambda value, _: value.metadata.name == "ovn-vpc-nat-config" and {*(value.data or ())} - {"natGwNamePrefix"},
     ),
     # External gateways
     Setting(

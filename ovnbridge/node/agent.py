@@ -25,6 +25,8 @@ from ovnbridge.node.host import GatewayWatch, Host, HostOptions
 from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
 from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.nat_gateway.gateways import NatGateways
+from ovnbridge.node.nat_gateway.watch import Watch
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.probes.dns import NameServers
 from ovnbridge.node.probes.relay import ProbeRelay
@@ -89,6 +91,7 @@ class Agent:
         ledger: Ledger,
         metrics: Metrics,
         options: AgentOptions,
+        watch_nat: Watch | None = None,
     ) -> None:
         self._options = options
         self._metrics = metrics
@@ -148,6 +151,9 @@ class Agent:
             cluster=cluster, machine=self.machine, switch=switch, kernel=self.kernel, port=options.probe_relay
         )
         self.name_servers = NameServers(cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter)
+        self.nat_gateways = NatGateways(
+            cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
+        )
         self.service = CniService(
             cluster=cluster,
             switch=switch,
@@ -160,7 +166,7 @@ class Agent:
             detect_conflicts=options.detect_conflicts,
             waited=self._waited,
             collect=lambda: self.collector.ask(),
-            connected=self.traffic.connected,
+            connected=self._connected,
         )
         self.collector = Collector(
             cluster=cluster,
@@ -196,6 +202,7 @@ class Agent:
                     ("traffic", self.traffic.run),
                     ("probes", self.probes.run),
                     ("name servers", self.name_servers.run),
+                    ("nat gateways", self.nat_gateways.run),
                     ("reporter", self.reporter.run),
                     ("ready", self._become_ready),
                 ):
@@ -217,6 +224,10 @@ class Agent:
         if self.ready.is_set():
             return self.encryption.problem or None
         return self.host.problems or "the node's network is not set up yet"
+
+    async def _connected(self, pod: str) -> None:
+        await self.traffic.connected(pod)
+        await self.nat_gateways.connected(pod)
 
     async def _clean_up_kube_ovn(self) -> None:
         """Remove Kube-OVN's iptables rules after ovnbridge's nftables rules are in place."""

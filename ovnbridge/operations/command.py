@@ -185,7 +185,6 @@ async def _state(
             sb_columns,
             tls_files(settings),
             nb_needed=nb_needed,
-            namespace=settings.pod_namespace,
         )
     for warning in notes.warnings:
         remark(f"ignored: {warning}")

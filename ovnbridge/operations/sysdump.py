@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import itertools
 import shlex
 import shutil
 import sys
 import tarfile
 import tempfile
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -162,18 +163,25 @@ class _Collector:
         connection = await open_connection(self._values.kubeconfig)
         try:
             for kind in FEATURES.kinds:
-                await self._part(kind.resource.plural, self._objects(connection, kind))
+                await self._part(kind.resource.plural, self._kind(connection, kind))
             await self._part("events", self._events(connection))
             await self._part("logs", self._logs(connection))
             self._write("kubernetes-version.json", await connection.request("GET", "/version", timeout=_SECONDS))
         finally:
             await connection.close()
 
-    async def _objects(self, connection: Connection, kind: Kind) -> None:
-        """Write all objects of a kind, one file per page, so that memory use does not grow with the cluster."""
+    async def _kind(self, connection: Connection, kind: Kind) -> None:
+        """Write the objects of a kind that any feature selects."""
+        asked = {(one.fields, one.labels): one for one in FEATURES.asked if one.resource == kind.resource}
+        numbers = itertools.count(1)
+        for one in [asked["", ""]] if ("", "") in asked else asked.values():
+            await self._objects(connection, one, numbers)
+
+    async def _objects(self, connection: Connection, kind: Kind, numbers: Iterator[int]) -> None:
+        """Write the selected objects, one file per page, so that memory use does not grow with the cluster."""
         selectors = {"fieldSelector": kind.fields, "labelSelector": kind.labels}
         params = {"limit": str(_PAGE), **{name: text for name, text in selectors.items() if text}}
-        resource, number = kind.resource, 1
+        resource = kind.resource
         while True:
             try:
                 page = orjson.loads(await connection.request("GET", resource.path(), params=params, timeout=_SECONDS))
@@ -184,11 +192,11 @@ class _Collector:
             named = {"apiVersion": resource.api_version, "kind": resource.kind}
             items = [{**named, **scrubbed(kind, entry)} for entry in page["items"]]
             document = {"apiVersion": resource.api_version, "kind": f"{resource.kind}List", "items": items}
-            name = f"{resource.plural}.{resource.group or 'core'}-{number}.json"
+            name = f"{resource.plural}.{resource.group or 'core'}-{next(numbers)}.json"
             self._write(f"{OBJECTS}/{name}", orjson.dumps(document, option=orjson.OPT_INDENT_2))
             if not (more := page["metadata"].get("continue")):
                 return
-            params["continue"], number = more, number + 1
+            params["continue"] = more
 
     async def _events(self, connection: Connection) -> None:
         params = {"fieldSelector": "type=Warning", "limit": str(_PAGE)}

@@ -7,6 +7,7 @@ import asyncio
 import ipaddress
 import socket
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -24,6 +25,7 @@ from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
 from ovnbridge.node.dataplane import metrics as dataplane_metrics
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.host import HostOptions
+from ovnbridge.node.nat_gateway.watch import watch
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.http import Observation
@@ -74,6 +76,7 @@ class CniRole:
             ledger=Ledger(connection, failures=(ApiError,)),
             metrics=shared.health.metrics,
             options=options,
+            watch_nat=partial(watch, connection),
         )
         await self._listen(settings, shared, agent, options.pod_ips)
         shared.objects.subscribe(cluster)
@@ -99,6 +102,7 @@ class CniRole:
 
         shared.health.observer(observe)
         shared.health.before_scrape(lambda: dataplane_metrics.publish(agent.machine, shared.health.metrics))
+        shared.health.before_scrape(lambda: agent.nat_gateways.publish(shared.health.metrics))
         shared.health.action("rows", agent.machine.report, refusal="run this on the node itself: ovnbridge plan --node")
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port, pod_ips)

@@ -19,7 +19,7 @@ from datetime import UTC, datetime
 from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import tunnel_keys
 from ovnbridge.compile.workloads.networks import pod_annotation
-from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, config_maps
+from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.metrics import publish
 from ovnbridge.controller.self_check import Checked, SelfChecks
@@ -148,8 +148,6 @@ class Controller:
             settle_garbage_collector()
             tasks.create_task(self.state.reactor.run(), name="reactor")
             tasks.create_task(self.state.overdue.run(), name="overdue pods")
-            polling = config_maps.poll(connection, self.state.source, settings.pod_namespace)
-            tasks.create_task(polling, name="ConfigMaps of unsupported features")
             tasks.create_task(self._conflicts.run(), name="conflicts between units")
             tasks.create_task(checks.every(settings.self_check_interval), name="self-check")
             try:

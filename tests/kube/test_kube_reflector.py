@@ -301,6 +301,27 @@ async def test_selections_by_name_get_a_watch_each(connection: Connection) -> No
         assert cache.version("Pod", "default/b").isdigit()
 
 
+async def test_selections_by_labels_get_a_watch_each_and_may_overlap(connection: Connection) -> None:
+    async def label(name: str, **labels: str | None) -> None:
+        await connection.patch(POD, "default", name, {"metadata": {"labels": labels}})
+
+    await create_pods(connection, "a", "b", "c")
+    await label("a", old="1", new="1")
+    table = Table()
+    cache = Cache(connection=connection, sink=table)
+    for selector in ("new=1", "old"):
+        cache.want(POD, Pod, label_selector=selector)
+    async with running(cache.run()):
+        await cache.synced()
+        assert table.names() == {"default/a"}
+        await label("a", old=None)
+        await label("b", old="1")
+        await until(lambda: cache.get("Pod", "default/b"))
+        assert table.names() == {"default/a", "default/b"}
+        await label("a", new=None)
+        await until(lambda: table.names() == {"default/b"})
+
+
 # ---- byte for byte
 
 

@@ -12,7 +12,7 @@
   resources: [endpointslices]
   verbs: [get, list, watch]
 - apiGroups: [kubeovn.io]
-  resources: [provider-networks, subnets, vlans]
+  resources: [iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, provider-networks, subnets, vlans, vpc-nat-gateways]
   verbs: [get, list, watch]
 - apiGroups: [kubeovn.io]
   resources: [ips]

@@ -185,7 +185,7 @@ unsupported:
       monitor.replicas: 1
       monitor.nodeAffinity: {}
       central.nodeAffinity: {}
-  - reason: ovnbridge has no NAT gateway pods
+  - reason: NAT gateways run the one image. Their ConfigMaps turn them off and set the name prefix
     defaults:
       func.ENABLE_NAT_GW: true
       features.enableNatGateways: true

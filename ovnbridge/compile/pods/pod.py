@@ -15,6 +15,7 @@ from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.gateways import egress_replicas
+from ovnbridge.compile.gateways.nat_workload import is_gateway_pod
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nat import pod as pod_nat
 from ovnbridge.compile.nodes.chassis import chassis_of
@@ -147,9 +148,9 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dic
         items.append(me.wrong(*faults))
         if lease is None:
             return
-    if not (runs and lease is not None) and (
-        faults := choice_faults(reader, pod.metadata.namespace, net, current, requested)
-    ):
+    # An administrator chose the networks of a NAT gateway's pod.
+    checked = not (runs and lease is not None) and not is_gateway_pod(reader, pod)
+    if checked and (faults := choice_faults(reader, pod.metadata.namespace, net, current, requested)):
         items.append(me.wrong(*faults))
         return
     if requested and (faults := list(node_faults(reader, pod.metadata.namespace, net, requested))):
@@ -160,7 +161,7 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dic
     if isinstance(request, str):
         items.append(me.warning("AcquireAddressFailed", request))
         return
-    if request is not None and not (runs and lease is not None) and (fault := _static_fault(reader, what, request)):
+    if request is not None and checked and (fault := _static_fault(reader, what, request)):
         items.append(me.wrong(fault))
         return
     recorded = lease_value(lease) if lease is not None else None
@@ -220,6 +221,8 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
         me.opts.port_security and not forwards and not egress_replicas.forwards(reader, pod, net)
     ):
         security = frozenset(" ".join((element, *vips)) for element in addresses)
+    if security and is_gateway_pod(reader, pod):
+        security = frozenset()
     row = switch_port(
         owner,
         view.name,

@@ -11,8 +11,8 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from ovnbridge.compile.deployment import ADOPTED, LABEL, owner_reference, workload
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
-from ovnbridge.compile.deployment import LABEL, owner_reference, workload
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.options import Options, options, unknown
 from ovnbridge.compile.subnets.view import subnet_view
@@ -182,6 +182,7 @@ FEATURE = Feature(
         Kind(SWITCH_LB_RULE, SwitchLBRule, optional=True),
         Kind(CONFIG_MAP, ConfigMap, fields=f"metadata.name={CONFIG}"),
         DEPLOYMENTS,
+        *ADOPTED,
         Kind(ENDPOINT_SLICE, EndpointSlice),
         Kind(VPC, Vpc),
         Kind(NODE, Node),

@@ -14,8 +14,6 @@ from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.indexes import PODS_BY_ADDRESS_PAIR, VIPS_BY_ADDRESS, VIPS_BY_SUBNET
 from ovnbridge.compile.lease import (
     GRANT,
-    iptables_eip_lease,
-    iptables_eip_owner,
     lease_of,
     others_lease,
     own_lease,
@@ -40,7 +38,6 @@ from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import Vip, VipStatus
 from ovnbridge.model.crd.base import Condition
-from ovnbridge.model.crd.nat_gateway import IptablesEIP
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import (
@@ -54,7 +51,7 @@ from ovnbridge.model.names import (
     router_port_name,
 )
 from ovnbridge.model.ovn import Value
-from ovnbridge.model.resource import IPTABLES_EIP, VIP
+from ovnbridge.model.resource import VIP
 
 SWITCH_LB: Final = "switch_lb_vip"
 HOST_VM: Final = "kube_host_vm_vip"
@@ -375,12 +372,9 @@ INDEXES = (
 
 FEATURE = Feature(
     name="vip",
-    kinds=(Kind(VIP, Vip), Kind(IPTABLES_EIP, IptablesEIP)),
+    kinds=(Kind(VIP, Vip),),
     units=(Unit("vip", "Vip", _vip),),
     indexes=INDEXES,
     checks=(Check("Vip", _check, (*holders.INDEXES, Index("admission-pod-vip", "Pod", _by_any_use))),),
-    leases=(
-        LeaseRecord("Vip", vip_owner, vip_lease, shared_with=lambda vip: vip.metadata.label(LABEL_IP_RESERVED)),
-        LeaseRecord("IptablesEIP", iptables_eip_owner, iptables_eip_lease),
-    ),
+    leases=(LeaseRecord("Vip", vip_owner, vip_lease, shared_with=lambda vip: vip.metadata.label(LABEL_IP_RESERVED)),),
 )

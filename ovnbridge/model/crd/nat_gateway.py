@@ -132,7 +132,7 @@ class IptablesEIPSpec(Value, frozen=True, kw_only=True, rename=_RULE_NAMES):
     mac_address: Annotated[str, doc("MAC address; allocated when empty.")] = ""
     nat_gw_dp: Annotated[str, doc("VpcNatGateway that holds the address.")] = ""
     qos_policy: Annotated[str, doc("QoSPolicy that limits the address.")] = ""
-    external_subnet: Annotated[str, doc("External subnet of the address; ovn-vpc-external-network when empty.")] = ""
+    external_subnet: Annotated[str, doc("External subnet of the address; that of the gateway when empty.")] = ""
     namespace: Annotated[str, doc("Namespace of the gateway pods; the controller's when empty.")] = ""
 
 
@@ -141,7 +141,7 @@ class IptablesEIPStatus(Status, frozen=True, kw_only=True):
 
     conditions: Annotated[Conditions, doc("Conditions of the address.")] = ()
     ready: Annotated[bool, doc("Whether the gateway pods have the address.")] = False
-    ip: Annotated[str, doc("IPv4 address in use.")] = ""
+    ip: Annotated[str, doc("Address in use: the IPv4 address, if there is one.")] = ""
     nat: Annotated[str, doc("Kinds of rules that use the address (fip, snat, dnat), separated by commas.")] = ""
     redo: Annotated[str, doc("Start time of the gateway pod on which the address must be set up again.")] = ""
     qos_policy: Annotated[str, doc("QoSPolicy in effect.")] = ""

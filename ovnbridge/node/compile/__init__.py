@@ -16,6 +16,7 @@ from ovnbridge.node.compile import (
     external_gateway,
     forwarding,
     mirror,
+    nat_gateway,
     node_ports,
     outgoing,
     probes,
@@ -40,6 +41,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     external_gateway.FEATURE,
     probes.FEATURE,
     mirror.FEATURE,
+    nat_gateway.FEATURE,
     node_ports.FEATURE,
     service_senders.FEATURE,
 )

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Final
 
-from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, config_maps
+from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
@@ -72,11 +72,10 @@ async def from_cluster(
     tls: TlsFiles | None = None,
     *,
     nb_needed: bool = True,
-    namespace: str = "kube-system",
 ) -> tuple[ControllerState, Notes]:
     """Load the state of a running cluster. SB is omitted if it cannot be read. Raises InputError.
 
-    If `nb_needed` is false and `nb` is empty, an empty NB database is used. `namespace` is the controller's.
+    If `nb_needed` is false and `nb` is empty, an empty NB database is used.
     """
     if not nb and nb_needed:
         raise InputError("no OVN NB remotes: give --nb or set OVN_NB_ADDR")
@@ -98,7 +97,6 @@ async def from_cluster(
         reading.append(asyncio.create_task(_southbound(southbound, sb, state, notes)))
     try:
         await asyncio.gather(*reading)
-        await config_maps.read(connection, state.source, namespace)
     finally:
         for task in reading:
             task.cancel()

@@ -18,7 +18,7 @@ from ovnbridge.engine.items import Event
 from ovnbridge.engine.option import option_fields
 from ovnbridge.features import FEATURES
 from ovnbridge.model import unsupported
-from ovnbridge.model.crd.core import LabelSelector
+from ovnbridge.model.crd.core import Affinity, LabelSelector, Toleration
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.unsupported import SETTINGS, WHOLE_KIND, Setting
 from tests.support import egress, fields
@@ -52,9 +52,18 @@ RESERVED = merged(fields.RESERVED, {"spec": {"v4IpAddress": "10.18.0.7"}})
 NETWORK = obj("ProviderNetwork", spec={"defaultInterface": "eth1"})
 EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     **{(kind, WHOLE_KIND): (obj(kind),) for kind in UNBUILT},
+    ("ConfigMap", "ovn-vpc-nat-config"): (
+        obj("ConfigMap", "ovn-vpc-nat-config", metadata={"namespace": "kube-system"}, data={"image": "a"}),
+    ),
     **{
-        ("ConfigMap", name): (obj("ConfigMap", name, metadata={"namespace": "kube-system"}),)
-        for name in unsupported.CONFIG_MAPS
+        ("VpcNatGateway", f"spec.{name}"): (obj("VpcNatGateway", spec={name: value}),)
+        for name, value in {
+            "replicas": 2,
+            "internalSubnets": ["s2"],
+            "internalCIDRs": ["10.18.0.0/24"],
+            "bfd": {"enabled": True},
+            "bgpSpeaker": {"enabled": True},
+        }.items()
     },
     ("OvnEip", "an empty spec.v4Ip"): (S2, made(EIP, v4Ip="")),
     ("OvnEip", "spec.type lsp"): (S2, made(EIP, type="lsp")),
@@ -144,14 +153,6 @@ def test_the_condition_is_removed_with_the_setting(value: Json, field: str, wron
     cluster.api.patch(*key_of(value), {"spec": {field: None}})
     cluster.run()
     assert condition(cluster, *key_of(value)) is None
-
-
-def test_the_status_that_kube_ovn_wrote_is_kept() -> None:
-    ready = {"type": "Ready", "status": "True", "lastTransitionTime": "2025-01-01T00:00:00Z"}
-    status = {"ready": True, "v4ip": "172.16.0.9", "internalIp": "10.16.0.4", "conditions": [ready]}
-    after = settled(obj("IptablesFIPRule", status=status)).get("IptablesFIPRule", "x")["status"]
-    assert [one["type"] for one in after["conditions"]] == ["Ready", "Supported"]
-    assert {name: value for name, value in after.items() if value} | {"conditions": after["conditions"][:1]} == status
 
 
 # -- plan and doctor
@@ -251,7 +252,7 @@ def attributes(holder: type[msgspec.Struct], prefix: str) -> dict[str, str]:
     for field in msgspec.structs.fields(holder):
         found[f"{prefix}.{field.encode_name}"] = field.name
         for inner in fields._structs(field.type):
-            if inner is not LabelSelector:
+            if inner not in (LabelSelector, Affinity, Toleration):  # a pod template gets the last two unchanged
                 found |= attributes(inner, f"{prefix}.{field.encode_name}")
     return found
 

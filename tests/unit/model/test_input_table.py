@@ -33,6 +33,8 @@ NO_KEYS = {
     "kubernetes.io/hostname",  # only the scheduler reads it
     "kubernetes.io/tls",  # type of a Secret
     "node.kubernetes.io/out-of-service",  # a taint
+    "node.kubernetes.io/not-ready",  # the same
+    "node.kubernetes.io/unreachable",  # the same
     "authentication.kubernetes.io/pod-",  # extra fields of a user
     "ovnbridge.io/ovn-node",  # a signer
     "kubevirt.io/migrationJob",  # the beginning of two listed keys

@@ -1,0 +1,244 @@
+"""Allocates the addresses of an IptablesEIP, and binds them to its gateway."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile import deletion
+from ovnbridge.compile.addresses import holders
+from ovnbridge.compile.addresses.claim import claimed
+from ovnbridge.compile.gateways import iptables_slots, nat_progress, nat_setup
+from ovnbridge.compile.lease import iptables_eip_lease, iptables_eip_owner
+from ovnbridge.compile.qos import policy
+from ovnbridge.compile.subnets.view import subnet_holder, subnet_view
+from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
+from ovnbridge.engine.items import Annotations, Fault, Finalizer, Item, Labels, Spec, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.ipam import AddressRequest, Lease, Mode
+from ovnbridge.model import address
+from ovnbridge.model.crd.nat_gateway import IptablesEIP, IptablesEIPStatus, VpcNatGateway
+from ovnbridge.model.names import FINALIZER, LABEL_SUBNET, annotation, label_value
+from ovnbridge.model.nat_gateway import BINDING, GATEWAY, Binding, Limit, binding_of, encode
+from ovnbridge.model.resource import IPTABLES_EIP
+
+_KIND: Final = "IptablesEIP"
+_BY_ADDRESS: Final = "iptables-eip-address"
+
+
+class Placed(msgspec.Struct, frozen=True):
+    """An EIP as its rules see it. The addresses are "" until it has them."""
+
+    gateway: str = ""
+    v4: str = ""
+    v6: str = ""
+
+
+def placed(reader: Reader, name: str) -> Placed | None:
+    """Return an EIP's gateway and addresses, or None if it does not exist. Memoised query."""
+    eip = reader.get(IptablesEIP, name)
+    if eip is None:
+        return None
+    lease, gateway = iptables_eip_lease(eip), eip.metadata.label(GATEWAY)
+    return Placed(gateway, lease.v4, lease.v6) if lease is not None and gateway else Placed()
+
+
+def has_address(reader: Reader, gateway: str, host: str) -> bool:
+    """Return whether an EIP of a gateway has an address."""
+    return reader.any(_BY_ADDRESS, f"{gateway} {host}")
+
+
+def _eip(reader: Reader, name: str) -> Iterator[Item]:
+    eip = reader.get(IptablesEIP, name)
+    if eip is None:
+        return
+    lease = iptables_eip_lease(eip)
+    subnet = lease.subnet if lease else _subnet(reader, eip)
+    in_use = _in_use(reader, eip) if eip.metadata.deleting and lease else ""
+    fault = _changed(eip, lease) if lease else _fault(reader, eip, subnet)
+    if lease or not (fault or eip.metadata.deleting):
+        held = claimed(reader, (_KIND, name), iptables_eip_owner(name), _request(eip, subnet, lease), recorded=lease)
+        yield from held.items
+        lease = held.lease
+        if held.refusal:
+            fault = Fault("spec", f"{held.refusal}: request another address, or free one", waits=True)
+    if eip.metadata.deleting and not in_use:
+        yield from _release(reader, eip)
+        return
+    if in_use:
+        yield deletion.waits(_KIND, name, in_use)
+    yield Finalizer(_KIND, name, FINALIZER)
+    if lease is not None:
+        yield from _bind(reader, eip, lease, fault)
+    elif fault is not None:
+        yield warning(_KIND, name, nat_progress.reason(_KIND, fault), fault)
+        status = IptablesEIPStatus(conditions=(nat_progress.ready_condition(_KIND, fault, ""),))
+        yield Status(_KIND, name, status, after_commit=False)
+
+
+def _release(reader: Reader, eip: IptablesEIP) -> Iterator[Item]:
+    """Take the address off the pod, and only then let the object go, so that two hosts never have the address."""
+    name, gateway = eip.metadata.name, eip.spec.nat_gw_dp
+    if eip.metadata.label(GATEWAY):
+        yield Labels(_KIND, name, {GATEWAY: None})
+        return
+    outage = reader.query(nat_progress.outage, gateway)
+    if not eip.status.ip or (outage and outage.empty) or reader.query(nat_progress.is_current, gateway):
+        yield Finalizer(_KIND, name, FINALIZER, present=False)
+        return
+    message = f"the deletion finishes when the address is off the pod of VpcNatGateway {gateway}: see its events"
+    ready = nat_progress.ready_condition(_KIND, None, message)
+    yield Status(_KIND, name, msgspec.structs.replace(eip.status, ready=False, conditions=(ready,)), after_commit=False)
+
+
+def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -> Iterator[Item]:
+    name, current, qos = eip.metadata.name, eip.metadata.label(GATEWAY), policy.bound(reader, eip)
+    misplaced = _gateway_fault(reader, eip, lease.subnet)
+    gateway = current if misplaced else eip.spec.nat_gw_dp
+    binding = _binding(reader, eip, lease, qos.limits)
+    if fault := fault or misplaced or qos.fault:
+        yield warning(_KIND, name, nat_progress.reason(_KIND, fault), fault)
+    labels = {GATEWAY: gateway, LABEL_SUBNET: lease.subnet, annotation("qos"): qos.name}
+    labels[annotation("eip_v4_ip")] = lease.v4
+    yield Labels(_KIND, name, {key: label_value(value) or None for key, value in labels.items()})
+    yield Annotations(_KIND, name, {BINDING: encode(binding)})
+    yield from _defaults(reader, eip, lease, gateway)
+    was_ready = eip.status.ready and gateway == current
+    recorded = was_ready or (gateway == current and binding_of(eip) == binding)
+    waiting = nat_progress.pending(reader, gateway, recorded=recorded, was_ready=was_ready)
+    uses = (
+        use
+        for use in iptables_slots.KINDS.values()
+        if reader.query(iptables_slots.is_used, gateway, binding.hosts, use)
+    )
+    status = IptablesEIPStatus(
+        conditions=(nat_progress.ready_condition(_KIND, fault, waiting),),
+        ready=not waiting,
+        ip=lease.v4 or lease.v6,
+        nat=",".join(uses),
+        qos_policy=qos.name,
+    )
+    yield Status(_KIND, name, status, after_commit=False)
+
+
+def _binding(reader: Reader, eip: IptablesEIP, lease: Lease, limits: tuple[Limit, ...]) -> Binding:
+    view = reader.query(subnet_view, lease.subnet)
+    if view is None and (before := binding_of(eip)):
+        return msgspec.structs.replace(before, limits=limits)
+    addresses, gateways = [], []
+    for host in filter(None, (lease.v4, lease.v6)):
+        pair = next((pair for pair in view.pairs() if address.contains(pair[0], host)), None) if view else None
+        addresses.append(address.with_mask(host, pair[0]) if pair else str(address.network(host)))
+        gateways += [address.canonical(pair[1])] if pair and pair[1] else []
+    return Binding(subnet=lease.subnet, addresses=tuple(addresses), gateways=tuple(gateways), limits=limits)
+
+
+def _defaults(reader: Reader, eip: IptablesEIP, lease: Lease, gateway: str) -> Iterator[Item]:
+    """Fill in the fields that Kube-OVN fills in. With them, a backup restores the same addresses."""
+    spec, found = eip.spec, reader.query(nat_setup.setup, gateway)
+    fields = {
+        "v4ip": (spec.v4_ip, lease.v4),
+        "v6ip": (spec.v6_ip, lease.v6),
+        "macAddress": (spec.mac_address, lease.mac),
+        "externalSubnet": (spec.external_subnet, lease.subnet),
+        "namespace": (spec.namespace, found.workload.partition("/")[0] if isinstance(found, nat_setup.Setup) else ""),
+    }
+    if missing := {field: value for field, (given, value) in fields.items() if value and not given}:
+        yield Spec(_KIND, eip.metadata.name, missing)
+
+
+def _subnet(reader: Reader, eip: IptablesEIP) -> str:
+    """Return the subnet of an EIP without an address. The default is its gateway's."""
+    if eip.spec.external_subnet:
+        return eip.spec.external_subnet
+    gateway = reader.get(VpcNatGateway, eip.spec.nat_gw_dp)
+    return next(iter(gateway.spec.external_subnets if gateway else ()), nat_setup.DEFAULT_EXTERNAL_SUBNET)
+
+
+def _gateway_fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | None:
+    name, view = eip.spec.nat_gw_dp, reader.query(subnet_view, subnet)
+    if not name:
+        return Fault("spec.natGwDp", "set natGwDp to the name of a VpcNatGateway")
+    found = reader.query(nat_setup.setup, name)
+    if found is None or label_value(name) != name:
+        return Fault("spec.natGwDp", f"VpcNatGateway {name} does not exist: create it, or name another one", True)
+    moves = eip.metadata.label(GATEWAY) != name or not eip.status.ip
+    if moves and view and isinstance(found, nat_setup.Setup) and not nat_setup.same_network(found.outer, view):
+        advice = "name a subnet with the same provider, or another gateway"
+        return Fault("spec.externalSubnet", f"VpcNatGateway {name} is not attached to subnet {subnet}: {advice}")
+    return None
+
+
+def _fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | None:
+    """Validate an EIP that has no address yet."""
+    spec, view = eip.spec, reader.query(subnet_view, subnet)
+    if spec.mac_address and not address.valid_mac(spec.mac_address):
+        return Fault("spec.macAddress", f"macAddress {spec.mac_address!r} is not a MAC address: correct or remove it")
+    for field, text, version in (("v4ip", spec.v4_ip, 4), ("v6ip", spec.v6_ip, 6)):
+        if text and address.host_family(text) != version:
+            return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address: correct or remove it")
+        if text and view and view.cidr_block and (wrong := holders.place_problem(view.cidr_block, view.gateway, text)):
+            return Fault(f"spec.{field}", f"{wrong} of subnet {subnet}: request another address, or none")
+    misplaced = _gateway_fault(reader, eip, subnet)
+    # A requested address is reserved before its gateway exists, so that no pod takes it.
+    if misplaced and not (misplaced.waits and spec.external_subnet):
+        return misplaced
+    if view is None or not view.cidr_block:
+        message = f"subnet {subnet} does not exist or has no valid cidrBlock: create it, or set externalSubnet"
+        return Fault("spec.externalSubnet", message, waits=True)
+    return None
+
+
+def _changed(eip: IptablesEIP, lease: Lease) -> Fault | None:
+    spec = eip.spec
+    fields = (("externalSubnet", spec.external_subnet, lease.subnet), ("v4ip", spec.v4_ip, lease.v4))
+    for field, given, held in (*fields, ("v6ip", spec.v6_ip, lease.v6)):
+        if given and given != held:
+            advice = "restore the field, or create another IptablesEIP and edit the rules"
+            return Fault(f"spec.{field}", f"{field} cannot change from {held or 'nothing'} to {given}: {advice}")
+    return None
+
+
+def _request(eip: IptablesEIP, subnet: str, lease: Lease | None) -> AddressRequest:
+    if lease is not None:
+        return AddressRequest(subnets=(subnet,), mode=Mode.KEEP, pod=eip.metadata.name)
+    static = address.join(eip.spec.v4_ip, eip.spec.v6_ip)
+    return AddressRequest(
+        subnets=(subnet,),
+        addresses=(static,) if static else (),
+        mac=eip.spec.mac_address,
+        mode=Mode.GRANT,
+        pod=eip.metadata.name,
+    )
+
+
+def _hosts(eip: IptablesEIP) -> tuple[str, ...]:
+    lease = iptables_eip_lease(eip)
+    return tuple(filter(None, (lease.v4, lease.v6))) if lease else ()
+
+
+def _in_use(reader: Reader, eip: IptablesEIP) -> str:
+    """Return the message that names the rules which block the deletion, or ""."""
+    name = eip.metadata.name
+    users = iptables_slots.users(reader, name, eip.metadata.label(GATEWAY), _hosts(eip))
+    return deletion.in_use(f"IptablesEIP {name}", "rule", users) if users else ""
+
+
+def _by_address(eip: IptablesEIP) -> list[str]:
+    return [f"{eip.metadata.label(GATEWAY)} {host}" for host in _hosts(eip)]
+
+
+def _subnets(eip: IptablesEIP) -> tuple[str, ...]:
+    return (lease.subnet,) if (lease := iptables_eip_lease(eip)) else ()
+
+
+FEATURE: Final = Feature(
+    name="iptables-eip",
+    kinds=(Kind(IPTABLES_EIP, IptablesEIP),),
+    units=(Unit("iptables-eip", _KIND, _eip),),
+    indexes=(Index(_BY_ADDRESS, _KIND, _by_address), subnet_holder(_KIND, _subnets)),
+    leases=(LeaseRecord(_KIND, iptables_eip_owner, iptables_eip_lease),),
+)

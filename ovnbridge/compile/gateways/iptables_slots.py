@@ -1,0 +1,99 @@
+"""Decides which rule may use an address or a port of an IptablesEIP.
+
+A floating IP takes all inbound traffic of an address, and a DNAT rule takes one port. DNAT rules of type `share` can
+take a port together. SNAT takes nothing. A rule that is in force keeps its slot, and otherwise the older rule wins.
+
+The index lists a rule under its EIP's name for what the spec asks, and under gateway and address for what is in force.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model import address
+from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, IptablesSnatRule
+from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Rule, Translation, internals, port_number, translations
+
+_INDEX: Final = "iptables-slots"
+KINDS: Final = {"IptablesDnatRule": DNAT, "IptablesFIPRule": FIP, "IptablesSnatRule": SNAT}
+
+
+class User(NamedTuple):
+    """A rule. Users sort by age."""
+
+    created: str
+    kind: str
+    name: str
+    shares: bool
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+
+def _user(rule: Rule) -> User:
+    shares = isinstance(rule, IptablesDnatRule) and rule.spec.type == "share"
+    return User(rule.metadata.creation_timestamp, type(rule).__name__, rule.metadata.name, shares)
+
+
+def _port(protocol: str, number: int) -> str:
+    return f"{protocol.lower() or 'tcp'} port {number}"
+
+
+def users(reader: Reader, eip: str, gateway: str, hosts: tuple[str, ...]) -> list[str]:
+    """Return the rules that name an EIP or still have one of its addresses."""
+    keys = [key for use in KINDS.values() for key in _keys(eip, gateway, hosts, use)]
+    return sorted({str(user) for key in keys for user in reader.by(_INDEX, key)})
+
+
+def is_used(reader: Reader, gateway: str, hosts: tuple[str, ...], use: str) -> bool:
+    """Return whether a rule of one kind is in force for one of these addresses. Memoised query."""
+    return any(reader.any(_INDEX, f"held {gateway} {host} {use}") for host in hosts)
+
+
+def _keys(eip: str, gateway: str, hosts: tuple[str, ...], use: str) -> Iterator[str]:
+    yield f"named {eip} {use}"
+    yield from (f"held {gateway} {host} {use}" for host in hosts)
+
+
+def conflict(reader: Reader, rule: Rule, gateway: str, wanted: Translation) -> str:
+    """Return why a rule may not have a translation, or ""."""
+    if wanted.kind == SNAT:
+        return ""
+    me, own = _user(rule), _port(wanted.protocol, wanted.external_port) if wanted.kind == DNAT else FIP
+    held, asked = f"held {gateway} {wanted.external}", f"asked {rule.spec.eip} {address.family(wanted.external)}"
+    holds = me in reader.by(_INDEX, f"{held} {own}")
+    for slot in (FIP, own if wanted.kind == DNAT else DNAT):
+        rivals = [user for user in reader.by(_INDEX, f"{held} {slot}") if not holds or user < me or user.shares]
+        rivals += [] if holds else [user for user in reader.by(_INDEX, f"{asked} {slot}") if user < me]
+        for user in rivals:
+            if (user.kind, user.name) != (me.kind, me.name) and not (me.shares and user.shares):
+                what = "the address" if slot in (FIP, DNAT) else slot
+                advice = "use another EIP" if slot in (FIP, DNAT) else "use another port, or give both rules type share"
+                return f"{user} uses {what} of IptablesEIP {rule.spec.eip}: {advice}"
+    return ""
+
+
+def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
+    if rule.metadata.deleting:
+        return
+    me, eip = _user(rule), rule.spec.eip
+    yield f"named {eip} {KINDS[me.kind]}", me
+    for one in translations(rule):
+        held = f"held {rule.status.nat_gw_dp} {one.external}"
+        yield f"{held} {one.kind}", me
+        if one.kind == DNAT:
+            yield f"{held} {_port(one.protocol, one.external_port)}", me
+    if isinstance(rule, IptablesSnatRule):
+        return
+    for version in internals(rule.spec.internal_ip, ranges=False):
+        if isinstance(rule, IptablesFIPRule):
+            yield f"asked {eip} {version} {FIP}", me
+        elif port_number(rule.spec.internal_port) and (number := port_number(rule.spec.external_port)):
+            yield f"asked {eip} {version} {DNAT}", me
+            yield f"asked {eip} {version} {_port(rule.spec.protocol, number)}", me
+
+
+INDEXES: Final = tuple(Catalogue(_INDEX, kind, _slots) for kind in KINDS)

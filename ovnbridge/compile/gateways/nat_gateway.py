@@ -1,0 +1,162 @@
+"""Compiles a VpcNatGateway into a StatefulSet, a plan for the node agent, and a status."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile.gateways import nat_progress, nat_setup, nat_workload
+from ovnbridge.compile.gateways.nat_setup import Setup
+from ovnbridge.compile.options import options, service_cidrs, unknown
+from ovnbridge.compile.qos import policy
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.engine.feature import Feature, Kind, Write
+from ovnbridge.engine.items import Absent, Annotations, Event, Fault, Finalizer, Item, Labels, Spec, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model import address
+from ovnbridge.model.crd.core import Workload
+from ovnbridge.model.crd.nat_gateway import VpcNatGateway, VpcNatGatewayStatus
+from ovnbridge.model.kube import Pod, StatefulSet
+from ovnbridge.model.names import FINALIZER, annotation, label_value
+from ovnbridge.model.nat_gateway import PLAN, Plan, Route, digest, encode, fingerprint
+from ovnbridge.model.resource import STATEFUL_SET, VPC_NAT_GATEWAY
+from ovnbridge.model.unsupported import has_replicas_of_kube_ovn
+
+_KIND: Final = "VpcNatGateway"
+_DEFAULT_ROUTES: Final = ("0.0.0.0/0", "::/0")
+
+
+def _gateway(reader: Reader, name: str) -> Iterator[Item]:
+    gateway = reader.get(VpcNatGateway, name)
+    if gateway is None or unknown(reader, "StatefulSet"):
+        return
+    if gateway.metadata.deleting:  # only Kube-OVN adds the finalizer
+        yield Finalizer(_KIND, name, FINALIZER, present=False)
+        return
+    if has_replicas_of_kube_ovn(gateway):
+        return
+    found = _accepted(reader, gateway)
+    pod, qos = nat_workload.pod_of(reader, gateway), policy.bound(reader, gateway)
+    status, plan = gateway.status, nat_workload.previous_plan(gateway)
+    if isinstance(found, Setup):
+        lan = nat_workload.lan_addresses(reader, found)
+        yield from nat_workload.items(reader, gateway, found)
+        if lan and not gateway.spec.lan_ip:  # routes name this address, so it must survive a new StatefulSet
+            yield Spec(_KIND, name, {"lanIp": ",".join(lan)})
+        plan = _plan(reader, found, lan)
+        status = _described(gateway, found, lan)
+        fault = qos.fault or nat_setup.attachment_fault(reader, gateway.spec, found)
+    else:
+        fault = found
+        yield from _switched_off(reader, gateway)
+    if plan is not None:
+        plan = msgspec.structs.replace(plan, pod=pod.metadata.uid if pod else "", limits=qos.limits)
+        yield Annotations(_KIND, name, {PLAN: encode(plan)})
+    yield Labels(_KIND, name, {annotation("qos"): label_value(qos.name) or None})
+    if fault is not None:
+        yield warning(_KIND, name, nat_progress.reason(_KIND, fault), fault)
+    waiting = _waiting(reader, name, plan, pod)
+    if waiting and fault is None:  # Kube-OVN's schema of this kind has no conditions
+        report = reader.query(nat_progress.report, name)
+        yield Event(_KIND, name, "Warning" if report and report.problem else "Normal", "NotApplied", waiting)
+    status = msgspec.structs.replace(
+        status,
+        ready=not waiting,
+        qos_policy=qos.name,
+        workload=msgspec.structs.replace(status.workload, nodes=_nodes(pod)),
+    )
+    yield Status(_KIND, name, status, after_commit=False)
+
+
+def _accepted(reader: Reader, gateway: VpcNatGateway) -> Setup | Fault:
+    if not nat_setup.enabled(reader):
+        return Fault("spec", nat_setup.DISABLED, waits=True)
+    found = reader.query(nat_setup.setup, gateway.metadata.name)
+    assert found is not None
+    present = reader.get(StatefulSet, found.workload) if isinstance(found, Setup) else None
+    if present is None and isinstance(found, Setup) and not options(reader).image:
+        return Fault("spec", "the gateway pod has no image: start the controller with --image", waits=True)
+    if present is not None and not nat_workload.belongs_to(reader, present, gateway):
+        message = f"StatefulSet {present.metadata.key} has another owner: delete it, or rename the gateway"
+        return Fault("metadata.name", message, waits=True)
+    return found
+
+
+def _switched_off(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
+    """Delete the StatefulSet while the ConfigMap turns gateways off, as Kube-OVN does."""
+    present = reader.get(StatefulSet, nat_workload.workload_key(reader, gateway))
+    if not nat_setup.enabled(reader) and present is not None and nat_workload.belongs_to(reader, present, gateway):
+        yield Absent("StatefulSet", present.metadata.key)
+
+
+def _plan(reader: Reader, found: Setup, lan: tuple[str, ...]) -> Plan:
+    return Plan(
+        workload=found.workload,
+        lan=lan,
+        connected=tuple(cidr for cidr, _ in found.inner.pairs()),
+        routers=tuple(address.canonical(via) for _, via in found.inner.pairs() if via),
+        attachment=found.attachment,
+        routes=_routes(reader, found),
+    )
+
+
+def _routes(reader: Reader, found: Setup) -> tuple[Route, ...]:
+    """Return the pod's routes: Services and the VPC's subnets lead inside, and all else outside."""
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, found.inner.vpc))
+    others = (
+        v for v in views if v and v.is_ovn and v.needs_router and v.name not in (found.inner.name, found.outer.name)
+    )
+    inside = [*reader.query(service_cidrs), *(cidr for view in others for cidr, _ in view.pairs())]
+    routes = {
+        cidr: Route(cidr=cidr, via=address.canonical(via), inner=False)
+        for cidr, via in zip(_DEFAULT_ROUTES, address.split(found.outer.gateway), strict=True)
+        if via
+    }
+    for text in filter(address.family, inside):
+        cidr, via = str(address.network(text)), address.split(found.inner.gateway)[":" in text]
+        if via and not address.overlaps(cidr, found.outer.cidr_block):
+            routes[cidr] = Route(cidr=cidr, via=address.canonical(via))
+    routes |= {route.cidr: route for route in found.routes}
+    return tuple(routes.values())
+
+
+def _described(gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> VpcNatGatewayStatus:
+    spec = gateway.spec
+    return VpcNatGatewayStatus(
+        external_subnets=spec.external_subnets,
+        selector=spec.selector,
+        replicas=1,
+        lan_ip=",".join(lan),
+        tolerations=spec.tolerations,
+        affinity=spec.affinity,
+        workload=Workload(api_version="apps/v1", kind="StatefulSet", name=found.workload.partition("/")[2]),
+    )
+
+
+def _nodes(pod: Pod | None) -> tuple[str, ...]:
+    return (pod.spec.node_name,) if pod is not None and pod.spec.node_name else ()
+
+
+def _waiting(reader: Reader, name: str, plan: Plan | None, pod: Pod | None) -> str:
+    """Return why the pod does not have the plan, or ""."""
+    if outage := reader.query(nat_progress.outage, name):
+        return outage.message
+    report = reader.query(nat_progress.report, name)
+    if report is not None and report.plan == digest([fingerprint(plan)]):
+        return ""
+    return f"the agent of node {''.join(_nodes(pod))} has not configured the pod yet: if this lasts, see its log"
+
+
+FEATURE: Final = Feature(
+    name="nat-gateway",
+    kinds=(
+        Kind(VPC_NAT_GATEWAY, VpcNatGateway, optional=True),
+        Kind(STATEFUL_SET, StatefulSet),
+        *nat_setup.CONFIG_MAPS,
+    ),
+    units=(Unit("nat-gateway", _KIND, _gateway), Unit("nat-gateway-workload", "StatefulSet", nat_workload.orphan)),
+    indexes=nat_progress.INDEXES,
+    writes=(Write(STATEFUL_SET, ("create", "patch", "delete")),),
+)

@@ -1,0 +1,183 @@
+"""Builds, adopts and recognises the StatefulSet and the pod of a VpcNatGateway.
+
+The pod only holds a network namespace, which the node agent configures. Replacing the pod ends its connections. The
+controller therefore replaces it only when its networks, its placement or its annotations change, and not for a new
+image.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+import msgspec
+
+from ovnbridge.compile.deployment import is_owned, owner_reference, workload
+from ovnbridge.compile.gateways.nat_setup import Setup, attachment_of, setup
+from ovnbridge.compile.lease import own_lease
+from ovnbridge.compile.options import options, unknown
+from ovnbridge.compile.workloads.networks import DEFAULT_NETWORK, NETWORKS
+from ovnbridge.engine.items import Absent, Annotations, Item
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.crd.nat_gateway import VpcNatGateway
+from ovnbridge.model.kube import Pod, StatefulSet
+from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
+from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, Plan, decode, digest, fingerprint, internals
+from ovnbridge.model.resource import VPC_NAT_GATEWAY
+
+_NAME: Final = annotation("vpc_nat_gw")
+_PLACEMENT: Final = "ovnbridge.io/placement"
+"""Hash of the fields whose change replaces the pod: a label of our pods, and an annotation of Kube-OVN's workload."""
+_NODE_LOSS: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+_EVICTION_SECONDS: Final = 10
+
+
+def previous_plan(gateway: VpcNatGateway) -> Plan | None:
+    """Return the plan that the controller wrote last."""
+    return decode(gateway.metadata.annotation(PLAN), Plan)
+
+
+def workload_key(reader: Reader, gateway: VpcNatGateway) -> str:
+    """Return `namespace/name` of a gateway's StatefulSet. An invalid gateway keeps the previous one, or has none."""
+    found = reader.query(setup, gateway.metadata.name)
+    if isinstance(found, Setup):
+        return found.workload
+    plan = previous_plan(gateway)
+    return plan.workload if plan else ""
+
+
+def belongs_to(reader: Reader, found: StatefulSet, gateway: VpcNatGateway) -> bool:
+    """Return whether a gateway owns a StatefulSet. Older versions of Kube-OVN set no owner."""
+    meta = found.metadata
+    if meta.owner_references:
+        return any(owner.uid == gateway.metadata.uid for owner in meta.owner_references)
+    named = found.spec.template.metadata.annotation(_NAME) == gateway.metadata.name
+    return named and meta.namespace == options(reader).namespace
+
+
+def pod_of(reader: Reader, gateway: VpcNatGateway) -> Pod | None:
+    """Return the pod of a gateway's StatefulSet. Both owners are compared by UID."""
+    key = workload_key(reader, gateway)
+    found, pod = reader.get(StatefulSet, key), reader.get(Pod, f"{key}-0")
+    if found is None or pod is None or not belongs_to(reader, found, gateway):
+        return None
+    return pod if any(owner.uid == found.metadata.uid for owner in pod.metadata.owner_references or ()) else None
+
+
+def is_gateway_pod(reader: Reader, pod: Pod) -> bool:
+    """Return whether a pod is a NAT gateway's, and so is exempt from port security and tenancy."""
+    name = pod.metadata.annotation(_NAME)
+    return bool(name) and reader.query(_pod_identity, name) == (pod.metadata.key, pod.metadata.uid)
+
+
+def _pod_identity(reader: Reader, name: str) -> tuple[str, str] | None:
+    gateway = reader.get(VpcNatGateway, name)
+    pod = pod_of(reader, gateway) if gateway is not None else None
+    return (pod.metadata.key, pod.metadata.uid) if pod is not None else None
+
+
+def lan_addresses(reader: Reader, found: Setup) -> tuple[str, ...]:
+    """Return the addresses that the gateway pod holds in its subnet."""
+    namespace, _, name = f"{found.workload}-0".partition("/")
+    lease = own_lease(reader, port_name(name, namespace, _provider(found)), namespace, name)
+    if lease is None or lease.spec.subnet != found.inner.name:
+        return ()
+    texts = (lease.spec.v4_ip_address, lease.spec.v6_ip_address)
+    return tuple(address.canonical(text) for text in texts if address.host_family(text))
+
+
+def _provider(found: Setup) -> str:
+    return found.inner.provider or OVN_PROVIDER
+
+
+def items(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Iterator[Item]:
+    """Yield the gateway's StatefulSet. One that Kube-OVN created stays unchanged until its pod must be replaced."""
+    key, template = found.workload, _template(reader, gateway, found)
+    placement = digest([fingerprint(msgspec.json.encode(template, order="sorted"))])
+    present, asked = reader.get(StatefulSet, key), annotation("ip_address", _provider(found))
+    if present is not None:
+        wanted = set(internals(gateway.spec.lan_ip, ranges=False).values())
+        edited = present.spec.template.metadata.annotation(asked) != gateway.spec.lan_ip
+        pod = reader.get(Pod, f"{key}-0")
+        held = {*lan_addresses(reader, found), *(one.ip for one in (pod.status.pod_ips if pod else None) or ())}
+        if edited and not wanted <= held:
+            yield Absent("StatefulSet", key)
+            return
+        if not is_owned(present.metadata) and present.metadata.annotation(_PLACEMENT) in ("", placement):
+            yield Annotations("StatefulSet", key, {_PLACEMENT: placement})
+            return
+    labels = {"app": key.partition("/")[2], GATEWAY_POD: "true"}
+    template["metadata"]["labels"] = selector = {**labels, _PLACEMENT: placement}
+    if gateway.spec.lan_ip:
+        template["metadata"]["annotations"][asked] = gateway.spec.lan_ip
+    template["spec"]["containers"] = [_container(reader)]
+    spec = {
+        "replicas": 1,
+        "serviceName": labels["app"],
+        "selector": {"matchLabels": selector},  # immutable, so a new placement recreates the StatefulSet
+        "template": template,
+        "updateStrategy": {"type": "OnDelete"},
+    }
+    owner = owner_reference(VPC_NAT_GATEWAY, gateway.metadata)
+    yield from workload(reader, StatefulSet, key, spec, owner=owner, labels=labels)
+
+
+def _template(reader: Reader, gateway: VpcNatGateway, found: Setup) -> dict[str, Any]:
+    """Return the parts of the pod template whose change replaces the pod."""
+    spec, inner = gateway.spec, attachment_of(found.inner)
+    annotations = {
+        **spec.annotations,
+        _NAME: gateway.metadata.name,
+        NETWORKS: found.attachment,
+        annotation("logical_switch", _provider(found)): found.inner.name,
+        annotation("logical_switch", found.outer.provider): found.outer.name,
+    }
+    if inner and options(reader).non_primary_cni_mode:
+        annotations[NETWORKS] = f"{found.attachment},{inner}"
+    elif inner:
+        annotations[DEFAULT_NETWORK] = inner
+    evictions = [
+        {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": _EVICTION_SECONDS}
+        for key in _NODE_LOSS
+        if not any(one.key in ("", key) and one.effect in ("", "NoExecute") for one in spec.tolerations)
+    ]
+    pod = {
+        "automountServiceAccountToken": False,
+        # Without a grace period, an eviction removes the pod even if its node is dead, so its successor can start.
+        "terminationGracePeriodSeconds": 0,
+        "nodeSelector": found.node_selector,
+        "tolerations": [*msgspec.to_builtins(spec.tolerations), *evictions],
+        "affinity": msgspec.to_builtins(spec.affinity) or {},
+    }
+    return {"metadata": {"annotations": annotations}, "spec": pod}
+
+
+def _container(reader: Reader) -> dict[str, Any]:
+    return {
+        "name": "vpc-nat-gw",
+        "image": options(reader).image,
+        "command": ["sleep", "infinity"],
+        "resources": {"requests": {"cpu": "1m", "memory": "8Mi"}},
+        "securityContext": {
+            "runAsNonRoot": True,
+            "runAsUser": 65534,
+            "allowPrivilegeEscalation": False,
+            "capabilities": {"drop": ["ALL"]},
+            "seccompProfile": {"type": "RuntimeDefault"},
+        },
+    }
+
+
+def orphan(reader: Reader, key: str) -> Iterator[Item]:
+    """Delete a gateway's StatefulSet after the gateway is deleted or has moved to another one."""
+    found = reader.get(StatefulSet, key)
+    name = found.spec.template.metadata.annotation(_NAME) if found is not None else ""
+    if found is None or not name or unknown(reader, "VpcNatGateway"):
+        return
+    gateway, meta = reader.get(VpcNatGateway, name), found.metadata
+    if gateway is None or gateway.metadata.deleting:
+        if is_owned(meta) or meta.annotation(_PLACEMENT):
+            yield Absent("StatefulSet", key)
+    elif belongs_to(reader, found, gateway) and workload_key(reader, gateway) not in ("", key):
+        yield Absent("StatefulSet", key)

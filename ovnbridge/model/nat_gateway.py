@@ -1,0 +1,184 @@
+"""The messages between the controller and the node agent of a NAT gateway's pod.
+
+The controller writes a `Plan` on the VpcNatGateway and a `Binding` on each IptablesEIP. It records each accepted rule
+in the rule's status, as Kube-OVN does. EIPs and rules carry the label `GATEWAY`, so that an agent watches only those of
+its own gateways. The agent answers with a `Report` on its Node.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from typing import Annotated, Final, Literal, TypeAlias, TypeVar
+
+import msgspec
+
+from ovnbridge.model import address
+from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesEIP, IptablesFIPRule, IptablesSnatRule
+from ovnbridge.model.names import annotation
+
+T = TypeVar("T")
+Rule: TypeAlias = IptablesFIPRule | IptablesDnatRule | IptablesSnatRule
+
+GATEWAY: Final = annotation("vpc-nat-gw-name")
+"""Label of an EIP or rule: the gateway that has it."""
+GATEWAY_POD: Final = annotation("vpc-nat-gw")
+"""Label of a gateway's workload and pod. Any user can set it, so it grants nothing."""
+PLAN: Final = "ovnbridge.io/nat-plan"
+BINDING: Final = "ovnbridge.io/nat-binding"
+REPORTS: Final = "ovnbridge.io/nat-gateways"
+FIP: Final = "fip"
+DNAT: Final = "dnat"
+SNAT: Final = "snat"
+PROTOCOLS: Final = ("tcp", "udp")
+
+# The agent puts these texts into commands. Decoding rejects every other character.
+_Address: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f:.]+\Z")]
+_Prefix: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f:.]+/[0-9]+\Z")]
+
+
+class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    pass
+
+
+class Limit(_Message, frozen=True, kw_only=True):
+    """One bandwidth limit, in bit/s and bytes. It applies to what one interface of the pod receives or sends."""
+
+    rate: int
+    burst: int = 0
+    priority: int = 0
+    inner: bool = False
+    """The interface in the VPC, not the external one."""
+    received: bool = False
+    side: Literal["saddr", "daddr"] = "saddr"
+    cidr: _Prefix | None = None
+
+
+class Route(_Message, frozen=True, kw_only=True):
+    """A route of the gateway pod."""
+
+    cidr: _Prefix
+    via: _Address
+    inner: bool = True
+
+
+class Plan(_Message, frozen=True, kw_only=True):
+    """What a gateway pod needs apart from its EIPs and rules. `pod` is the pod's UID, or "" while there is none."""
+
+    workload: str
+    pod: str = ""
+    lan: tuple[_Address, ...] = ()
+    """The pod's addresses in the VPC. `connected` and `routers` are the CIDRs and gateways of their subnet."""
+    connected: tuple[_Prefix, ...] = ()
+    routers: tuple[_Address, ...] = ()
+    attachment: str = ""
+    """The NetworkAttachmentDefinition of the external interface, as `namespace/name`."""
+    routes: tuple[Route, ...] = ()
+    limits: tuple[Limit, ...] = ()
+
+
+class Binding(_Message, frozen=True, kw_only=True):
+    """The allocated addresses of an EIP with their prefix lengths, its subnet's gateways, and its limits."""
+
+    subnet: str
+    addresses: tuple[_Prefix, ...]
+    gateways: tuple[_Address, ...] = ()
+    limits: tuple[Limit, ...] = ()
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The addresses without prefix lengths."""
+        return tuple(text.partition("/")[0] for text in self.addresses)
+
+
+class Translation(msgspec.Struct, frozen=True, order=True, gc=False):
+    """What one rule does in one address family. `internal` is a CIDR for SNAT. Only DNAT has protocol and ports."""
+
+    kind: str
+    external: str
+    internal: str
+    protocol: str = ""
+    external_port: int = 0
+    internal_port: int = 0
+
+
+class Report(_Message, frozen=True, kw_only=True):
+    """The digests of what an agent has applied in one pod, or why it failed."""
+
+    pod: str
+    plan: str = ""
+    entries: str = ""
+    problem: str = ""
+
+
+def encode(value: object) -> str:
+    """Return a message as JSON."""
+    return msgspec.json.encode(value).decode()
+
+
+def decode(text: str, kind: type[T]) -> T | None:
+    """Return the message in an annotation, or None if it is missing or malformed."""
+    try:
+        return msgspec.json.decode(text, type=kind) if text else None
+    except (msgspec.DecodeError, RecursionError, UnicodeError):
+        return None
+
+
+def binding_of(eip: IptablesEIP) -> Binding | None:
+    """Return an EIP's binding. A copied manifest has the annotation without the status, and has no binding."""
+    found = decode(eip.metadata.annotation(BINDING), Binding)
+    valid = found is not None and eip.status.ip in found.hosts and all(map(address.family, found.addresses))
+    return found if valid else None
+
+
+def port_number(text: str) -> int:
+    """Return a port number, or 0 if the text is not one."""
+    return int(text) if text.isascii() and text.isdecimal() and len(text) <= 5 and int(text) < 2**16 else 0
+
+
+def internals(text: str, *, ranges: bool) -> dict[int, str]:
+    """Parse one address per family, or with `ranges` one CIDR. The result is empty if any part is invalid."""
+    found: dict[int, str] = {}
+    for part in map(str.strip, text.split(",", 2)):
+        version = address.family(part) if ranges else address.host_family(part)
+        if version is None or version in found:
+            return {}
+        found[version] = str(address.network(part)) if ranges else address.canonical(part)
+    return found
+
+
+def translations(rule: Rule) -> tuple[Translation, ...]:
+    """Return the translations that a rule's status records. A malformed status records none."""
+    ports: tuple[str, int, int] = ("", 0, 0)
+    if isinstance(rule, IptablesSnatRule):
+        kind, inside = SNAT, internals(rule.status.internal_cidr, ranges=True)
+    elif isinstance(rule, IptablesFIPRule):
+        kind, inside = FIP, internals(rule.status.internal_ip, ranges=False)
+    else:
+        status = rule.status
+        kind, inside = DNAT, internals(status.internal_ip, ranges=False)
+        ports = (status.protocol.lower() or "tcp", port_number(status.external_port), port_number(status.internal_port))
+        if ports[0] not in PROTOCOLS or 0 in ports:
+            return ()
+    return tuple(
+        Translation(kind, address.canonical(outside), inside[version], *ports)
+        for version, outside in ((4, rule.status.v4_ip), (6, rule.status.v6_ip))
+        if version in inside and address.host_family(outside) == version
+    )
+
+
+def entries(obj: IptablesEIP | Rule) -> tuple[Binding | Translation, ...]:
+    """Return what the gateway in an object's label must have for it."""
+    if isinstance(obj, IptablesEIP):
+        return (found,) if (found := binding_of(obj)) else ()
+    return () if obj.metadata.deleting or obj.status.nat_gw_dp != obj.metadata.label(GATEWAY) else translations(obj)
+
+
+def fingerprint(value: object) -> int:
+    """Hash a message or an entry."""
+    return int.from_bytes(hashlib.blake2s(msgspec.json.encode(value), digest_size=8).digest())
+
+
+def digest(fingerprints: Iterable[int]) -> str:
+    """Combine distinct fingerprints in any order."""
+    return f"{sum(fingerprints) % 2**64:016x}"

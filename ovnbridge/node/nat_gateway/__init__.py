@@ -1,0 +1,1 @@
+"""Configures the network namespaces of the NAT gateway pods on this node."""

@@ -1,0 +1,166 @@
+"""A NAT gateway in a lab with port security: packets between a VPC and the outside host, in both families."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+import pytest_asyncio
+import yaml
+from cluster_harness import ROOT
+from echo import ECHO_PORT, echoing, megabyte
+from ovnbridge_lab import Lab
+
+from tests.support import manifests
+from tests.support.manifests import apply
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+
+INNER = {"web": "10.70.0.10,fd70::10", "db": "10.71.0.10,fd71::10"}
+SHARED, FLOATING = ("172.31.0.210", "fd00:172:31::210"), ("172.31.0.211", "fd00:172:31::211")
+RULES = "iptables-eips,iptables-snat-rules,iptables-dnat-rules,iptables-fip-rules"
+GATEWAY_POD = "vpc-nat-gw-shop-0"
+
+
+def made(kind: str, name: str, **spec: Any) -> dict[str, Any]:
+    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+def dual_stack_example(external: str) -> list[dict[str, Any]]:
+    routes = [{"cidr": "0.0.0.0/0", "nextHopIP": "10.70.0.254"}, {"cidr": "::/0", "nextHopIP": "fd70::254"}]
+    changes: dict[tuple[str, str], dict[str, Any]] = {
+        ("Subnet", "uplink"): {"cidrBlock": "172.31.0.0/24,fd00:172:31::/64", "gateway": "172.31.0.1,fd00:172:31::1"},
+        ("Subnet", "shop-lan"): {"cidrBlock": "10.70.0.0/24,fd70::/64"},
+        ("Vpc", "shop"): {"staticRoutes": routes},
+        ("VpcNatGateway", "shop"): {"lanIp": "10.70.0.254,fd70::254"},
+        ("IptablesEIP", "shop"): {"v6ip": SHARED[1]},
+        ("IptablesSnatRule", "shop"): {"internalCIDR": "10.70.0.0/24,fd70::/64"},
+        ("IptablesDnatRule", "shop-web"): {"internalIp": INNER["web"], "externalPort": "81", "internalPort": "8080"},
+    }
+    underlay = []
+    if external == "underlay":
+        provider = "uplink.kube-system.ovn"
+        changes["Subnet", "uplink"] |= {"provider": provider, "vlan": "uplink"}
+        config = {"cniVersion": "0.3.1", "type": "kube-ovn", "provider": provider}
+        changes["NetworkAttachmentDefinition", "uplink"] = {"config": json.dumps(config)}
+        underlay = [
+            made("ProviderNetwork", "uplink", defaultInterface="eth1"),
+            made("Vlan", "uplink", provider="uplink"),
+        ]
+    objects = [
+        one for one in yaml.safe_load_all((ROOT / "examples/nat-gateway.yaml").read_text()) if one["kind"] != "Pod"
+    ]
+    for one in objects:
+        one.get("spec", {}).update(changes.get((one["kind"], one["metadata"]["name"]), {}))
+    return [*underlay, *objects]
+
+
+async def ready(lab: Lab) -> None:
+    async def all_ready() -> bool:
+        found = json.loads(await lab.kubectl("get", f"vpc-nat-gateways,{RULES}", "-o", "json"))["items"]
+        return all(one.get("status", {}).get("ready") for one in found)
+
+    await until(all_ready, "the gateway and its rules are ready", timeout=120)
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=["macvlan", "underlay"])
+async def lab(request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
+    async with Lab(nodes=2, controller_args=("--port-security=true",)) as lab:
+        await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
+        await lab.kubectl(
+            "wait", "--for=condition=Established", "crd", "network-attachment-definitions.k8s.cni.cncf.io"
+        )
+        await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
+        await apply(
+            lab,
+            *dual_stack_example(request.param),
+            made("Subnet", "back", vpc="shop", cidrBlock="10.71.0.0/24,fd71::/64"),
+            made("IptablesEIP", "db", natGwDp="shop", v4ip=FLOATING[0], v6ip=FLOATING[1]),
+            made("IptablesFIPRule", "db", eip="db", internalIp=INNER["db"]),
+            manifests.pod("web", "node1", manifests.ovn(ip_address=INNER["web"]), subnet="shop-lan"),
+            manifests.pod("db", "node2", manifests.ovn(ip_address=INNER["db"]), subnet="back"),
+        )
+        await lab.wait_pods("default")
+        await ready(lab)
+        yield lab
+
+
+async def source_of(lab: Lab, pod: str, family: int) -> str:
+    host = lab.options.outside_addresses[family]
+    url = f"http://[{host}]/" if family else f"http://{host}/"
+    return (await lab.exec(pod, "curl", "-s", "-m", "8", url, check=False)).stdout.strip()
+
+
+@pytest.mark.parametrize("family", [0, 1], ids=["ipv4", "ipv6"])
+async def test_each_kind_of_rule_carries_traffic(lab: Lab, family: int) -> None:
+    outside = lab.options.outside_addresses[family]
+    assert await source_of(lab, "web", family) == SHARED[family]
+    assert await source_of(lab, "db", family) == FLOATING[family]
+    async with echoing(lab, "web"), echoing(lab, "db"):
+        assert await megabyte(lab, "outside", SHARED[family], 81) == outside
+        assert await megabyte(lab, "outside", FLOATING[family], ECHO_PORT) == outside
+        assert await megabyte(lab, "web", SHARED[family], 81) == SHARED[family]
+
+
+async def test_dnat_leads_to_the_backends_of_a_switch_lb_rule(lab: Lab) -> None:
+    ports = [{"name": "echo", "port": 90, "targetPort": ECHO_PORT, "protocol": "TCP"}]
+    balancer = made("SwitchLBRule", "lb", vip="192.0.2.9", namespace="default", endpoints=["10.70.0.10"], ports=ports)
+    balancer["metadata"]["annotations"] = manifests.ovn(
+        logical_router="shop", logical_switch="shop-lan", service_health_check="false"
+    )
+    rule = {"protocol": "tcp", "externalPort": "90", "internalIp": "192.0.2.9", "internalPort": "90"}
+    await apply(lab, balancer, made("IptablesDnatRule", "lb", eip="shop", **rule))
+    await ready(lab)
+    async with echoing(lab, "web"):
+        assert await megabyte(lab, "outside", SHARED[0], 90) == lab.options.outside_addresses[0]
+
+
+async def test_fifty_eips_with_rules_become_ready_and_are_released(lab: Lab) -> None:
+    names = [f"many-{number}" for number in range(50)]
+    eips = (made("IptablesEIP", name, natGwDp="shop") for name in names)
+    rules = (made("IptablesFIPRule", name, eip=name, internalIp=f"10.71.0.{100 + n}") for n, name in enumerate(names))
+    await apply(lab, *eips, *rules)
+    await ready(lab)
+
+    async def count() -> int:
+        return len(
+            (
+                await lab.exec(GATEWAY_POD, "ip", "-4", "-o", "address", "show", "net1", namespace="kube-system")
+            ).stdout.splitlines()
+        )
+
+    assert await count() == 1 + 2 + 50
+    await lab.kubectl("delete", "iptables-fip-rules,iptables-eips", *names)
+    assert await count() == 1 + 2
+
+
+async def test_a_new_pod_and_a_restarted_agent_have_the_rules_and_export_counters(lab: Lab) -> None:
+    async def pod() -> dict[str, Any]:
+        found = await lab.kubectl("get", "pod", "-n", "kube-system", GATEWAY_POD, "--ignore-not-found", "-o", "json")
+        return dict(json.loads(found or "{}"))
+
+    async def replaced() -> bool:
+        found = await pod()
+        return found.get("status", {}).get("phase") == "Running" and found["metadata"]["uid"] != before
+
+    async def translated() -> bool:
+        return await source_of(lab, "web", 0) == SHARED[0]
+
+    before = (await pod())["metadata"]["uid"]
+    await lab.kubectl("delete", "pod", "-n", "kube-system", GATEWAY_POD)
+    await until(replaced, timeout=60)
+    await ready(lab)
+    await until(translated, timeout=60)
+    node = (await pod())["spec"]["nodeName"]
+    await lab.component(f"cni-{node}").restart()
+    assert await translated()
+
+    async def sent() -> float:
+        page = (await lab.node_exec(node, "curl", "-s", "http://127.0.0.1:10665/metrics", check=False)).stdout
+        sample = f'ovnbridge_eip_packets_total{{gateway="shop",address="{SHARED[0]}",direction="egress"}} '
+        return float(page.partition(sample)[2].partition("\n")[0] or 0)
+
+    assert await until(sent, timeout=60) >= 6  # two connections, each with at least SYN, ACK and a request

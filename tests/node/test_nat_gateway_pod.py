@@ -1,0 +1,346 @@
+"""A gateway's network namespace between a VPC and an external host, with real packets. The outer link is a macvlan."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+
+import pytest
+from msgspec.structs import replace
+from rig import Sandbox as Namespace
+from rig import inside, run
+
+from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Binding, Limit, Plan, Route, Translation
+from ovnbridge.node.nat_gateway.sandbox import Sandbox
+from ovnbridge.node.nat_gateway.wanted import Wanted
+from ovnbridge.programs import ToolError
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+PORT = 7000
+LOST = 0.2
+"""Seconds after which an unanswered packet counts as dropped."""
+PLAN = Plan(
+    workload="kube-system/vpc-nat-gw-g",
+    lan=("10.0.1.254", "fd01::254"),
+    connected=("10.0.1.0/24", "fd01::/64"),
+    routers=("10.0.1.5", "fd01::5"),
+    routes=(
+        Route(cidr="0.0.0.0/0", via="198.51.100.1", inner=False),
+        Route(cidr="::/0", via="2001:db8::1", inner=False),
+    ),
+)
+EIPS = tuple(Binding(subnet="e", addresses=(f"198.51.100.{n}/24", f"2001:db8::{n}/64")) for n in (10, 11, 12))
+
+
+class Family:
+    """The addresses of the test network in one family."""
+
+    def __init__(self, inner: str, outer: str, length: int) -> None:
+        self.a, self.b, self.cidr = f"{inner}5", f"{inner}6", f"{inner}0/{length}".replace("::0/", "::/")
+        self.far, self.eip, self.eip2, self.eip3 = (f"{outer}{n}" for n in (1, 10, 11, 12))
+
+
+V4, V6 = Family("10.0.1.", "198.51.100.", 24), Family("fd01::", "2001:db8::", 64)
+both = pytest.mark.parametrize("f", [V4, V6], ids=["ipv4", "ipv6"])
+
+
+class Net:
+    """Three namespaces. `vpc` has the hosts a and b, and `outside` has a route to them."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self.stack = stack
+        self.vpc, self.pod, self.outside = (stack.enter_context(Namespace()) for _ in range(3))
+        self.script(
+            self.outside,
+            "link add wire type veth peer name parent",
+            f"link add link parent name net1 netns {self.pod.name} type macvlan mode bridge",
+            *("link set wire up", "link set parent up", "link set lo up"),
+            *("address add 198.51.100.1/24 dev wire", "address add 2001:db8::1/64 dev wire nodad"),
+            *("route add 10.0.1.0/24 via 198.51.100.2", "route add fd01::/64 via 2001:db8::2"),
+        )
+        self.script(
+            self.pod,
+            f"link add eth0 type veth peer name eth0 netns {self.vpc.name}",
+            *("link set eth0 up", "link set net1 up", "link set lo up"),
+            *("address add 10.0.1.254/24 dev eth0", "address add fd01::254/64 dev eth0 nodad"),
+            *("address add 198.51.100.2/24 dev net1", "address add 2001:db8::2/64 dev net1 nodad"),
+            *("route add default via 10.0.1.5", "route add ::/0 via fd01::5"),
+        )
+        self.script(
+            self.vpc,
+            *("link set eth0 up", "link set lo up"),
+            *(f"address add 10.0.1.{n}/24 dev eth0" for n in (5, 6)),
+            *(f"address add fd01::{n}/64 dev eth0 nodad" for n in (5, 6)),
+            *("route add default via 10.0.1.254", "route add ::/0 via fd01::254"),
+        )
+        # Neighbour solicitations for forwarded packets need a link-local address that is not tentative.
+        self.script(self.pod, "address add fe80::1/64 dev eth0 nodad", "address add fe80::1/64 dev net1 nodad")
+        self.inside(self.outside, "sysctl", "-w", "net.ipv4.conf.parent.arp_ignore=8")
+        self.sandbox = Sandbox(self.pod.path)
+        for place in (self.vpc, self.outside):
+            self.serve(place)
+
+    def inside(self, place: Namespace, *command: str) -> str:
+        return run("ip", "netns", "exec", place.name, *command)
+
+    def script(self, place: Namespace, *lines: str) -> None:
+        subprocess.run(["ip", "-n", place.name, "-batch", "-"], input="\n".join(lines), text=True, check=True)
+
+    def apply(self, *translations: Translation, plan: Plan = PLAN, eips: tuple[Binding, ...] = EIPS) -> None:
+        self.sandbox.apply(Wanted(plan, eips, translations), "net1")
+
+    def serve(self, place: Namespace) -> None:
+        with inside(place.name):
+            server = socket.create_server(("", PORT), family=socket.AF_INET6, dualstack_ipv6=True)
+        self.stack.enter_context(server)
+        self.stack.callback(server.shutdown, socket.SHUT_RDWR)
+        threading.Thread(target=_accept, args=(server,), daemon=True).start()
+
+    @contextmanager
+    def connection(self, source: str, target: str, port: int = PORT, timeout: float = 5) -> Iterator[socket.socket]:
+        with inside((self.outside if source in (V4.far, V6.far) else self.vpc).name):
+            client = socket.create_connection((target, port), timeout, source_address=(source, 0))
+        with client:
+            yield client
+
+    def ask(self, source: str, target: str, port: int = PORT, timeout: float = 5) -> tuple[str, ...]:
+        """Return the client's address and the server's own, as the server sees them."""
+        with self.connection(source, target, port, timeout) as client:
+            return tuple(client.recv(200).decode().split())
+
+    def fails(self, source: str, target: str, port: int = PORT) -> bool:
+        with suppress(OSError):
+            return not self.ask(source, target, port, LOST)
+        return True
+
+
+def _accept(server: socket.socket) -> None:
+    with suppress(OSError):
+        while True:
+            threading.Thread(target=_answer, args=(server.accept()[0],), daemon=True).start()
+
+
+def _answer(client: socket.socket) -> None:
+    with client, suppress(OSError):
+        ends = (client.getpeername()[0], client.getsockname()[0])
+        client.sendall(" ".join(end.removeprefix("::ffff:") for end in ends).encode())
+        while data := client.recv(100):
+            client.sendall(bytes(50_000_000) if data == b"bulk" else data)
+
+
+def echoes(client: socket.socket, timeout: float = 5) -> bool:
+    client.settimeout(timeout)
+    with suppress(OSError):
+        client.sendall(b"x")
+        return client.recv(1) == b"x"
+    return False
+
+
+@pytest.fixture
+def net() -> Iterator[Net]:
+    with ExitStack() as stack:
+        yield Net(stack)
+
+
+def snat(f: Family, eip: str = "") -> Translation:
+    return Translation(SNAT, eip or f.eip, f.cidr)
+
+
+def dnat(f: Family, host: str, port: int = 80, protocol: str = "tcp") -> Translation:
+    return Translation(DNAT, f.eip, host, protocol, port, PORT)
+
+
+@both
+def test_each_kind_of_rule_translates(net: Net, f: Family) -> None:
+    net.apply(snat(f), Translation(FIP, f.eip2, f.b), dnat(f, f.a))
+    assert net.ask(f.a, f.far) == (f.eip, f.far)
+    assert net.ask(f.b, f.far) == (f.eip2, f.far)
+    assert net.ask(f.far, f.eip2) == (f.far, f.b)
+    assert net.ask(f.far, f.eip, 80) == (f.far, f.a)
+    # A backend that calls its own EIP gets an answer.
+    assert net.ask(f.a, f.eip, 80) == (f.eip, f.a)
+    assert net.ask(f.b, f.eip2) == (f.eip2, f.b)
+    assert net.fails(f.far, f.eip, 81)
+
+
+@both
+def test_untranslated_traffic_passes_in_neither_direction(net: Net, f: Family) -> None:
+    net.inside(net.pod, "sysctl", "-w", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
+    assert net.ask(f.far, f.a) == (f.far, f.a)
+    net.sandbox.close()
+    assert net.fails(f.far, f.a)
+    net.apply(dnat(f, f.a))
+    net.sandbox.close()
+    assert net.ask(f.far, f.eip, 80) == (f.far, f.a)
+    assert net.fails(f.far, f.a)
+    assert net.fails(f.a, f.far)
+
+
+@both
+def test_a_removed_rule_ends_its_connections_and_no_others(net: Net, f: Family) -> None:
+    rules = [snat(f), dnat(f, f.a), Translation(FIP, f.eip2, f.b)]
+    net.apply(*rules)
+    with ExitStack() as stack:
+        ends = ((f.a, f.far, PORT), (f.far, f.eip, 80), (f.far, f.eip2, PORT))
+        clients = [stack.enter_context(net.connection(*one)) for one in ends]
+        assert all(client.recv(200) for client in clients)
+        while rules:
+            rules.pop(0)
+            net.apply(*rules)
+            assert not echoes(clients.pop(0), LOST)
+            assert all(map(echoes, clients))
+
+
+def test_tcp_and_udp_use_one_port(net: Net) -> None:
+    net.apply(dnat(V4, V4.a), dnat(V4, V4.b, protocol="udp"))
+    with inside(net.vpc.name):
+        server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    with inside(net.outside.name):
+        client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    with server, client:
+        server.bind((V4.b, PORT))
+        server.settimeout(5)
+        client.sendto(b"datagram", (V4.eip, 80))
+        assert server.recv(100) == b"datagram"
+    assert net.ask(V4.far, V4.eip, 80) == (V4.far, V4.a)
+
+
+@both
+def test_rules_share_a_port_and_a_range(net: Net, f: Family) -> None:
+    hosts = [f"{f.a}{n}" for n in range(10)]
+    net.script(net.vpc, *(f"address add {host} dev eth0{' nodad' * (f is V6)}" for host in hosts))
+    narrow = Translation(SNAT, f.eip3, f"{f.b}/{128 if f is V6 else 32}")
+    net.apply(dnat(f, f.a), dnat(f, f.b), snat(f), snat(f, f.eip2), narrow)
+    assert {net.ask(f.far, f.eip, 80)[1] for _ in range(4)} == {f.a, f.b}
+    seen = [net.ask(host, f.far)[0] for host in hosts]
+    assert set(seen) == {f.eip, f.eip2}
+    assert [net.ask(host, f.far)[0] for host in hosts] == seen
+    assert net.ask(f.b, f.far)[0] == f.eip3
+
+
+def test_a_target_outside_the_subnets_is_routed_into_the_vpc(net: Net) -> None:
+    """The address of a SwitchLBRule is such a target."""
+    net.script(net.vpc, "address add 192.0.2.9/32 dev lo")
+    net.apply(dnat(V4, "192.0.2.9"))
+    assert net.ask(V4.far, V4.eip, 80) == (V4.far, "192.0.2.9")
+    net.apply()
+    assert "192.0.2.9" not in net.pod.ip("route")
+
+
+def test_a_pod_without_an_own_address_uses_its_eips(net: Net) -> None:
+    net.script(net.pod, "address delete 198.51.100.2/24 dev net1")
+    net.script(net.outside, "address add 203.0.113.9/32 dev lo")
+    net.apply(snat(V4, V4.eip2))
+    net.apply(snat(V4, V4.eip2), eips=EIPS[1:])  # removes the primary address
+    assert net.ask(V4.a, "203.0.113.9")[0] == V4.eip2
+    assert f"{V4.eip}/" not in net.pod.ip("address")
+
+
+def test_a_smaller_outer_mtu_is_reported_to_the_sender(net: Net) -> None:
+    net.script(net.pod, "link set net1 mtu 1300")
+    net.apply(snat(V4))
+    ping = ["ip", "netns", "exec", net.vpc.name, "ping", "-c1", "-Mdo", "-s1400", V4.far]
+    assert "mtu = 1300" in subprocess.run(ping, capture_output=True, text=True, check=False).stdout
+
+
+def test_drift_is_repaired_and_a_restart_keeps_connections_and_counters(net: Net) -> None:
+    net.apply(snat(V4), snat(V6))
+    with net.connection(V4.a, V4.far) as client:
+        client.recv(200)
+        net.inside(net.pod, "ping", "-c1", "-s1000", "-I", V6.eip3, V6.far)
+        assert net.sandbox.counters()["egress", V6.eip3] == net.sandbox.counters()["ingress", V6.eip3] == (1, 1048)
+        net.sandbox = Sandbox(net.pod.path)
+        net.apply(snat(V4), snat(V6))
+        assert net.sandbox.counters()["egress", V6.eip3] == (1, 1048)
+        assert echoes(client)
+    net.inside(net.pod, "sh", "-c", "nft flush ruleset; sysctl -w net.ipv4.ip_forward=0")
+    net.script(net.pod, f"address delete {V4.eip}/24 dev net1", "route delete default")
+    net.apply(snat(V4), snat(V6))
+    assert net.ask(V4.a, V4.far)[0] == V4.eip
+    assert "default via 198.51.100.1 dev net1" in net.pod.ip("route")
+
+
+def test_a_missing_external_interface_is_named(net: Net) -> None:
+    with pytest.raises(ToolError, match="check that Multus is installed"):
+        net.sandbox.apply(Wanted(PLAN), "net2")
+
+
+@pytest.mark.parametrize("iptables", ["iptables-legacy", "iptables-nft"])
+def test_a_pod_of_kube_ovn_is_adopted_with_its_connections(net: Net, iptables: str) -> None:
+    """The pod has Kube-OVN's chains and qdiscs for SNAT and for a limit in each direction."""
+    script = f"""
+        sysctl -w net.ipv4.ip_forward=1
+        ip address add {V4.eip}/24 dev net1
+        {iptables} -t nat -N DNAT_FILTER; {iptables} -t nat -N SHARED_SNAT
+        {iptables} -t nat -A PREROUTING -j DNAT_FILTER; {iptables} -t nat -A POSTROUTING -j SHARED_SNAT
+        {iptables} -t nat -A SHARED_SNAT -o net1 -s {V4.cidr} -j SNAT --to-source {V4.eip} --random-fully
+        tc qdisc add dev net1 root handle 1: htb default 9999
+        ip link add ifb-net1 up type ifb
+        tc qdisc add dev net1 ingress
+        tc filter add dev net1 ingress protocol all u32 match u32 0 0 action mirred egress redirect dev ifb-net1
+    """
+    net.inside(net.pod, "sh", "-ec", script)
+    with net.connection(V4.a, V4.far) as client:
+        assert client.recv(200).decode().startswith(V4.eip)
+        net.apply(snat(V4))
+        assert echoes(client)
+    assert "SHARED_SNAT" not in net.inside(net.pod, iptables, "-t", "nat", "-S")
+    assert [word for word in ("htb", "ingress", "ifb") if word in net.inside(net.pod, "tc", "qdisc")] == []
+    assert net.ask(V4.a, V4.far)[0] == V4.eip
+    net.apply(eips=EIPS[1:])
+    assert f"{V4.eip}/" not in net.pod.ip("address")
+
+
+def limited(*limits: Limit) -> tuple[Binding, ...]:
+    return (replace(EIPS[0], limits=limits), *EIPS[1:])
+
+
+def classes_with_traffic(net: Net) -> set[tuple[str, str]]:
+    """Return the interface and rate of each class that has sent packets."""
+    texts = {name: net.inside(net.pod, "tc", "-s", "class", "show", "dev", name) for name in ("eth0", "net1")}
+    parts = ((name, part) for name, text in texts.items() for part in text.split("class htb")[1:])
+    return {(name, part.partition(" rate ")[2].split()[0]) for name, part in parts if "Sent 0 bytes" not in part}
+
+
+@both
+def test_the_limit_with_the_lowest_priority_number_gets_the_packet(net: Net, f: Family) -> None:
+    eips = limited(Limit(rate=10**7, priority=2), Limit(rate=2 * 10**7, priority=2, received=True))
+    own = (
+        Limit(rate=3 * 10**7, priority=1, received=True, inner=True, cidr=f"{f.a}/{128 if f is V6 else 32}"),
+        Limit(rate=4 * 10**7, priority=3, received=True),
+        Limit(rate=5 * 10**7, priority=1, side="daddr", cidr="192.0.2.0/24"),
+    )
+    net.apply(snat(f), plan=replace(PLAN, limits=own), eips=eips)
+    net.ask(f.a, f.far)
+    assert classes_with_traffic(net) == {("net1", "30Mbit"), ("eth0", "20Mbit")}
+    net.ask(f.b, f.far)
+    assert ("net1", "10Mbit") in classes_with_traffic(net)
+    net.apply(snat(f))
+    assert "htb" not in net.inside(net.pod, "tc", "qdisc")
+
+
+def megabits(client: socket.socket, seconds: float) -> float:
+    start, size = time.monotonic(), 0
+    while (passed := time.monotonic() - start) < seconds:
+        size += len(client.recv(1 << 16))
+    return size * 8 / passed / 10**6
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("received", [True, False], ids=["ingress", "egress"])
+def test_a_limit_changes_while_traffic_runs(net: Net, received: bool) -> None:
+    rules = (snat(V4), dnat(V4, V4.a))
+    net.apply(*rules, eips=limited(Limit(rate=10**7, received=received)))
+    with net.connection(*((V4.a, V4.far) if received else (V4.far, V4.eip, 80))) as client:
+        client.recv(200)
+        client.sendall(b"bulk")
+        for rate in (10, 30):
+            net.apply(*rules, eips=limited(Limit(rate=rate * 10**6, received=received)))
+            megabits(client, 1.5)
+            assert megabits(client, 4) == pytest.approx(rate, rel=0.1)
