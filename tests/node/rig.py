@@ -23,7 +23,18 @@ from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec, SubnetStatus
 from ovnbridge.model.kube import Node, NodeAddress, NodeStatus, Pod, PodSpec
 from ovnbridge.model.meta import ObjectMeta
-from ovnbridge.model.resource import ENDPOINT_SLICE, IP, NODE, POD, PROVIDER_NETWORK, SERVICE, SUBNET, VLAN, Resource
+from ovnbridge.model.resource import (
+    ENDPOINT_SLICE,
+    IP,
+    NODE,
+    POD,
+    PROVIDER_NETWORK,
+    SERVICE,
+    SUBNET,
+    VLAN,
+    VPC_NAT_GATEWAY,
+    Resource,
+)
 from ovnbridge.node.agent import Agent, AgentOptions
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni.request import Request
@@ -346,7 +357,7 @@ class Rig:
         for port in () if self._keep else ports:
             if port.endswith("_h"):  # of a test that failed
                 self.switch.vsctl("del-port", port)
-        for resource in (POD, PROVIDER_NETWORK, VLAN, ENDPOINT_SLICE):
+        for resource in (POD, PROVIDER_NETWORK, VLAN, ENDPOINT_SLICE, VPC_NAT_GATEWAY):
             self.cluster.replace(resource, {})
         self.cluster.replace(NODE, {NODE_NAME: node_object()})
         self.cluster.replace(SUBNET, {"ovn-default": subnet_object()})
