@@ -10,10 +10,11 @@ from tests.support.ovsdb import eventually
 async def test_events_conditions_and_plan() -> None:
     async with Harness() as harness:
         harness._end_controller()  # as in a takeover, the objects are older than the controller
-        meta = {"name": "ovn-external-gw-config", "namespace": "kube-system"}
-        harness.create("", "v1", "configmaps", {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta})
-        fip = {"kind": "OvnFip", "metadata": {"name": "f"}, "spec": {"ovnEip": "e", "ipName": "web.a"}}
-        harness.create("kubeovn.io", "v1", "ovn-fips", {"apiVersion": "kubeovn.io/v1", **fip})
+        meta = {"name": "ovn-vpc-nat-config", "namespace": "kube-system"}
+        config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"image": "a"}}
+        harness.create("", "v1", "configmaps", config)
+        vpc = {"kind": "Vpc", "metadata": {"name": "f", "annotations": {"ovn.kubernetes.io/vpc_lb": "on"}}, "spec": {}}
+        harness.create("kubeovn.io", "v1", "vpcs", {"apiVersion": "kubeovn.io/v1", **vpc})
         harness.start()
         await harness.settle()
 
@@ -21,11 +22,11 @@ async def test_events_conditions_and_plan() -> None:
             return {e["involvedObject"]["kind"] for e in harness.objects("", "events") if e["reason"] == "NotSupported"}
 
         def conditions() -> list[tuple[str, str]]:
-            (found,) = harness.objects("kubeovn.io", "ovn-fips")
+            (found,) = (one for one in harness.objects("kubeovn.io", "vpcs") if one["metadata"]["name"] == "f")
             return [(c["type"], c["status"]) for c in found.get("status", {}).get("conditions", ())]
 
-        await eventually(lambda: conditions() == [("Supported", "False")], "the condition", 30)
-        await eventually(lambda: warned() == {"ConfigMap", "OvnFip"}, "both events", 30)
+        await eventually(lambda: ("Supported", "False") in conditions(), "the condition", 30)
+        await eventually(lambda: warned() == {"ConfigMap", "Vpc"}, "both events", 30)
         _, report, err = await command(harness, "plan")
-        assert {found["kind"] for found in report["summary"]["obstacles"]} == {"ConfigMap", "OvnFip"}, err
+        assert {found["kind"] for found in report["summary"]["obstacles"]} == {"ConfigMap", "Vpc"}, err
         assert [operation for operation in report["operations"] if operation.get("key") == "f"] == []
