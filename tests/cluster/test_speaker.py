@@ -250,6 +250,7 @@ spec: {natGwDp: other, v4ip: 192.0.2.8, v6ip: "2001:db8::8"}
 
 async def test_addresses_of_a_nat_gateway(lab: Lab) -> None:
     """The speaker beside a NAT gateway announces that gateway's EIPs, and nothing of the cluster's subnets."""
+    await lab.component("controller").stop()  # it would find no gateway, and correct the statuses
     await lab.apply(EIPS)
     for name in ("ours", "theirs"):
         ready = ("--subresource=status", "--type=merge", "-p", '{"status": {"ready": true}}')
@@ -263,6 +264,8 @@ async def test_addresses_of_a_nat_gateway(lab: Lab) -> None:
         await until(known(lab, "fabric", "ipv4", set(), ""), timeout=30)
         await until(known(lab, "fabric", "ipv6", set(), ""), timeout=30)
     await lab.kubectl("annotate", "subnet", "ovn-default", f"{BGP}-")
+    await lab.kubectl("delete", "iptables-eip", "ours", "theirs")
+    await lab.component("controller").start()
 
 
 async def test_a_router_learns_what_is_announced(lab: Lab) -> None:
