@@ -122,6 +122,7 @@ def test_what_is_sent_to_the_webhook() -> None:
     of_tenants = {"services", "endpointslices"}  # only those that choose addresses: see the matchConditions
     assert sent - own == workloads | policies | of_tenants, "no Nodes or other kinds that the cluster needs to run"
     guarded = {"subnets", "vpcs", "vips", "ippools", "vlans", "provider-networks"}
+    guarded |= {"ovn-eips", "ovn-fips", "ovn-snat-rules", "ovn-dnat-rules"}
     assert reviewed(of_controller=True) == workloads | guarded
 
 
