@@ -222,6 +222,37 @@ async def test_an_invalid_edit_changes_nothing_and_no_replica_means_no_egress(la
     await eventually(lambda: seen(lab, "chosen"), lab.options.node_addresses(4)[0].__eq__)
 
 
+FOREIGN_SETUP = """
+sysctl -w net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.net1.rp_filter=0
+ip route replace default via 172.31.0.1 dev net1 table 7
+ip rule add iif eth0 lookup 7
+iptables -t nat -A POSTROUTING -o net1 -j MASQUERADE
+"""
+
+
+async def test_a_takeover_routes_to_the_pods_that_another_controller_started(lab):
+    await lab.component("controller").stop()
+    await apply(lab, gateway("old", selectors=selecting(egress="fixed")))
+    uid = await lab.kubectl("get", "vpc-egress-gateway", "old", "-o", "jsonpath={.metadata.uid}")
+    labels = {"app": "vpc-egress-gateway", "ovn.kubernetes.io/vpc-egress-gateway": "old"}
+    owner = {"apiVersion": "kubeovn.io/v1", "kind": "VpcEgressGateway", "name": "old", "uid": uid.strip()}
+    annotations = {"k8s.v1.cni.cncf.io/networks": "default/wire"}
+    container = {"name": "gateway", "image": "x", "command": ["sh", "-ec", f"{FOREIGN_SETUP}exec sleep infinity"]}
+    template = {"metadata": {"labels": labels, "annotations": annotations}, "spec": {"containers": [container]}}
+    meta = {"name": "old", "namespace": "default", "ownerReferences": [owner]}
+    spec = {"selector": {"matchLabels": labels}, "template": template}
+    await apply(lab, {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": meta, "spec": spec})
+    (before,) = await eventually(lambda: pods(lab, "old"), bool)
+    await lab.component("controller").start()
+    ((outside, _),) = await ready(lab, "old")
+    await eventually(lambda: seen(lab, "chosen"), outside.__eq__)
+    assert [one["metadata"]["uid"] for one in await pods(lab, "old")] == [before["metadata"]["uid"]]
+    await lab.kubectl("delete", "deployment", "old")
+    await eventually(lambda: pods(lab, "old"), lambda found: [PLAN in str(one) for one in found] == [True])
+    await eventually(lambda: seen(lab, "chosen", 1), lambda source: source.startswith("fd00:172:31::"))
+    await lab.kubectl("delete", "vpc-egress-gateway", "old")
+
+
 async def test_traffic_policy_local_uses_the_replica_on_the_senders_node(lab):
     await apply(lab, gateway("near", selectors=selecting(egress="fixed"), replicas=4, trafficPolicy="Local"))
     await ready(lab, "near", 4)
@@ -267,6 +298,10 @@ async def test_replicas_take_over_from_a_silent_one_without_the_controller(lab):
         await moves_and_returns(lab, lambda name, _: link_down(lab, name, "eth0", "net1"))
     finally:
         await lab.component("controller").start()
+
+
+async def test_replicas_take_over_from_a_node_that_is_cut_off(lab):
+    await moves_and_returns(lab, lambda _, node: link_down(lab, node, "eth0", "eth1"))
 
 
 async def test_a_replica_that_loses_the_external_gateway_hands_over(lab):
@@ -360,3 +395,23 @@ async def test_with_bgp_the_router_learns_the_sources_and_the_status_reports_a_n
         await ready(lab, "blue")
         for family in (0, 1):
             await eventually(lambda family=family: seen(lab, "client12", family), private(12)[family].__eq__)
+
+
+async def test_the_external_network_can_be_an_underlay_subnet(lab):
+    await lab.kubectl("delete", "vpc-egress-gateway", "--all")
+    await eventually(lambda: lab.kubectl("get", "pods", "-l", "app=vpc-egress-gateway", "-o", "name"), "".__eq__)
+    await lab.kubectl("delete", "subnet", "wire")
+    cidrs = "172.31.0.0/24,fd00:172:31::/64"
+    await apply(
+        lab,
+        custom("ProviderNetwork", "net1", defaultInterface="eth1"),
+        custom("Vlan", "untagged", id=0, provider="net1"),
+        attachment("under", type="kube-ovn", server_socket=SOCKET, provider="under.default.ovn"),
+        custom("Subnet", "under", vlan="untagged", provider="under.default.ovn", cidrBlock=cidrs),
+    )
+    await lab.kubectl("wait", "--for=jsonpath={.status.ready}=true", "provider-network", "net1")
+    addresses = ["172.31.0.21", "fd00:172:31::21"]
+    spec = {"externalSubnet": "under", "externalIPs": [",".join(addresses)], "selectors": selecting(egress="fixed")}
+    await apply(lab, gateway("under", **spec))
+    for family, wanted in enumerate(addresses):
+        await eventually(lambda family=family: seen(lab, "chosen", family), wanted.__eq__)
