@@ -48,6 +48,9 @@ async def prepare(file: PlanFile) -> None:
     links = await kernel.find_links(plan)
     await kernel.configure(plan, links)
     kernel.enable_forwarding(plan, links)
+    if plan.failover is not None:  # The controller routes to the pod before the next container has started.
+        own = plan.failover.own.next_hops
+        await kernel.announce(*await kernel.hold(plan, own), own)
 
 
 async def serve(file: PlanFile) -> None:

@@ -21,7 +21,6 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.egress_gateway import EgressPolicy, VpcEgressGateway
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.egress_plan import GATEWAY_LABEL
 from ovnbridge.model.grants import NETWORK_ADMIN
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import port_name
@@ -154,7 +153,7 @@ def pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
     The transaction that creates a port also writes its memberships (`controller/memberships.py`).
     """
     pod = reader.get(Pod, key) if reader.query(any_gateway) else None
-    if pod is None or pod.spec.host_network or not alive(pod) or pod.metadata.label(GATEWAY_LABEL):
+    if pod is None or pod.spec.host_network or not alive(pod):
         return
     namespace, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
     selecting = {str(found.narrowed[0]) for found in reader.query(memberships, _SELECTIONS, namespace, labels)}

@@ -120,6 +120,11 @@ def test_a_new_port_and_its_membership_are_one_transaction():
     assert GROUP in [change.key for change in changes if isinstance(change, Mutate)]
 
 
+def test_the_label_of_gateway_pods_does_not_take_a_pod_out_of_its_gateway():
+    disguised = merged(labelled("app/web"), {"metadata": {"labels": {egress_plan.GATEWAY_LABEL: "out"}}})
+    assert members(cluster_with(gateway(selectors=WEB), disguised)) == {"web.app"}
+
+
 def test_the_oldest_gateway_of_the_pods_vpc_gets_it():
     younger = merged(gateway(selectors=WEB), {"metadata": {"name": "zz"}})
     cluster = cluster_with(
