@@ -13,7 +13,7 @@ from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
-from ovnbridge.compile.pods import address_pairs, pod, reservation
+from ovnbridge.compile.pods import address_pairs, guest, migration, pod, reservation
 from ovnbridge.compile.policies import admin_policy, match_names, network_policy, security_group
 from ovnbridge.compile.qos import policy, shared_rate
 from ovnbridge.compile.services import (
@@ -52,6 +52,8 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     security_group.FEATURE,
     admin_policy.FEATURE,
     sticky.FEATURE,
+    migration.FEATURE,
+    guest.FEATURE,
     reservation.FEATURE,
     ippool.FEATURE,
     vip.FEATURE,

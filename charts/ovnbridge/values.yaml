@@ -66,7 +66,7 @@ func:
   SET_VXLAN_TX_OFF: false  # Turn off transmit checksum offload on the VXLAN interface.
   OVSDB_CON_TIMEOUT: 3  # The controller's timeout for connecting to a database, in seconds.
   OVSDB_INACTIVITY_TIMEOUT: 10  # The inactivity probe of the controller's database connections, in seconds.
-  ENABLE_LIVE_MIGRATION_OPTIMIZE: true  # Sets the controller's flag `--enable-live-migration-optimize`.
+  ENABLE_LIVE_MIGRATION_OPTIMIZE: true  # OVN prepares a virtual machine's ports on the target node of a migration.
 
 ipv4:
   POD_CIDR: 10.16.0.0/16  # The default subnet.

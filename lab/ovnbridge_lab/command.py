@@ -79,6 +79,17 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     _add_name(kubectl)
     kubectl.set_defaults(run=_sync(_kubectl))
 
+    kubevirt = commands.add_parser("kubevirt", help="stand in for KubeVirt: install its CRDs, or migrate machines")
+    _add_name(kubevirt)
+    kubevirt.add_argument(
+        "action", choices=("install", "migrate"), help="`migrate` boots, migrates and stops each VirtualMachine"
+    )
+    kubevirt.add_argument("--migrations", type=int, default=2, help="migrations of each machine (%(default)s)")
+    kubevirt.add_argument(
+        "--guest", choices=("qemu", "namespace"), default="qemu", help="Linux in qemu (default), or a network namespace"
+    )
+    kubevirt.set_defaults(run=_sync(_kubevirt))
+
     run = commands.add_parser("run", help="start a lab, apply manifests, check their connectivity, and stop the lab")
     _add_options(run)
     run.add_argument("files", nargs="+", metavar="FILE", help="manifests, as for `kubectl apply -f`")
@@ -328,6 +339,17 @@ async def _kubectl(values: argparse.Namespace) -> int:
         return 0
     os.environ["KUBECONFIG"] = kubeconfig
     return _become((kubectl_binary(),), values.command_line)
+
+
+async def _kubevirt(values: argparse.Namespace) -> int:
+    from ovnbridge_lab.kubevirt.objects import install
+    from ovnbridge_lab.kubevirt.show import show_migrations
+
+    async with _attached(values) as lab:
+        if values.action == "install":
+            await install(lab)
+            return 0
+        return 0 if await show_migrations(lab, count=values.migrations, guest=values.guest) else 1
 
 
 @asynccontextmanager

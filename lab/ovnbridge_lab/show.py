@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections import defaultdict
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 from ovnbridge.model.resource import (
@@ -21,6 +23,8 @@ from ovnbridge.model.resource import (
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.due import Due
 from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.kubevirt.objects import install
+from ovnbridge_lab.kubevirt.show import show_migrations
 from ovnbridge_lab.lab import Lab
 from ovnbridge_lab.matrix import Matrix
 from ovnbridge_lab.show_nat import show_nat
@@ -49,6 +53,9 @@ def status_text(status: dict[str, Any]) -> str:
 async def run_manifests(lab: Lab, files: Sequence[str], timeout: float) -> bool:
     """Apply manifests, wait for their workloads and print a report. Returns whether all are available and reachable."""
     started = time.monotonic()
+    machines = any(map(_has_machines, files))
+    if machines:
+        await install(lab)
     for file in files:
         print(await lab.kubectl("apply", "-f", file), end="")
     waiting = await _wait(lab, timeout)
@@ -61,11 +68,21 @@ async def run_manifests(lab: Lab, files: Sequence[str], timeout: float) -> bool:
         pods = [pod for pod in await lab.items(POD) if _not_ready(pod)]
         print(await lab.why(pods, timeout))
     reached = await _show_reach(lab)
+    if machines:
+        reached = await show_migrations(lab) and reached
     _show_words(await lab.words(), await lab.items(SERVICE))
     good = reached and not waiting
     verdict = "every workload is available and every pod reached" if good else "FAILED, see above"
     print(f"\n{verdict}; {time.monotonic() - started:.1f} s since the first manifest")
     return good
+
+
+def _has_machines(file: str) -> bool:
+    """Return whether a manifest has a VirtualMachine. kubectl reports a file that cannot be read."""
+    try:
+        return re.search(r"""kind["']?: *["']?VirtualMachine\b""", Path(file).read_text()) is not None
+    except (OSError, UnicodeDecodeError):
+        return False
 
 
 async def _wait(lab: Lab, timeout: float) -> list[str]:

@@ -175,6 +175,12 @@ ANNOTATIONS: Final = (
         (f"{_OVN}ip_pool", _IN, "In the pod template: the same, for an IPPool's subnet", _ANYONE),
     ),
     *_of(
+        "VirtualMachineInstance",
+        (f"{_OVN}dhcp-v4-options", _IN, "KubeVirt copies it to the pod. The subnet then needs no DHCP", _ANYONE),
+        (f"{_OVN}dhcp-v6-options", _IN, "The same for DHCPv6", _ANYONE),
+        ("kubevirt.io/create-migration-target", _IN, "[Not supported](unsupported.md)", _ANYONE),
+    ),
+    *_of(
         "Deployment",
         *_WORKLOAD_HASHES,
         ("ovnbridge.io/adopted-hash", _RECORD, "Hash of the VpcEgressGateway with which Kube-OVN's pods keep running",
@@ -301,7 +307,7 @@ LABELS: Final = (
         (f"{_OVN}vpc-nat-gw", _IN, "`true`: the pod forwards nothing until it has a gateway's rules", _BY_OWNER),
         ("vm.kubevirt.io/name", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
         ("vmi.kubevirt.io/id", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
-        ("kubevirt.io/migrationJobUID", _IN, "[Not supported](unsupported.md)", _ANYONE),
+        ("kubevirt.io/migrationJobUID", _IN, "The migration that created the pod", "anyone, within the namespace"),
     ),
     *_of("Service", ("service.kubernetes.io/service-proxy-name", _IN, "Another proxy serves the Service", _ANYONE)),
     *_of(
@@ -432,6 +438,12 @@ FIELDS: Final = (
         ("spec.replicas", _RECORD, "Of a Deployment that the controller created", _RESTORED),
         ("status.readyReplicas", _IN, "Whether the pods of a VpcEgressGateway are ready", _RBAC),
         ("spec.template", _RECORD, "Replaced when the controller's template changes", _ANYONE),
+    ),
+    *_of(
+        "VirtualMachineInstance",
+        ("spec.domain spec.networks", _IN, "The guest's binding and MAC address", "anyone, for a free MAC address"),
+        ("status.nodeName status.migrationState", _IN, "In which of its pods the guest runs",
+         "anyone: it selects among the machine's own pods"),
     ),
     *_of("ConfigMap", ("data", _IN, "Settings of VpcDns, of OVN-IC and of the external gateway", _OURS)),
     *_of(

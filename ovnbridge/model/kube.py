@@ -202,10 +202,73 @@ class VirtualMachine(Struct, frozen=True, kw_only=True):
     metadata: ObjectMeta
 
 
+class Present(Struct, frozen=True, kw_only=True):
+    """An object of which only the presence matters."""
+
+
+class BindingPlugin(Struct, frozen=True, kw_only=True):
+    """`interfaces[].binding`."""
+
+    name: str = ""
+
+
+class GuestInterface(Struct, frozen=True, kw_only=True):
+    """`spec.domain.devices.interfaces[]` of a VirtualMachineInstance."""
+
+    name: str = ""
+    mac_address: str = ""
+    bridge: Present | None = None
+    binding: BindingPlugin | None = None
+
+
+class GuestDevices(Struct, frozen=True, kw_only=True):
+    """`spec.domain.devices`."""
+
+    interfaces: tuple[GuestInterface, ...] | None = None
+
+
+class GuestDomain(Struct, frozen=True, kw_only=True):
+    """`spec.domain`."""
+
+    devices: GuestDevices = GuestDevices()
+
+
+class GuestNetwork(Struct, frozen=True, kw_only=True):
+    """`spec.networks[]`. `pod` marks the pod network."""
+
+    name: str = ""
+    pod: Present | None = None
+
+
+class InstanceSpec(Struct, frozen=True, kw_only=True):
+    """`spec` of a VirtualMachineInstance."""
+
+    domain: GuestDomain = GuestDomain()
+    networks: tuple[GuestNetwork, ...] | None = None
+
+
+class MigrationState(Struct, frozen=True, kw_only=True):
+    """`status.migrationState`. It describes the previous migration until the next one's target pod is ready."""
+
+    migration_uid: str = ""
+    target_node: str = ""
+    target_node_domain_ready_timestamp: str | None = None
+    failed: bool = False
+
+
+class InstanceStatus(Struct, frozen=True, kw_only=True):
+    """`status` of a VirtualMachineInstance."""
+
+    node_name: str = ""
+    migration_state: MigrationState | None = None
+
+
 class VirtualMachineInstance(Struct, frozen=True, kw_only=True):
-    """A KubeVirt VirtualMachineInstance. Only its existence and its owner matter."""
+    """A KubeVirt VirtualMachineInstance: a running virtual machine."""
 
     metadata: ObjectMeta
+    spec: InstanceSpec = InstanceSpec()
+    status: InstanceStatus = InstanceStatus()
 
 
 class NetworkAttachmentSpec(Struct, frozen=True, kw_only=True):

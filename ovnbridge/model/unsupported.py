@@ -211,11 +211,11 @@ SETTINGS: Final = (
     ),
     # KubeVirt
     Setting(
-        "Pod",
-        "kubevirt.io/migrationJobUID",
-        "the port is not prepared for live migration, so the virtual machine can lose packets while both pods run",
-        "Restart the virtual machine instead of migrating it",
-        lambda pod, _: pod.metadata.label("kubevirt.io/migrationJobUID"),
+        "VirtualMachineInstance",
+        "kubevirt.io/create-migration-target",
+        "a machine that migrates from another namespace or cluster gets a new address and an unblocked port",
+        "Migrate within the namespace, or renew the guest's address afterwards",
+        lambda instance, _: instance.metadata.annotation("kubevirt.io/create-migration-target"),
     ),
     Setting(
         "Pod",
@@ -353,7 +353,6 @@ _VSWITCH_FLAGS: Final = ("database.vswitch.name", "database.vswitch.file.pid.pat
 
 FLAGS: Final = (
     FlagSetting("controller", ("enable-external-vpc",), "no Vpc mirrors the routers of other programs", _KEEP),
-    FlagSetting("controller", ("enable-live-migration-optimize",), "ports are not prepared for live migration"),
     FlagSetting("controller", ("frr-image",), "egress gateways run the FRR of their own image"),
     FlagSetting("controller", ("cert-manager-ipsec-cert",), _SIGNED),
     FlagSetting(

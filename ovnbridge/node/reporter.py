@@ -77,7 +77,7 @@ class Reporter:
             log.warning("write to Kubernetes dropped: the queue is full", what=what)
 
     def lease_used_here(self, lease: IP) -> None:
-        """Queue an update of an IP object that names another node, as after a live migration."""
+        """Queue an update of an IP object that names another node, as when a StatefulSet pod has moved."""
         if lease.spec.node_name != self._node_name:
             name = lease.metadata.name
             self._queue(f"lease {name}", lambda: self._place_lease(name, lease.spec.subnet))

@@ -53,7 +53,6 @@ _DECLARED: Final = (
     Flag("enable-external-vpc", False, "mirror foreign routers as Vpcs", boolean),
     Flag("enable-metrics", True, "serve metrics", boolean),
     Flag("cert-manager-ipsec-cert", False, "IPsec certificates by cert-manager", boolean),
-    Flag("enable-live-migration-optimize", True, "KubeVirt live migration", boolean),
     Flag("gc-interval", 360, "seconds between garbage collections", int, inert="stale rows are deleted immediately"),
     Flag("inspect-interval", 20, "seconds between inspections", int, inert="state is compared at every change"),
     Flag("self-check-interval", 0.0, "interval between checks against a full recomputation; 0 disables them", duration),

@@ -22,7 +22,7 @@ from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of
 from ovnbridge.compile.pods import admission as pod_check
-from ovnbridge.compile.pods import previous_cidr
+from ovnbridge.compile.pods import migration, previous_cidr
 from ovnbridge.compile.pods.address_pairs import extra_addresses
 from ovnbridge.compile.pods.request import Asked, address_request, annotation_faults, foreign_mac
 from ovnbridge.compile.pods.reservation import reservation_fault
@@ -33,7 +33,7 @@ from ovnbridge.compile.switches import dhcp, localnet
 from ovnbridge.compile.switches.u2o import ungrouped
 from ovnbridge.compile.workloads import networks as nets
 from ovnbridge.compile.workloads.networks import Net, detached, pod_nets, requested_annotations
-from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, holder, serving_pod
+from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, holder
 from ovnbridge.compile.workloads.tenancy import (
     choice_faults,
     denied_annotations,
@@ -82,7 +82,7 @@ class _Pod(msgspec.Struct, frozen=True):
     """The values that all networks of a pod share.
 
     `own` is the name under which the pod holds its addresses. `wishes` are the user's annotations for the primary
-    network.
+    network. `machine` is the key of the virtual machine that owns the ports, or "".
     """
 
     key: str
@@ -90,7 +90,7 @@ class _Pod(msgspec.Struct, frozen=True):
     own: str
     pod_type: str
     opts: Options
-    serves: bool
+    machine: str
     wishes: Mapping[str, str]
 
     def warning(self, reason: str, message: str) -> Event:
@@ -115,10 +115,9 @@ def _pod(reader: Reader, key: str) -> list[Item]:
     if pod is None or pod.spec.host_network or not alive(pod):
         return []
     own, pod_type = holder(reader, pod)
-    vm = f"{pod.metadata.namespace}/{own}"
-    serves = pod_type != VIRTUAL_MACHINE or reader.query(serving_pod, vm) == key
+    machine = f"{pod.metadata.namespace}/{own}" if pod_type == VIRTUAL_MACHINE else ""
     current = pod.metadata.all_annotations()
-    me = _Pod(key, pod, own, pod_type, options(reader), serves, requested_annotations(current, OVN_PROVIDER))
+    me = _Pod(key, pod, own, pod_type, options(reader), machine, requested_annotations(current, OVN_PROVIDER))
     nets, faults = pod_nets(reader, pod)
     items: list[Item] = [me.wrong(*faults)] if faults else []
     items += invalid_bgp_events("Pod", key, current.get(BGP, ""))
@@ -182,7 +181,8 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dic
         if not runs:
             items.append(me.warning("CreateOVNPortFailed", f"subnet {lease.spec.subnet}: {place}"))
         return
-    if place.view.is_ovn and net.is_ovn and me.serves:
+    serves = not me.machine or migration.serves(reader, me.machine, net.provider, me.key)
+    if place.view.is_ovn and net.is_ovn and serves:
         items += _port(reader, me, what, lease, place.view)
     annotations.update(_annotations(me, what, lease, place))
 
@@ -223,17 +223,18 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
         security = frozenset(" ".join((element, *vips)) for element in addresses)
     if security and is_gateway_pod(reader, pod):
         security = frozenset()
+    kept_unbound = _NEW if what.runs and (not me.machine or migration.has_one_launcher(reader, me.machine)) else ()
     row = switch_port(
         owner,
         view.name,
         {
             "addresses": addresses | {"unknown"} if forwards else addresses,
             "port_security": security,
-            **_chassis(reader, me),
+            **_chassis(reader, me, what),
             **dhcp.port_columns(view, owner, own, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
         },
         _external_ids(me, requested, view, vips),
-        initial=(*_NEW, *_FORWARDING) if "layer2_forward" in denied else _NEW if what.runs else (),
+        initial=(*kept_unbound, *_FORWARDING) if "layer2_forward" in denied else kept_unbound,
     )
     items: list[Item] = [*dhcp.port_rows(reader, view, owner, own, me.opts), row] if own else [row]
     if denied:
@@ -284,13 +285,14 @@ def _groups(
             yield msgspec.structs.replace(item, entry=STANDS)
 
 
-def _chassis(reader: Reader, me: _Pod) -> Mapping[str, Value]:
+def _chassis(reader: Reader, me: _Pod, what: Asked) -> Mapping[str, Value]:
     """Return the `requested-chassis` option, which binds the port to the pod's node.
 
-    Without it, a node with a stalled agent could still claim the port for an earlier pod of the same name. A virtual
-    machine's port has no such option, because it is on two nodes during a migration.
+    Without it, a node with a stalled agent could still claim the port for an earlier pod of the same name.
     """
-    own = reader.query(_claimed_by, me.pod.spec.node_name) if me.pod_type != VIRTUAL_MACHINE else None
+    if me.machine:
+        return {"options": migration.port_options(reader, me.machine, what.net.provider, what.owner)}
+    own = reader.query(_claimed_by, me.pod.spec.node_name)
     return {"options": own} if own else {}
 
 
@@ -405,9 +407,6 @@ def compiled_port(row: ActualRow) -> bool:
         return True
     namespace, _, pod = external_id(row, "pod").partition("/")
     if pod:
-        values = row.columns.get("options")
-        if isinstance(values, Mapping) and "activation-strategy" in values:
-            return False  # Live migration of virtual machines is not implemented.
         primary = port_name(pod, namespace)
         return name == primary or name.startswith(f"{primary}.")
     # A Vip's port is `<vip>.<namespace>`. An OvnEip's port is named after the OvnEip or a node, and is held.

@@ -12,11 +12,13 @@ from ovnbridge.compile.bounds import list_faults
 from ovnbridge.compile.lease import vip_lease, vip_owner
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import ROUTER_MAC, options
+from ovnbridge.compile.pods.guest import guest_mac
+from ovnbridge.compile.pods.migration import created_as_target
 from ovnbridge.compile.pods.previous_cidr import borders
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, attached_subnet
-from ovnbridge.compile.workloads.sticky import keeps_address, ordinal
+from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, keeps_address, ordinal
 from ovnbridge.compile.workloads.vip import vip_of
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
@@ -163,10 +165,11 @@ def groups(text: str) -> tuple[str, ...]:
 def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
     """Return the pod's address request, an error message, or None if its namespace is not known yet.
 
-    A running pod keeps its addresses, even if its annotations or its subnet change.
+    A running pod keeps its addresses, even if its annotations or its subnet change. So does a migrating machine.
     """
     pod, net, lease = what.pod, what.net, what.lease
-    if what.runs and lease is not None:
+    of_machine = what.pod_type == VIRTUAL_MACHINE
+    if lease is not None and (what.runs or (of_machine and created_as_target(pod))):
         return _held(what, lease)
     vip = what.wishes.get("vip", "") if net.primary else ""
     if vip:
@@ -183,6 +186,8 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
     if isinstance(static, str):
         return static
     mac = _static_value(what, "mac_address", net.mac)
+    if of_machine and net.primary and not mac and lease is None:  # Another MAC would replace an existing lease.
+        mac = reader.query(guest_mac, f"{pod.metadata.namespace}/{what.own}")
     problem = mac_problem(reader, subnets, mac) if lease is None and net.is_ovn else ""
     if problem:
         return problem

@@ -28,6 +28,7 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Pod, StatefulSet, VirtualMachine, VirtualMachineInstance
 from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
+from ovnbridge.model.ovn import Value
 from ovnbridge.model.resource import STATEFUL_SET as STATEFUL_SETS
 from ovnbridge.model.resource import VIRTUAL_MACHINE as VIRTUAL_MACHINES
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE as INSTANCES
@@ -72,14 +73,10 @@ def holder(reader: Reader, pod: Pod) -> tuple[str, str]:
     return pod.metadata.name, STATEFUL_SET if ordinal(pod) is not None else ""
 
 
-def serving_pod(reader: Reader, machine: str) -> str:
-    """Return the key of a virtual machine's oldest live pod, or "". A migrating VM has two pods. Memoised query."""
-    found = []
-    for key in reader.by("pod-vm", machine):
-        pod = reader.get(Pod, key)
-        if pod is not None and alive(pod):
-            found.append((pod.metadata.creation_timestamp, key))
-    return min(found)[1] if found else ""
+def launchers(reader: Reader, machine: str) -> list[Pod]:
+    """Return the live pods of a virtual machine. A migrating one has two."""
+    found = (reader.get(Pod, key) for key in reader.by("pod-vm", machine))
+    return [pod for pod in found if pod is not None and alive(pod)]
 
 
 def keeps_address(reader: Reader, owner: str) -> bool:
@@ -105,7 +102,7 @@ def _set_keeps(reader: Reader, owner: str, lease: IP) -> bool:
     start = owning.spec.ordinals.start if owning.spec.ordinals is not None else 0
     if int(found[2]) >= start + owning.spec.replicas:
         return False
-    provider = _provider(owner, lease)
+    provider = provider_of(owner, lease)
     annotations = owning.spec.template.metadata.all_annotations()
     wanted = annotations.get(annotation("logical_switch", provider), "")
     if wanted:
@@ -143,7 +140,7 @@ def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
     if lease is None or lease.metadata.deleting or not reader.query(keeps_address, owner):
         return
     spec, pods = lease.spec, _pods(reader, lease)
-    if pods and not any(_attached(reader, pod, _provider(owner, lease)) for pod in pods):
+    if pods and not any(_attached(reader, pod, provider_of(owner, lease)) for pod in pods):
         return  # The network was detached from the pod, so release its address.
     yield Claim(
         owner,
@@ -157,7 +154,9 @@ def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
     if view is None or (view.is_ovn and reader.get(Vpc, view.vpc) is None):
         yield Hold(spec.subnet)
     elif view.is_ovn:
-        columns = {"addresses": address_columns(lease_value(lease))}
+        columns: dict[str, Value] = {"addresses": address_columns(lease_value(lease))}
+        if spec.pod_type == VIRTUAL_MACHINE:
+            columns["options"] = {}  # A stopped machine may start on any node.
         ids = {"pod": f"{spec.namespace}/{spec.pod_name}"}
         # Keep what the previous pod configured: `unknown`, security groups and additional addresses.
         yield switch_port(owner, view.name, columns, ids, initial=("addresses", "external_ids"))
@@ -166,9 +165,10 @@ def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
 def _pods(reader: Reader, lease: IP) -> list[Pod]:
     """Return the live pods that use an IP object. A migrating virtual machine has two."""
     key = f"{lease.spec.namespace}/{lease.spec.pod_name}"
-    keys = reader.by("pod-vm", key) if lease.spec.pod_type == VIRTUAL_MACHINE else (key,)
-    found = (reader.get(Pod, name) for name in keys)
-    return [pod for pod in found if pod is not None and alive(pod)]
+    if lease.spec.pod_type == VIRTUAL_MACHINE:
+        return launchers(reader, key)
+    pod = reader.get(Pod, key)
+    return [pod] if pod is not None and alive(pod) else []
 
 
 def _attached(reader: Reader, pod: Pod, provider: str) -> bool:
@@ -177,7 +177,7 @@ def _attached(reader: Reader, pod: Pod, provider: str) -> bool:
     return bool(problems) or any(net.provider == provider for net in nets)
 
 
-def _provider(owner: str, lease: IP) -> str:
+def provider_of(owner: str, lease: IP) -> str:
     """Return the provider of an IP object, derived from its name."""
     return owner.removeprefix(port_name(lease.spec.pod_name, lease.spec.namespace)).removeprefix(".") or OVN_PROVIDER
 
@@ -200,3 +200,10 @@ FEATURE = Feature(
     units=(Unit("sticky", STICKY, _sticky),),
     indexes=INDEXES,
 )
+
+
+# No longer used here, and kept for other packages.
+def serving_pod(reader: Reader, machine: str) -> str:
+    """Return the key of a virtual machine's oldest live pod, or "". A migrating VM has two pods. Memoised query."""
+    found = [(pod.metadata.creation_timestamp, pod.metadata.key) for pod in launchers(reader, machine)]
+    return min(found)[1] if found else ""

@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
+from ovnbridge.node.cni import migration
 from ovnbridge.node.cni.attachment import Attachment, connected_routes
 from ovnbridge.node.cni.request import (
     ADDRESS_CONFLICT,
@@ -97,14 +98,17 @@ class Connector:
         wanted = interface_of(request, attachment, software_checksum=self._switch.userspace)
         self._reject_name_collision(request, attachment, wanted.host)
         keep = self._switch.installed(wanted.host)
+        shared = attachment.migrating and attachment.owner != request.pod  # The guest still runs on another node.
         try:
+            if shared and not keep:
+                await self._drop_resets(request)
             with self._timed("interface"):
                 built = await self._build(request, attachment, wanted, doubt)
             keep = keep and not built.created
             waiting.what = f"ovn-controller has not installed the flows of interface {wanted.host}"
             with self._timed("flows"):
                 await self._wait_for_flows(attachment, wanted)
-            if built.created:
+            if built.created and not shared:
                 await self._verify_unused(request, attachment, wanted, built)
                 self._kernel.later(packets.announce, request.netns, wanted.name, built.mac, attachment.ips)
             await self._check_gateways(request, attachment, wanted, built, ended, waiting)
@@ -129,6 +133,13 @@ class Connector:
             yield
         finally:
             self._waited(phase, time.monotonic() - started)
+
+    async def _drop_resets(self, request: Request) -> None:
+        """Filter the target pod of a migration. A failure only risks some connections, so the ADD continues."""
+        try:
+            await self._kernel.run(migration.drop_resets, request.netns, request.interface)
+        except (netns.NamespaceGone, OSError) as error:
+            log.warning("the migration may reset connections of the guest", pod=request.pod_key, error=error)
 
     def _reject_name_collision(self, request: Request, attachment: Attachment, host: str) -> None:
         """Reject the request if another live sandbox uses this host interface name.

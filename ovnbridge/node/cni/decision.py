@@ -111,7 +111,8 @@ class Decider:
         lease = await self._ledger.confirm(decided)
         if isinstance(lease, str):
             return lease
-        self._reporter.lease_used_here(lease)
+        if not decided.migrating:  # The controller names the new node when the guest has moved.
+            self._reporter.lease_used_here(lease)
         return ""
 
     def _count(self, decision: Pending, seconds: float) -> None:

@@ -72,8 +72,8 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
         ("Pod", f"{OVN}/{name}"): (annotated(pod("app/p", "n-1"), name, "172.16.0.9"),)
         for name in ("eip", "snat", "activation_strategy")
     },
-    ("Pod", "kubevirt.io/migrationJobUID"): (
-        merged(pod("app/p", "n-1"), {"metadata": {"labels": {"kubevirt.io/migrationJobUID": "1"}}}),
+    ("VirtualMachineInstance", "kubevirt.io/create-migration-target"): (
+        obj("VirtualMachineInstance", metadata={"namespace": "app", "annotations": {"kubevirt.io/create-migration-target": "true"}}),
     ),
     ("Vpc", "spec.enableExternal"): (vpc("ovn-cluster", enableExternal=True),),
     ("Vpc", "spec.enableBfd"): (vpc("ovn-cluster", enableBfd=True),),

@@ -1,0 +1,132 @@
+"""The interface of a guest, and the simpler of its two implementations: a network namespace."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, Protocol
+
+from ovnbridge.node.linux import netns
+from ovnbridge_lab.kubevirt.launcher import BRIDGE, Launcher
+from ovnbridge_lab.processes import run
+
+ECHO_PORT: Final = 7
+ECHO_SERVER: Final = ("busybox", "nc", "-ll", "-p", str(ECHO_PORT), "-e", "cat")
+NETWORK_SCRIPT: Final = """#!/bin/sh
+# Configures eth0 from the variables address, router and mtu. Without them, udhcpc calls this script again.
+if [ $# = 0 ]; then
+  ip link set lo up
+  ip link set eth0 up
+  [ -n "$address" ] || exec busybox udhcpc -i eth0 -s "$0" -O mtu -t 20 -T 1 -n -q
+elif [ "$1" = bound ]; then
+  address=$ip/$mask
+else
+  exit 0
+fi
+ip link set eth0 mtu "${mtu:-1500}"
+ip address add "$address" dev eth0
+ip route add default via "$router"
+echo "configured: address $address, router $router, MTU $mtu, DNS ${dns:-none}"
+"""
+_RARP: Final = b"\x80\x35"
+_RARP_PAUSES: Final = (0, 0.05, 0.15, 0.25, 0.35)
+"""The seconds before each of qemu's announcements, by its default migration parameters."""
+
+
+class Guest(Protocol):
+    """An operating system that answers ping, and echoes TCP on `ECHO_PORT`."""
+
+    async def boot(self, launcher: Launcher, mac: str, settings: Mapping[str, str]) -> str:
+        """Start in a launcher that has its bridge. `settings` are for `NETWORK_SCRIPT`, whose output is returned."""
+
+    async def prepare(self, target: Launcher) -> None:
+        """Get ready to resume in a second launcher that has its bridge."""
+
+    async def move(self) -> float:
+        """Resume in the target. Returns the seconds for which the guest was paused."""
+
+    async def abandon(self) -> None:
+        """Undo `prepare`."""
+
+    async def stop(self) -> None:
+        """End all processes. This is safe in every state."""
+
+
+class NamespaceGuest:
+    """A network namespace whose veth moves between the launchers' bridges. It needs no qemu and no boot.
+
+    With `announces` false, it sends no RARP after a move, as if a filter dropped it.
+    """
+
+    def __init__(self, *, announces: bool = True) -> None:
+        self.announces = announces
+        self._process: asyncio.subprocess.Process | None = None
+        self._launchers: list[Launcher] = []
+        self._announcing: asyncio.Task[None] | None = None
+        self._mac = ""
+
+    @property
+    def netns(self) -> str:
+        """The path of the guest's network namespace."""
+        assert self._process is not None
+        return f"/proc/{self._process.pid}/ns/net"
+
+    async def run(self, *command: str) -> str:
+        """Run one of this host's programs in the guest."""
+        return await run("nsenter", f"--net={self.netns}", *command, timeout=60)
+
+    async def boot(self, launcher: Launcher, mac: str, settings: Mapping[str, str]) -> str:
+        self._mac, self._launchers = mac, [launcher]
+        self._process = await asyncio.create_subprocess_exec(
+            *("setpriv", "--pdeathsig=KILL", "unshare", "--net", "sh", "-c", 'echo; exec "$@" >&-', "sh", *ECHO_SERVER),
+            stdout=asyncio.subprocess.PIPE,
+            start_new_session=True,
+        )
+        assert self._process.stdout is not None
+        await self._process.stdout.readline()  # The namespace exists.
+        peer = ("peer", "name", "eth0", "address", mac, "netns", str(self._process.pid))
+        await run(*launcher.enter, "ip", "link", "add", "tap0", "master", BRIDGE, "up", "type", "veth", *peer)
+        await self.run("ethtool", "-K", "eth0", "tx", "off")  # The userspace datapath computes no checksums.
+        with tempfile.TemporaryDirectory() as directory:
+            script = Path(directory, "network")
+            script.write_text(NETWORK_SCRIPT)
+            script.chmod(0o755)
+            return await self.run("env", *(f"{name}={value}" for name, value in settings.items()), str(script))
+
+    async def prepare(self, target: Launcher) -> None:
+        self._launchers.append(target)
+
+    async def move(self) -> float:
+        source, target = self._launchers
+        paused = asyncio.get_running_loop().time()
+        await run(*source.enter, "ip", "link", "set", "tap0", "netns", target.netns)
+        await run(*target.enter, "ip", "link", "set", "tap0", "master", BRIDGE, "up")
+        self._launchers = [target]
+        if self.announces:
+            self._announcing = asyncio.create_task(self._announce())
+        return asyncio.get_running_loop().time() - paused
+
+    async def _announce(self) -> None:
+        mac = bytes.fromhex(self._mac.replace(":", ""))
+        request = bytes.fromhex("0001 0800 06 04 0003") + 2 * (mac + bytes(4))
+        with netns.entered(self.netns):
+            sender = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+            sender.bind(("eth0", 0))
+        with sender:
+            for pause in _RARP_PAUSES:
+                await asyncio.sleep(pause)
+                sender.send((b"\xff" * 6 + mac + _RARP + request).ljust(60, b"\0"))
+
+    async def abandon(self) -> None:
+        del self._launchers[1:]
+
+    async def stop(self) -> None:
+        if self._announcing is not None:
+            self._announcing.cancel()
+        if self._process is not None and self._process.returncode is None:
+            os.killpg(self._process.pid, 9)
+            await self._process.wait()

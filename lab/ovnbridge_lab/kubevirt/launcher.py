@@ -1,0 +1,84 @@
+"""A running launcher pod, and the bridge that KubeVirt builds in it for the bindings `bridge` and `managedTap`."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from dataclasses import dataclass
+from typing import Final
+
+from ovnbridge.model.names import annotation
+from ovnbridge.model.resource import POD
+from ovnbridge_lab.client import Object
+from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.lab import Lab
+from ovnbridge_lab.namespaces import NETNS_DIRECTORY
+from ovnbridge_lab.processes import SLOWDOWN, run
+
+BRIDGE: Final = "k6t-eth0"
+_START_SECONDS: Final = 90 * SLOWDOWN
+_BRIDGE: Final = f"""
+cat /proc/sys/net/ipv6/conf/eth0/mtu
+ip address flush dev eth0
+ip link set eth0 down
+ip link set eth0 name eth0-nic address "$1"
+sysctl -qw net.ipv6.conf.all.disable_ipv6=1 net.ipv6.conf.default.disable_ipv6=1
+ip link add {BRIDGE} up type bridge
+ip link set eth0-nic master {BRIDGE} up
+bridge link set dev eth0-nic learning off
+"""
+
+
+@dataclass(frozen=True)
+class Launcher:
+    """A launcher pod with a sandbox. `netns` is the path of its network namespace."""
+
+    pod: Object
+    netns: str
+
+    @property
+    def name(self) -> str:
+        return str(self.pod["metadata"]["name"])
+
+    @property
+    def node(self) -> str:
+        return str(self.pod["spec"]["nodeName"])
+
+    @property
+    def enter(self) -> tuple[str, ...]:
+        """The prefix that runs a command in the pod's network namespace only."""
+        return "nsenter", f"--net={self.netns}"
+
+    def annotation(self, suffix: str) -> str:
+        return str(self.pod["metadata"]["annotations"][annotation(suffix)])
+
+    async def build_bridge(self) -> int:
+        """Replace the pod's addresses with a bridge for the guest. Returns the MTU."""
+        mac = f"02:{secrets.token_bytes(5).hex(':')}"  # The guest takes the pod's own MAC address.
+        return int(await run(*self.enter, "sh", "-ec", _BRIDGE, "sh", mac))
+
+
+async def netns_of(lab: Lab, namespace: str, pod: str) -> str:
+    """Return the path of a pod's network namespace, as this process sees it."""
+    sandbox = (await lab.remote.sandboxes()).get(f"{namespace}/{pod}")
+    if sandbox is None:
+        raise LabError(f"pod {namespace}/{pod} has no sandbox (see `kubectl describe pod`)")
+    return f"/proc/{lab.remote.supervisor}/root{NETNS_DIRECTORY / sandbox['netns']}"
+
+
+async def wait_for_phase(lab: Lab, pod: Object, phase: str) -> Object:
+    """Wait until a pod has a phase, and return the pod."""
+    client, meta = await lab.client(), pod["metadata"]
+    deadline = asyncio.get_running_loop().time() + _START_SECONDS
+    while (pod.get("status") or {}).get("phase") != phase:
+        if asyncio.get_running_loop().time() > deadline:
+            raise LabError(await lab.why([pod], _START_SECONDS))
+        await asyncio.sleep(0.05)
+        pod = await client.get(POD, meta["namespace"], meta["name"])
+    return pod
+
+
+async def started(lab: Lab, pod: Object) -> Launcher:
+    """Wait until a launcher pod runs."""
+    pod = await wait_for_phase(lab, pod, "Running")
+    return Launcher(pod, await netns_of(lab, pod["metadata"]["namespace"], pod["metadata"]["name"]))

@@ -1,0 +1,138 @@
+"""Binds the ports of a KubeVirt virtual machine to the node where it runs, and to a second node while it migrates.
+
+The result depends only on the VirtualMachineInstance and its launcher pods. The controller does not read
+VirtualMachineInstanceMigration objects, so a restart in any phase of a migration gives the same ports.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from ovnbridge.compile.lease import STICKY, lease_of
+from ovnbridge.compile.nodes.chassis import chassis_of
+from ovnbridge.compile.options import options
+from ovnbridge.compile.workloads.networks import pod_nets
+from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, launchers, provider_of
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Fact, Feature, Kind
+from ovnbridge.engine.items import Item, Labels, Spec
+from ovnbridge.model.kube import MigrationState, Pod, VirtualMachineInstance
+from ovnbridge.model.names import LABEL_NODE_NAME, label_value
+from ovnbridge.model.ovn import Key
+from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
+
+_JOB_UID: Final = "kubevirt.io/migrationJobUID"
+_JOB_NAME: Final = "kubevirt.io/migrationJobName"
+_REQUESTED: Final = "requested-chassis"
+_TWO_CHASSIS: Final = "MigratingPort"
+"""World table: `requested-chassis` of the existing switch ports that name two chassis. Key: port name."""
+
+
+class Launcher(msgspec.Struct, frozen=True):
+    """A live pod of a virtual machine. `incoming` means that a migration to this pod is in progress."""
+
+    key: str
+    node: str
+    providers: frozenset[str]
+    incoming: bool
+
+
+def created_as_target(pod: Pod) -> bool:
+    """Return whether KubeVirt created a pod as the target of a migration. This stays true after the migration."""
+    return bool(pod.metadata.label(_JOB_UID) or pod.metadata.annotation(_JOB_NAME))
+
+
+def placement(reader: Reader, machine: str) -> tuple[Launcher, ...]:
+    """Return a virtual machine's launchers. The guest runs in the first. Memoised query."""
+    instance = reader.get(VirtualMachineInstance, machine)
+    state = (instance.status.migration_state if instance is not None else None) or MigrationState()
+    node = instance.status.node_name if instance is not None else ""
+    # KubeVirt changes `status.nodeName` later. The guest would be unreachable until then if its RARP is lost.
+    if state.target_node_domain_ready_timestamp and not state.failed:
+        node = state.target_node
+
+    def rank(pod: Pod) -> tuple[bool, bool, str, str]:
+        meta = pod.metadata
+        return bool(node) and pod.spec.node_name != node, meta.deleting, meta.creation_timestamp, meta.name
+
+    pods = sorted(launchers(reader, machine), key=rank)
+    return tuple(
+        Launcher(
+            pod.metadata.key,
+            pod.spec.node_name,
+            frozenset(net.provider for net in pod_nets(reader, pod)[0]),
+            _incoming(pod, pods[0], state),
+        )
+        for pod in pods
+    )
+
+
+def _incoming(pod: Pod, current: Pod, state: MigrationState) -> bool:
+    """Return whether the guest may still move from `current` to `pod`."""
+    meta = pod.metadata
+    if not created_as_target(pod) or meta.deleting or pod.spec.node_name in ("", current.spec.node_name):
+        return False
+    if state.failed and meta.label(_JOB_UID) == state.migration_uid:
+        return False
+    # The source of a finished migration can be the target of an earlier one.
+    return meta.creation_timestamp >= current.metadata.creation_timestamp
+
+
+def _attached(reader: Reader, machine: str, provider: str) -> list[Launcher]:
+    """Return the launchers that have a network. KubeVirt adds and removes networks by migrating the machine."""
+    return [launcher for launcher in reader.query(placement, machine) if provider in launcher.providers]
+
+
+def serves(reader: Reader, machine: str, provider: str, pod: str) -> bool:
+    """Return whether this launcher's unit compiles the machine's port in a network."""
+    attached = _attached(reader, machine, provider)
+    return bool(attached) and attached[0].key == pod
+
+
+def has_one_launcher(reader: Reader, machine: str) -> bool:
+    """Return whether no second pod can claim the machine's ports."""
+    return len(reader.query(placement, machine)) == 1
+
+
+def port_options(reader: Reader, machine: str, provider: str, port: str) -> dict[str, str]:
+    """Return all options of a running machine's port.
+
+    During a migration, OVN delivers packets to both nodes. It blocks the target until qemu sends RARP from there.
+    """
+    first, *others = _attached(reader, machine, provider)
+    current = reader.query(chassis_of, first.node) if first.node else ""
+    if not current or not options(reader).enable_live_migration_optimize:
+        return {}
+    target = next((reader.query(chassis_of, other.node) for other in others if other.incoming), "")
+    both = f"{current},{target}"
+    # OVN remembers an activated chassis until the port requests a single one. So that state precedes each new pair.
+    if target in ("", current) or reader.get(_TWO_CHASSIS, port) not in (None, both):
+        return {_REQUESTED: current}
+    return {_REQUESTED: both, "activation-strategy": "rarp"}
+
+
+def _two_chassis(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, str | None]:
+    requested = (row.get("options") or {}).get(_REQUESTED, "")
+    return str(key), requested if "," in requested else None
+
+
+def _node_of_address(reader: Reader, owner: str) -> Iterator[Item]:
+    """Write the node where a machine runs to its IP object."""
+    lease = lease_of(reader, owner) if reader.get(STICKY, owner) == VIRTUAL_MACHINE else None
+    if lease is None or lease.metadata.deleting:
+        return
+    attached = _attached(reader, f"{lease.spec.namespace}/{lease.spec.pod_name}", provider_of(owner, lease))
+    if attached and attached[0].node not in ("", lease.spec.node_name):
+        yield Spec("IP", owner, {"nodeName": attached[0].node})
+        yield Labels("IP", owner, {LABEL_NODE_NAME: label_value(attached[0].node)})
+
+
+FEATURE = Feature(
+    name="migration",
+    kinds=(Kind(VIRTUAL_MACHINE_INSTANCE, VirtualMachineInstance, optional=True),),
+    units=(Unit("machine-node", STICKY, _node_of_address),),
+    facts=(Fact("Logical_Switch_Port", _TWO_CHASSIS, _two_chassis),),
+)

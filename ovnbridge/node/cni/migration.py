@@ -1,0 +1,47 @@
+"""Keeps the target pod of a live migration from resetting the guest's connections. Blocking.
+
+The pod's kernel has the machine's address until KubeVirt moves it to the guest. OVN delivers the machine's packets to
+the pod for a moment before `activation-strategy` takes effect, and the kernel has no socket for them.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from typing import Final
+
+from ovnbridge.node.linux import netns
+
+_SECONDS: Final = 120
+"""The lifetime of the filter, which exceeds the timeout of an ADD. The kernel ends it, also if the agent restarts."""
+_RULES: Final = """
+table inet ovnbridge-migration {{
+    set interfaces {{ type ifname; flags timeout; }}
+    chain output {{ type filter hook output priority 0; }}
+}}
+flush chain inet ovnbridge-migration output
+table inet ovnbridge-migration {{
+    chain output {{
+        oifname @interfaces tcp flags & rst != 0 drop
+        oifname @interfaces icmp type destination-unreachable drop
+        oifname @interfaces icmpv6 type destination-unreachable drop
+    }}
+}}
+add element inet ovnbridge-migration interfaces {{ "{interface}" timeout {seconds}s }}
+"""
+
+
+def drop_resets(path: str, interface: str) -> None:
+    """Drop the TCP resets and ICMP errors that a sandbox's kernel sends on an interface. The guest's packets pass.
+
+    Raises NamespaceGone, OSError.
+    """
+    if '"' in interface:
+        raise OSError(f"nftables cannot match the interface name {interface!r}")
+    rules = _RULES.format(interface=interface, seconds=_SECONDS)
+    try:
+        with netns.entered(path):
+            done = subprocess.run(("nft", "-f", "-"), input=rules, capture_output=True, text=True, timeout=20)
+    except subprocess.TimeoutExpired as error:
+        raise OSError(str(error)) from None
+    if done.returncode:
+        raise OSError(f"nft: {done.stderr.strip()}")
