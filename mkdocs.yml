@@ -54,6 +54,9 @@ nav:
       - guide/multus.md
       - guide/bgp.md
       - guide/interconnection.md
+      - guide/kubevirt.md
+      - guide/cilium.md
+      - guide/submariner.md
       - guide/monitoring.md
   - Operate:
       - operations/troubleshooting.md

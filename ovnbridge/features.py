@@ -28,7 +28,16 @@ from ovnbridge.compile.services import (
 )
 from ovnbridge.compile.subnets import provider_network, vlan
 from ovnbridge.compile.switches import status, switch, u2o
-from ovnbridge.compile.vpcs import defaults, egress, egress_events, external, interconnection, router, tunnel_keys
+from ovnbridge.compile.vpcs import (
+    defaults,
+    egress,
+    egress_events,
+    external,
+    interconnection,
+    router,
+    submariner,
+    tunnel_keys,
+)
 from ovnbridge.compile.workloads import namespace, sticky, vip
 from ovnbridge.engine.feature import Feature, Features
 
@@ -72,6 +81,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     gateway.FEATURE,
     egress_gateway.FEATURE,
     interconnection.FEATURE,
+    submariner.FEATURE,
     announcement.FEATURE,
     shared_rate.FEATURE,
     policy.FEATURE,

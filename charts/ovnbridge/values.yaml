@@ -114,6 +114,9 @@ ovnbridge:
   nodeRestriction: true  # An agent can update only its own Node.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.
   kubeProxyReplacement: false
+  # `cilium` runs Cilium's plug-in after ovnbridge's. It overrides func.ENABLE_NP and func.ENABLE_LB, because Cilium
+  # then implements policies and Services. See docs/guide/cilium.md
+  cniChaining: ""
   # The API server's address for pods in the host network, which cannot use its Service without kube-proxy. The pinger
   # always uses the Service.
   apiServer: {host: "", port: 6443}

@@ -20,6 +20,8 @@ NODE: Final = 30000
 """Packets to a node's address, or to its local DNS cache, go to that node's join port."""
 INTERCONNECTION: Final = 29500
 """Packets to another cluster follow the learned routes, not the egress policies."""
+SUBMARINER: Final = 29450
+"""Packets to a cluster that Submariner connects go to the join port of its gateway node."""
 TO_UNDERLAY: Final = 29400
 """Packets to a `u2oInterconnection` subnet follow the routing table."""
 UNDERLAY_TO_SERVICE: Final = 29400

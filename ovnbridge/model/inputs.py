@@ -256,6 +256,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/total-egress-rate", _IN, "Limit in Mbit/s for all pods together"),
         (f"{_OVN}bgp", _IN, "`true`, `cluster` or `local`: speakers announce the subnet or its pods"),
         ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "On the join subnet: those addresses of all nodes"),
+        ("ovnbridge.io/remote-cidrs", _MESSAGE, "On the join subnet: the CIDRs that Submariner connects"),
         ("ovnbridge.io/tenant-grants", _MESSAGE, "On the join subnet: the grants of all namespaces"),
     ),
     *_of("Vip", ("ovnbridge.io/namespaces", _IN, "Additional namespaces that may use the Vip, or `*`")),
@@ -444,6 +445,11 @@ FIELDS: Final = (
         ("spec.domain spec.networks", _IN, "The guest's binding and MAC address", "anyone, for a free MAC address"),
         ("status.nodeName status.migrationState", _IN, "In which of its pods the guest runs",
          "anyone: it selects among the machine's own pods"),
+    ),
+    *_of(
+        "Endpoint",
+        ("spec.cluster_id spec.hostname spec.private_ip spec.subnets", _IN, "Submariner's gateways and their CIDRs",
+         "ignored outside `--submariner-namespace`"),
     ),
     *_of("ConfigMap", ("data", _IN, "Settings of VpcDns, of OVN-IC and of the external gateway", _OURS)),
     *_of(

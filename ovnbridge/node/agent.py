@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from ovnbridge.node import kube_ovn_cleanup
 from ovnbridge.node.cluster import ClusterView
-from ovnbridge.node.cni import install
+from ovnbridge.node.cni import chain, install
 from ovnbridge.node.cni.gc import Collector
 from ovnbridge.node.cni.server import CniServer
 from ovnbridge.node.cni.service import CniService, Limits
@@ -63,6 +63,8 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     plugin_source: Path | None = None
     plugin_directory: Path | None = None
     """Where to install the CNI plug-in. None skips the installation."""
+    cilium: bool = False
+    """Whether Cilium's plug-in runs after ovnbridge's."""
     pod_ips: tuple[str, ...] = ()
     service_cidrs: tuple[str, ...] = ()
     mirror: str = "mirror0"
@@ -167,6 +169,7 @@ class Agent:
             waited=self._waited,
             collect=lambda: self.collector.ask(),
             connected=self._connected,
+            refusal=self._chain_problem,
         )
         self.collector = Collector(
             cluster=cluster,
@@ -222,12 +225,29 @@ class Agent:
     def not_ready(self) -> str | None:
         """Return why the agent is not ready, or None."""
         if self.ready.is_set():
-            return self.encryption.problem or None
+            return self.encryption.problem or self._chain_problem() or None
         return self.host.problems or "the node's network is not set up yet"
 
     async def _connected(self, pod: str) -> None:
         await self.traffic.connected(pod)
         await self.nat_gateways.connected(pod)
+
+    def _chain_problem(self) -> str:
+        """Return why Cilium would not protect a new pod, or ""."""
+        options = self._options
+        if not options.cilium:
+            return ""
+        if self.switch.userspace:
+            return f"{chain.USERSPACE}: use the kernel datapath, or remove --cni-chaining"
+        if options.plugin_directory is not None and not (options.plugin_directory / chain.CILIUM).is_file():
+            return f"the plug-in {chain.CILIUM} is not installed: start Cilium's agent on this node"
+        return ""
+
+    async def configuration(self) -> dict[str, Any]:
+        """Describe the CNI configuration in force, for `doctor`. It is empty if this agent installs none."""
+        target, binaries = self._options.configuration, self._options.plugin_directory
+        found = await asyncio.to_thread(chain.in_force, target.parent, binaries) if target else chain.InForce()
+        return msgspec.structs.asdict(found)
 
     async def _clean_up_kube_ovn(self) -> None:
         """Remove Kube-OVN's iptables rules after ovnbridge's nftables rules are in place."""
@@ -246,6 +266,7 @@ class Agent:
                 options.configuration,
                 socket=options.socket,
                 binaries=options.plugin_directory,
+                cilium=options.cilium,
             )
             log.info("network configuration installed", path=str(options.configuration), written=written)
         self.ready.set()

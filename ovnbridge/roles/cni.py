@@ -52,8 +52,10 @@ class CniRole:
     flags = FLAGS
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """Validate the serving flags. The other flags can only be checked against the node."""
-        return problems(settings)
+        """Validate the flags that do not depend on the node."""
+        yield from problems(settings)
+        if settings.cni_chaining and settings.non_primary_cni_mode:
+            yield "--cni-chaining needs ovnbridge as the primary CNI: remove it, or --non-primary-cni-mode"
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
         """Run the agent until cancelled. With --install-cni-config, only install the files, as an init container."""
@@ -104,6 +106,7 @@ class CniRole:
         shared.health.before_scrape(lambda: dataplane_metrics.publish(agent.machine, shared.health.metrics))
         shared.health.before_scrape(lambda: agent.nat_gateways.publish(shared.health.metrics))
         shared.health.action("rows", agent.machine.report, refusal="run this on the node itself: ovnbridge plan --node")
+        shared.health.action("cni", agent.configuration, refusal="run this on the node itself: ovnbridge doctor --node")
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port, pod_ips)
 
@@ -143,6 +146,7 @@ def agent_options(settings: argparse.Namespace) -> AgentOptions:
         configuration=configuration if connects else None,
         plugin_source=Path(settings.cni_shim) if settings.cni_shim else None,
         plugin_directory=directory,
+        cilium=settings.cni_chaining == "cilium",
         pod_ips=pod_ips,
         mirror=settings.mirror_iface,
         mirror_all=settings.enable_mirror,
@@ -172,7 +176,11 @@ def _install_only(options: AgentOptions) -> None:
     for problem in install.enable_forwarding(options.pod_ips):
         log.warning("sysctl not set", problem=problem)
     written = install.install_configuration(
-        options.configuration_source, options.configuration, socket=options.socket, binaries=options.plugin_directory
+        options.configuration_source,
+        options.configuration,
+        socket=options.socket,
+        binaries=options.plugin_directory,
+        cilium=options.cilium,
     )
     log.info("network configuration installed", path=options.configuration, written=written)
 

@@ -14,6 +14,7 @@ _DECLARED: Final = (
     Flag("cni-conf-dir", "/etc/cni/net.d", "directory of the network configuration"),
     Flag("cni-conf-file", "/kube-ovn/01-kube-ovn.conflist", "network configuration to install; built in when absent"),
     Flag("cni-conf-name", "01-kube-ovn.conflist", "file name of the network configuration"),
+    Flag("cni-chaining", "", "program whose CNI plug-in runs after this one (ovnbridge only)", choices=("", "cilium")),
     Flag("cni-bin-dir", "", "directory to install the CNI plug-in in; nothing is installed when empty"),
     Flag("cni-shim", "", "the built CNI plug-in; found beside the package when empty"),
     Flag("iface", "", "tunnel interface: names or patterns, comma separated; by default the one with POD_IP"),

@@ -163,7 +163,9 @@ async def test_the_targets_kernel_resets_nothing_even_if_ovn_does_not_block_it(l
     async def unblock(phase: str) -> None:
         if phase == "Scheduled":
             await lab.component("controller").stop()
-            await lab.nbctl("remove", "Logical_Switch_Port", f"{machine.name}.default", "options", "activation-strategy")
+            await lab.nbctl(
+                "remove", "Logical_Switch_Port", f"{machine.name}.default", "options", "activation-strategy"
+            )
             await until(lambda: traffic.duplicates > 50, "replies of the target's kernel", timeout=60)
             await lab.component("controller").start()
             raise Cancelled
@@ -208,7 +210,9 @@ async def test_a_guest_gets_ipv6_settings_and_keeps_its_route(lab: Lab) -> None:
             client.bind(("::", 546))
             client.setblocking(False)
             # RFC 8415: Solicit, with a client identifier, an IA_NA and a request for the DNS servers.
-            solicit = "01 000001  0001 000a 0003 0001 020000000001  0003 000c 00000001 00000000 00000000  0006 0002 0017"
+            solicit = (
+                "01 000001  0001 000a 0003 0001 020000000001  0003 000c 00000001 00000000 00000000  0006 0002 0017"
+            )
             client.sendto(bytes.fromhex(solicit), ("ff02::1:2", 547, 0, index))
             advertise = await asyncio.wait_for(asyncio.get_running_loop().sock_recv(client, 1500), 20)
         assert socket.inet_pton(socket.AF_INET6, machine.launcher.annotation("ip_address").split(",")[1]) in advertise

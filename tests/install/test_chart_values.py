@@ -190,3 +190,11 @@ def test_monitoring_objects_and_extra_objects(chart: Chart) -> None:
     selector = rendered.find("kube-ovn-cni", "ServiceMonitor")["spec"]["selector"]["matchLabels"]
     assert selector == rendered.find("kube-ovn-cni", "Service")["metadata"]["labels"]
     assert rendered.find("ovnbridge-extra", "ConfigMap")
+
+
+def test_one_value_sets_up_cilium_chaining(chart: Chart) -> None:
+    rendered = chart.render({"ovnbridge": {"cniChaining": "cilium"}})
+    assert "--cni-chaining=cilium" in rendered.arguments("kube-ovn-cni")
+    assert {"--enable-np=false", "--enable-lb=false"} <= set(rendered.arguments("kube-ovn-controller"))
+    userspace = {"cniChaining": "cilium", "datapath": "netdev", "tunnelInterface": "eth1"}
+    assert "bypasses Cilium's egress policies" in chart.render({"ovnbridge": userspace}).error

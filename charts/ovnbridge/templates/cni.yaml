@@ -2,6 +2,12 @@
 {{- $port := include "port" (list . "agent" 10665) -}}
 {{- $ipsec := eq (toString .Values.func.ENABLE_OVN_IPSEC) "true" -}}
 {{- $stack := include "stack" . | fromJson -}}
+{{- if and .Values.ovnbridge.cniChaining (eq .Values.ovnbridge.datapath "netdev") -}}
+{{- fail "ovnbridge.cniChaining needs ovnbridge.datapath: system, since the userspace datapath bypasses Cilium's egress policies" -}}
+{{- end -}}
+{{- if and .Values.ovnbridge.cniChaining (eq (toString .Values.cni_conf.NON_PRIMARY_CNI) "true") -}}
+{{- fail "ovnbridge.cniChaining needs ovnbridge as the primary CNI: remove it, or cni_conf.NON_PRIMARY_CNI" -}}
+{{- end -}}
 {{ include "account" (list . "kube-ovn-cni" "system:kube-ovn-cni" (.Files.Get "files/cni-rules.yaml") "agent") }}
 ---
 {{ include "namespaced" (list . "kube-ovn-cni" "kube-ovn-cni-config" (.Files.Get "files/cni-namespace-rules.yaml") "agent") }}
@@ -52,6 +58,9 @@ spec:
             - --enable-ovn-ipsec={{ .Values.func.ENABLE_OVN_IPSEC }}
             - --kube-proxy-replacement={{ .Values.ovnbridge.kubeProxyReplacement }}
             - --non-primary-cni-mode={{ .Values.cni_conf.NON_PRIMARY_CNI }}
+            {{- with .Values.ovnbridge.cniChaining }}
+            - --cni-chaining={{ . }}
+            {{- end }}
             {{- include "flags" (list . "cni") | nindent 12 }}
           securityContext: {privileged: true}  # other pods' network namespaces, the kernel's settings
           env:

@@ -61,8 +61,8 @@ spec:
             - --default-exchange-link-name={{ .Values.networking.EXCHANGE_LINK_NAME }}
             - --default-vlan-name={{ .Values.networking.vlan.VLAN_NAME }}
             - --default-vlan-id={{ .Values.networking.vlan.VLAN_ID }}
-            - --enable-lb={{ .Values.func.ENABLE_LB }}
-            - --enable-np={{ .Values.func.ENABLE_NP }}
+            - --enable-lb={{ and (not .Values.ovnbridge.cniChaining) .Values.func.ENABLE_LB }}
+            - --enable-np={{ and (not .Values.ovnbridge.cniChaining) .Values.func.ENABLE_NP }}
             - --np-enforcement={{ .Values.func.NP_ENFORCEMENT }}
             - --enable-eip-snat={{ .Values.networking.ENABLE_EIP_SNAT }}
             - --enable-external-vpc={{ .Values.func.ENABLE_EXTERNAL_VPC }}

@@ -82,6 +82,8 @@ class Network:
         skipped = [] if any(plugin.get("type") == "portmap" for plugin in configuration["plugins"]) else ["portmap"]
         for plugin in configuration["plugins"]:
             if self._binary(plugin) is None:
+                if plugin.get("type") == "cilium-cni":  # Skipping it would start the pod without policies.
+                    raise CniError(f"failed to find plugin cilium-cni in {self._environment.cni_binaries}")
                 skipped.append(str(plugin.get("type")))
                 continue
             previous = await self._execute("ADD", configuration, plugin, previous, sandbox, pod)

@@ -103,7 +103,7 @@ class QemuGuest:
                     if state.get("status") == "failed":
                         raise LabError(f"qemu's migration failed: {state.get('error-desc')}")
                     await asyncio.sleep(0.02)
-                while not (await target.execute("query-status"))["running"]:  # noqa: ASYNC110
+                while not (await target.execute("query-status"))["running"]:
                     await asyncio.sleep(0.01)
         except TimeoutError:
             raise LabError(f"qemu's migration did not finish within {_SECONDS:g} s") from None

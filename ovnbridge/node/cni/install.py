@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from ovnbridge.node.cni import chain
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
@@ -28,7 +29,7 @@ STANDARD_DIRECTORY: Final = Path("/usr/lib/cni")
 
 
 class InstallError(Exception):
-    """A file to install does not exist."""
+    """A file to install does not exist, or is malformed."""
 
 
 def default_shim() -> Path | None:
@@ -64,17 +65,25 @@ def install_standard_plugins(directory: Path, source: Path = STANDARD_DIRECTORY)
     return missing
 
 
-def install_configuration(source: Path, target: Path, *, socket: str, binaries: Path | None = None) -> bool:
+def install_configuration(
+    source: Path, target: Path, *, socket: str, binaries: Path | None = None, cilium: bool = False
+) -> bool:
     """Install the CNI configuration from `source`, or the default one if `source` does not exist.
 
-    An existing file is kept, and only its mode is corrected. Chained plug-ins that are missing from `binaries` are
-    omitted, because the runtime could otherwise start no pod. Returns whether the file was written. Raises OSError.
+    An existing file is kept, and only its mode is corrected. `cilium` appends Cilium's plug-in, also to an existing
+    file. `portmap` is omitted if it is missing from `binaries`. Any other missing plug-in stays in the list: it may
+    enforce policies, and the runtime starts no pod until it is installed.
+
+    Returns whether the file was written. Raises InstallError, OSError.
     """
     _remove_leftovers(target)
     if target.exists():
         if target.stat().st_mode & 0o777 != CONFIG_MODE:
             target.chmod(CONFIG_MODE)
-        return False
+        if not cilium or (content := _chained(target, target.read_bytes())) == target.read_bytes():
+            return False
+        _write(target, content, CONFIG_MODE)
+        return True
     try:
         content = source.read_bytes()
     except FileNotFoundError:
@@ -85,19 +94,26 @@ def install_configuration(source: Path, target: Path, *, socket: str, binaries: 
             log.warning(
                 "cni plug-ins are not installed and left out of the network configuration",
                 plugins=",".join(missing),
-                lost="host ports of pods" if "portmap" in missing else "",
+                lost="host ports of pods",
                 remedy=f"install containernetworking-plugins into {binaries}, delete {target}, restart this agent",
             )
-    _write(target, content, CONFIG_MODE)
+    _write(target, _chained(source, content) if cilium else content, CONFIG_MODE)
     return True
 
 
+def _chained(path: Path, content: bytes) -> bytes:
+    try:
+        return chain.with_cilium(content)
+    except ValueError as error:
+        raise InstallError(f"cannot chain Cilium in {path}: {error}; correct or delete the file") from None
+
+
 def _without_missing(content: bytes, binaries: Path) -> tuple[bytes, list[str]]:
-    """Return the configuration without the chained plug-ins that are not installed, and their names."""
+    """Return the configuration without `portmap` if that is not installed, and the omitted names."""
     try:
         configuration = json.loads(content)
         plugins = configuration["plugins"]
-        missing = [p["type"] for p in plugins if p["type"] != PLUGIN_NAME and not (binaries / p["type"]).is_file()]
+        missing = [p["type"] for p in plugins if p["type"] == "portmap" and not (binaries / p["type"]).is_file()]
     except (ValueError, KeyError, TypeError):
         return content, []  # a custom file: the runtime reports its errors
     if not missing:

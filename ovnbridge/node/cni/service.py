@@ -92,6 +92,7 @@ class CniService:
         waited: Callable[[str, float], None] = lambda _kind, _seconds: None,
         collect: Callable[[], None] = lambda: None,
         connected: Callable[[str], Awaitable[None]] | None = None,
+        refusal: Callable[[], str] = lambda: "",
     ) -> None:
         """Store the dependencies and the callbacks.
 
@@ -99,6 +100,7 @@ class CniService:
         - `waited` receives a step and its duration: address, route, decision, interface, flows or connectivity.
         - `collect` triggers the garbage collector.
         - `connected` receives the key of a pod with a new interface, before the ADD returns.
+        - `refusal` returns why this node must not start pods, or "".
         """
         self._cluster = cluster
         self._switch = switch
@@ -108,6 +110,7 @@ class CniService:
         self._limits = limits = limits or Limits()
         self._collect = collect
         self._connected = connected
+        self._refusal = refusal
         self._waited = waited
         self._decider = Decider(cluster, reporter, ledger, mtu=mtu, limits=(limits.pod, limits.address), waited=waited)
         self._connector = connect.Connector(
@@ -188,6 +191,8 @@ class CniService:
             raise CniError(PLUGIN_NOT_AVAILABLE, "not connected to the local Open vSwitch database")
         if not self._decider.ready:
             raise CniError(PLUGIN_NOT_AVAILABLE, "not synchronised with the Kubernetes API server")
+        if refusal := self._refusal():
+            raise CniError(PLUGIN_NOT_AVAILABLE, refusal)
 
     def collect_garbage(self) -> None:
         """Trigger the garbage collector. The runtime's list of attachments is ignored: it covers only one network."""
@@ -196,6 +201,8 @@ class CniService:
     # ---- ADD
 
     async def _add(self, request: Request) -> Result:
+        if refusal := self._refusal():
+            raise CniError(TRY_AGAIN_LATER, refusal, stage="validate-request")
         limits = self._limits
         waiting = Waiting(tell=lambda what: self._report_waiting(request, what), after=limits.tell, seconds=limits.add)
         try:

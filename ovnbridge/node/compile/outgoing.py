@@ -20,6 +20,7 @@ from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
 from ovnbridge.model.resource import NODE, SUBNET
+from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node import plan
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
@@ -46,10 +47,32 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     for ending, word in FAMILIES:
         yield nft_map(f"exceptions{ending}", f"typeof {word} saddr : verdict; flags interval;")
         yield nft_map(f"sources{ending}", f"typeof {word} saddr : {word} saddr; flags interval;")
-    yield chain("outgoing", [*_own_connections(this_node(reader)), *_rules()], hook="nat postrouting 95")
+    remote = reader.query(_remote_cidrs)
+    if remote:
+        yield from interval_sets("remote", remote)
+    rules = [*_own_connections(this_node(reader)), *(_other_clusters() if remote else ()), *_rules()]
+    yield chain("outgoing", rules, hook="nat postrouting 95")
     sources = [f"snat {word} to {word} saddr map @sources{ending} fully-random" for ending, word in FAMILIES]
     yield chain(_SNAT_CHAIN, [*sources, _MASQUERADE])
     yield chain("resets", _resets(), hook="filter postrouting -150")
+
+
+def _remote_cidrs(reader: Reader) -> tuple[str, ...]:
+    """Return the CIDRs of the clusters that Submariner connects. This is a memoised query."""
+    node = this_node(reader)
+    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
+    return prefixes(join.metadata.annotation(REMOTE_CIDRS)) if join is not None else ()
+
+
+def _other_clusters() -> Iterator[str]:
+    """Yield rules that preserve source addresses between clusters. Submariner's own rules cannot end this chain.
+
+    They clear the mark, so that kube-proxy does not masquerade a remote client of a Service either.
+    """
+    keep = f'meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} return comment "another cluster"'
+    for ending, word in FAMILIES:
+        yield f"{word} saddr @subnets{ending} ct original {word} daddr @remote{ending} {keep}"
+        yield f"{word} saddr @remote{ending} {word} daddr @subnets{ending} {keep}"
 
 
 def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:

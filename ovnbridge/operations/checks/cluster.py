@@ -140,6 +140,8 @@ def unbound_ports(facts: Facts) -> Iterator[Finding]:
     if facts.southbound is None:
         return
     nodes = _nodes_of_chassis(facts)
+    # Both pods of a migrating virtual machine use one port.
+    places = {(lease_name(facts, pod), pod.spec.node_name) for _, pod in connected(facts)}
     for key, pod in connected(facts):
         name = lease_name(facts, pod)
         binding = facts.southbound.bindings.get(name)
@@ -150,7 +152,7 @@ def unbound_ports(facts: Facts) -> Iterator[Finding]:
         host = nodes.get(binding.chassis, "")
         if not binding.chassis:
             yield Finding("unbound-port", "error", objects, "the pod runs, its port is on no chassis", action)
-        elif host != pod.spec.node_name:
+        elif (name, host) not in places:
             message = (
                 f"the pod is on node {pod.spec.node_name}, its port on chassis {binding.chassis} ({host or 'no node'})"
             )

@@ -5,18 +5,22 @@ The checks are pure. `node_facts.py` collects their input.
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from ovnbridge.compile.workloads.networks import pod_note
 from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.model.address import overlaps
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.names import annotation
+from ovnbridge.model.names import annotation, is_ovn
 from ovnbridge.node import plan
+from ovnbridge.node.cni.chain import CILIUM, USERSPACE, InForce
 from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, owners
 from ovnbridge.node.plan import HostLink
 from ovnbridge.operations.checks.pods import lease_name, primary
@@ -70,6 +74,9 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     """The agent's pending changes to Open vSwitch, routes, ip rules and nftables."""
     controller: str = "connected"
     agent: str = ""
+    cni: InForce = InForce()
+    userspace: bool = False
+    """Whether br-int uses the userspace datapath."""
 
 
 def _pods(facts: Facts, node: NodeFacts) -> Iterator[tuple[str, Pod]]:
@@ -101,6 +108,30 @@ def agent(_: Facts, node: NodeFacts) -> _Found:
     if node.agent:
         action = "see the log of kube-ovn-cni; --agent-port sets another port, and 0 skips this check"
         yield Finding("agent-not-ready", "error", (f"Node {node.name}",), node.agent, action)
+
+
+def cni_configuration(facts: Facts, node: NodeFacts) -> _Found:
+    """Report the CNI configuration in force, unless it is the default one, and what keeps its plug-ins from working."""
+    found, where = node.cni, (f"Node {node.name}",)
+    if not found.file or (found.plugins in (("kube-ovn",), ("kube-ovn", "portmap")) and not found.missing):
+        return
+    runs = f"the container runtime uses {found.file}, which runs {', '.join(found.plugins) or 'no plug-in'}"
+    if found.missing:
+        message = f"{runs}; no pod starts without {', '.join(found.missing)}"
+        yield Finding("cni-configuration", "error", where, message, "install the plug-in, or remove it from the file")
+    else:
+        yield Finding("cni-configuration", "note", where, runs, "the runtime uses the first file by name")
+    if CILIUM not in found.plugins:
+        return
+    if node.userspace:
+        yield Finding("cilium-bypassed", "error", where, USERSPACE, "use the kernel datapath")
+    subnets = [one for one in facts.all("Subnet").values() if isinstance(one, Subnet) and is_ovn(one.spec.provider)]
+    for first, second in itertools.combinations(subnets, 2):
+        with suppress(ValueError):  # The Subnet's own status reports a malformed CIDR.
+            if first.spec.vpc != second.spec.vpc and overlaps(first.spec.cidr_block, second.spec.cidr_block):
+                both = (f"Subnet {first.metadata.name}", f"Subnet {second.metadata.name}")
+                message = "Cilium identifies pods by address, and these subnets overlap"
+                yield Finding("cilium-overlap", "warning", both, message, "give each subnet its own CIDR")
 
 
 def chassis(facts: Facts, node: NodeFacts) -> _Found:
@@ -229,6 +260,7 @@ def _broken(message: str) -> Finding:
 CHECKS: Final[tuple[Callable[[Facts, NodeFacts], _Found], ...]] = (
     switch,
     agent,
+    cni_configuration,
     chassis,
     node_interface,
     kernel,

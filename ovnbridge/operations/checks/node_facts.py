@@ -11,6 +11,7 @@ import msgspec
 
 from ovnbridge.model.kube import Node
 from ovnbridge.model.ovn import Key
+from ovnbridge.node.cni.chain import InForce
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.dataplane.inspection import differences
 from ovnbridge.node.dataplane.nftables import NftError
@@ -21,6 +22,7 @@ from ovnbridge.node.linux.netlink import Netlink
 from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.names import NODE_INTERFACE, pod_of
+from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import HostLink
 from ovnbridge.operations.checks.node import NodeFacts, Port
 from ovnbridge.operations.findings import Facts
@@ -54,7 +56,7 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
     host = await asyncio.to_thread(host_kernel.read)
     facts = NodeFacts(name=node.metadata.name, host=host, links=host.links)
     if agent_port:
-        facts = msgspec.structs.replace(facts, agent=await _agent(agent_port))
+        facts = msgspec.structs.replace(facts, agent=await _agent(agent_port), cni=await _cni(agent_port))
     database = Database(name="Open_vSwitch", remotes=[remote], columns=COLUMNS, leader_only=False)
     try:
         async with loaded(database, [remote]):
@@ -69,6 +71,7 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
         facts,
         ids=ids,
         bridges=frozenset(row["name"] for row in database.rows["Bridge"].values()),
+        userspace=LocalSwitch(database).userspace,
         ports=ports,
         attached=frozenset(requests),
         kernel=await _kernel(cluster, _guessed_options(cluster, node, ids), database, agent_port),
@@ -130,6 +133,14 @@ async def _agent(port: int) -> str:
     except InputError as error:
         return str(error)
     return ""
+
+
+async def _cni(port: int) -> InForce:
+    """Return the CNI configuration that the agent sees, or an empty one if it does not answer."""
+    try:
+        return msgspec.json.decode(await ask_agent(port, "POST", "/cni", _AGENT_SECONDS), type=InForce)
+    except (InputError, msgspec.DecodeError):
+        return InForce()
 
 
 async def _controller_status() -> str:

@@ -73,7 +73,10 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
         for name in ("eip", "snat", "activation_strategy")
     },
     ("VirtualMachineInstance", "kubevirt.io/create-migration-target"): (
-        obj("VirtualMachineInstance", metadata={"namespace": "app", "annotations": {"kubevirt.io/create-migration-target": "true"}}),
+        obj(
+            "VirtualMachineInstance",
+            metadata={"namespace": "app", "annotations": {"kubevirt.io/create-migration-target": "true"}},
+        ),
     ),
     ("Vpc", "spec.enableExternal"): (vpc("ovn-cluster", enableExternal=True),),
     ("Vpc", "spec.enableBfd"): (vpc("ovn-cluster", enableBfd=True),),

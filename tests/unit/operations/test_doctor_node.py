@@ -7,13 +7,14 @@ from typing import Any
 import msgspec
 import pytest
 
+from ovnbridge.node.cni.chain import InForce
 from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.plan import HostAddress, HostLink
 from ovnbridge.operations.checks import node as doctor_node
 from ovnbridge.operations.checks.node import NodeFacts, Port
 from ovnbridge.operations.checks.node_facts import ports_of
 from ovnbridge.operations.findings import Facts
-from tests.support.cluster import Json
+from tests.support.cluster import Json, subnet
 from tests.support.plant import Plant
 
 MAC = "00:00:00:00:00:01"
@@ -71,6 +72,7 @@ def with_host(**changes: Any) -> dict[str, Any]:
     return {"host": msgspec.structs.replace(healthy_node().host, **changes)}
 
 
+CHAINED = ("kube-ovn", "cilium-cni")
 OVN0 = ("Link ovn0",)
 NODE_DEFECTS: list[tuple[dict[str, Any], str, tuple[str, ...], str]] = [
     (
@@ -103,6 +105,8 @@ NODE_DEFECTS: list[tuple[dict[str, Any], str, tuple[str, ...], str]] = [
     (with_link("ovn0", mac="00:00:00:00:00:09"), "node-interface", OVN0, f"the node's annotation has {MAC}"),
     ({"mtu_request": 1300}, "node-interface", OVN0, "MTU is 1400, the agent requested 1300"),
     (with_host(addresses=healthy_node().host.addresses[:1]), "node-interface", OVN0, "lacks 100.64.0.2/16"),  # type: ignore[union-attr]
+    ({"cni": InForce("00-multus.conf", ("multus",))}, "cni-configuration", ("Node n-1",), "00-multus.conf"),
+    ({"cni": InForce("01.conflist", CHAINED, CHAINED[1:])}, "cni-configuration", ("Node n-1",), "without cilium-cni"),
     ({"kernel": ("+ Route 254 10.20.0.0/24",)}, "kernel-differs", ("Node n-1",), "10.20.0.0/24"),
 ]
 
@@ -118,6 +122,15 @@ def test_a_defect_of_a_node(changes: dict[str, Any], check: str, objects: tuple[
     found = doctor_node.examine(facts(), msgspec.structs.replace(healthy_node(), **changes))
     assert [(f.check, f.objects) for f in found] == [(check, objects)]
     assert words in f"{found[0].message} {found[0].action}"
+
+
+def test_cilium_with_the_userspace_datapath_and_overlapping_subnets() -> None:
+    at = cluster()
+    at.add(subnet("twin", vpc="other", cidrBlock="10.20.0.0/24"))
+    node = msgspec.structs.replace(healthy_node(), cni=InForce("01.conflist", CHAINED), userspace=True)
+    found = {one.check: one.objects for one in doctor_node.examine(at.facts(), node)}
+    assert list(found) == ["cni-configuration", "cilium-bypassed", "cilium-overlap"]
+    assert set(found["cilium-overlap"]) == {"Subnet s", "Subnet twin"}
 
 
 def test_interfaces_that_are_in_the_sandbox_have_no_link_here() -> None:

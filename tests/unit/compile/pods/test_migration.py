@@ -108,7 +108,9 @@ def test_ten_migrations(restart: bool) -> None:
                 cluster.start()
                 assert cluster.run() == []
             lease = cluster.get("IP", "vm.a")
-            assert lease["spec"]["nodeName"] == lease["metadata"]["labels"]["ovn.kubernetes.io/node-name"] == f"n-{where}"
+            assert (
+                lease["spec"]["nodeName"] == lease["metadata"]["labels"]["ovn.kubernetes.io/node-name"] == f"n-{where}"
+            )
             assert (lease["metadata"]["uid"], cluster.row("Logical_Switch_Port", "vm.a")["addresses"]) == before
             for group in ("node.n", "s1.n"):
                 assert [n for n in (1, 2, 3) if cluster.row("Port_Group", f"{group}.{n}")["ports"]] == [where]

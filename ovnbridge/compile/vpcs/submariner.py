@@ -1,0 +1,126 @@
+"""Routes the default VPC's traffic for other clusters to Submariner's active gateway node.
+
+Requests from other clusters enter at that node, so the replies of every subnet must leave through it. The controller
+also publishes the remote CIDRs, which the node agents exempt from SNAT (`node/compile/outgoing.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated, Final
+
+import msgspec
+
+from ovnbridge.compile import priorities
+from ovnbridge.compile.nodes.node import NodeView, node_addresses, node_names, node_view
+from ovnbridge.compile.options import options, options_of, service_cidrs
+from ovnbridge.compile.ownership import marked_with
+from ovnbridge.compile.rows import router_policy
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.engine.engine import Reader, Unit
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.items import Annotations, Event, Item
+from ovnbridge.engine.option import Option
+from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.submariner import ENDPOINT, REMOTE_CIDRS, Endpoint
+
+_MARK: Final = "submariner"
+
+
+class SubmarinerOptions(msgspec.Struct, frozen=True):
+    """The feature's flags."""
+
+    submariner_namespace: Annotated[
+        str, Option("namespace of Submariner's Endpoint objects; those in other namespaces are ignored")
+    ] = "submariner-operator"
+
+
+def _own_cidrs(reader: Reader) -> tuple[tuple[str, str], ...]:
+    """Return the CIDRs that this cluster routes itself, each with a description. Memoised query."""
+    views = (reader.query(subnet_view, name) for name in reader.keys("Subnet"))
+    router = options(reader).cluster_router
+    return (
+        *(
+            (view.cidr_block, f"subnet {view.name}")
+            for view in views
+            if view and view.vpc == router and view.cidr_block
+        ),
+        *((cidr, "the Service CIDR") for cidr in reader.query(service_cidrs)),
+        *((host, "a node's address") for host in sorted(reader.query(node_addresses))),
+    )
+
+
+def _clash(reader: Reader, cidr: str) -> str:
+    """Return what a valid CIDR overlaps in this cluster, or ""."""
+    return next((f"{what} ({own})" for own, what in reader.query(_own_cidrs) if address.overlaps(own, cidr)), "")
+
+
+def _cidrs(endpoint: Endpoint) -> list[str]:
+    return [address.normalise(cidr) for cidr in endpoint.spec.subnets or () if address.family(cidr)]
+
+
+def _gateway(reader: Reader, endpoint: Endpoint) -> NodeView | None:
+    """Return the node of an Endpoint of this cluster, or None for another cluster's.
+
+    Host names and node addresses can repeat in other clusters, so the Endpoint must also list CIDRs of this one.
+    """
+    if not any(_clash(reader, cidr) for cidr in _cidrs(endpoint)):
+        return None
+    nodes = [node for name in reader.query(node_names) if (node := reader.query(node_view, name))]
+    by_address = (node for node in nodes if address.shortest(endpoint.spec.private_ip) in node.addresses)
+    return next(by_address, None) or next((n for n in nodes if n.name == endpoint.spec.hostname.lower()), None)
+
+
+def _warning(endpoint: Endpoint, reason: str, message: str) -> Event:
+    return Event("Endpoint", endpoint.metadata.key, "Warning", reason, message)
+
+
+def _clusters(reader: Reader, _: str) -> Iterator[Item]:
+    opts, namespace = options(reader), options_of(reader, SubmarinerOptions).submariner_namespace
+    endpoints = [one for one in reader.all(Endpoint) if one.metadata.namespace == namespace]
+    # After a failover, the previous gateway's Endpoint can exist for a moment. The newest one is active.
+    endpoints.sort(key=lambda one: one.metadata.creation_timestamp, reverse=True)
+    local, gateway = next(((one, node) for one in endpoints if (node := _gateway(reader, one))), (None, None))
+    remote: set[str] = set()
+    for endpoint in endpoints:
+        if local is not None and endpoint.spec.cluster_id == local.spec.cluster_id:
+            continue
+        for text in endpoint.spec.subnets or ():
+            if not address.family(text):
+                yield _warning(endpoint, "InvalidCIDR", f"{text!r} in spec.subnets is not a CIDR, and is ignored")
+            elif clash := _clash(reader, address.normalise(text)):
+                message = f"{text} overlaps {clash}, and is ignored: give each cluster its own CIDRs"
+                yield _warning(endpoint, "OverlappingCIDR", message)
+            else:
+                remote.add(address.normalise(text))
+    published = reader.query(_published)
+    if published is not None and (remote or published):
+        yield Annotations("Subnet", opts.node_switch, {REMOTE_CIDRS: ",".join(sorted(remote)) or None})
+    if local is None or gateway is None or reader.get(Vpc, opts.cluster_router) is None:
+        return
+    hops = dict(zip((4, 6), address.split(gateway.join)))
+    if gateway.join and not any(address.overlaps(gateway.join, cidr) for cidr in _cidrs(local)):
+        message = f"spec.subnets lacks the join subnet {opts.node_switch}, by which Submariner finds the interface ovn0"
+        yield _warning(local, "JoinSubnetMissing", f"{message}: add its CIDR to `subctl join --clustercidr`")
+    for cidr in sorted(remote):
+        version = address.family(cidr) or 4
+        if hops[version]:
+            match, ids = f"ip{version}.dst == {cidr}", {_MARK: "true"}
+            yield router_policy(opts.cluster_router, priorities.SUBMARINER, match, "reroute", {hops[version]}, ids)
+
+
+def _published(reader: Reader) -> bool | None:
+    """Return whether the join Subnet has the annotation, or None if there is no such Subnet. Memoised query."""
+    join = reader.get(Subnet, options(reader).node_switch)
+    return bool(join.metadata.annotation(REMOTE_CIDRS)) if join is not None else None
+
+
+FEATURE = Feature(
+    name="submariner",
+    kinds=(Kind(ENDPOINT, Endpoint, optional=True),),
+    units=(Unit("submariner", "Options", _clusters),),
+    owns={"Logical_Router_Policy": marked_with(_MARK)},
+    options=SubmarinerOptions,
+)
