@@ -49,9 +49,8 @@ class Traffic:
             if max(self.replies, default=0) > sent and (self.echoes > echoes or self.broken):
                 return
             await asyncio.sleep(_INTERVAL)
-        raise LabError(
-            f"the guest at {address} does not answer {'TCP' if max(self.replies, default=0) > sent else 'ping'}"
-        )
+        what = "TCP" if max(self.replies, default=0) > sent else "ping"
+        raise LabError(f"the guest at {address} does not answer {what}")
 
 
 @asynccontextmanager

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 CILIUM: Final = "cilium-cni"
-USERSPACE: Final = "Open vSwitch's userspace datapath reads a pod's packets before Cilium's tc programs, which bypasses egress policies"
+USERSPACE: Final = "the userspace datapath reads a pod's packets before Cilium does, which bypasses egress policies"
 _EXTENSIONS: Final = (".conf", ".conflist", ".json")
 
 
