@@ -14,6 +14,7 @@ from typing import Final
 
 from ovnbridge.bgp.announce import FEATURE as ANNOUNCED
 from ovnbridge.compile import unsupported
+from ovnbridge.compile.pods import guest
 from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.subnet import Subnet
@@ -121,7 +122,8 @@ def guarded() -> set[Resource]:
 
 def compiled() -> set[Resource]:
     """Return the other custom resources that a unit compiles. Built-in kinds are excluded."""
-    tables = {unit.table for unit in FEATURES.units if unit not in unsupported.FEATURE.units} | {
+    only_warn = (*unsupported.FEATURE.units, *guest.FEATURE.units)
+    tables = {unit.table for unit in FEATURES.units if unit not in only_warn} | {
         check.kind for check in FEATURES.checks
     }
     custom = {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN or kind.optional}

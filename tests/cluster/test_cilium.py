@@ -65,13 +65,3 @@ async def test_no_pod_starts_before_the_plugin_exists_and_its_filter_is_obeyed()
         findings = {one["check"]: one["message"] for one in json.loads(report.stdout)["findings"]}
         assert path.name in findings["cni-configuration"]
         assert "userspace datapath" in findings["cilium-bypassed"]
-
-
-async def test_the_agent_rejects_pods_on_the_userspace_datapath() -> None:
-    async with Lab(nodes=1, cni_args=["--cni-chaining=cilium"]) as lab:
-        directory, _ = lab.cni_directories("node1")
-        (path,) = await until(lambda: list(directory.glob("*.conflist")), timeout=60)
-        assert json.loads(path.read_text())["plugins"][-1]["type"] == "cilium-cni"
-        await apply(lab, pod("web", "node1"))
-        await event(lab, "bypasses egress policies: use the kernel datapath")
-        assert await lab.kubectl("get", "pod", "web", "-o", "jsonpath={.status.phase}") == "Pending"

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from rig import Rig, Sandbox, Switch, address_annotations, pod_object
 
 from ovnbridge.node.cni import chain, install
+from ovnbridge.node.cni.request import CniError
+from ovnbridge.node.ovs import LocalSwitch
 
 CILIUM = {"type": "cilium-cni", "chaining-mode": "generic-veth"}
 
@@ -48,3 +52,24 @@ def test_the_first_configuration_by_name_is_in_force(tmp_path: Path) -> None:
     (tmp_path / "00-a.conflist.cilium_bak").write_text("{}")
     (tmp_path / "00-multus.conf").write_text('{"type": "multus"}')
     assert chain.in_force(tmp_path, None) == chain.InForce("00-multus.conf", ("multus",))
+
+
+async def test_the_agent_starts_no_pod_that_cilium_would_not_protect(
+    switch: Switch, sandboxes: Callable[[], Sandbox], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with Rig(switch, cilium=True, plugin_directory=tmp_path) as rig:
+        rig.set_pod(pod_object("p", annotations=address_annotations(5)))
+        request = rig.request(sandboxes(), "p")
+
+        async def rejected(reason: str) -> None:
+            with pytest.raises(CniError, match=reason):
+                await rig.service.add(request)
+            with pytest.raises(CniError, match=reason):
+                rig.service.status()
+            assert reason in str(rig.agent.not_ready())
+
+        await rejected("bypasses egress policies: use the kernel datapath")
+        monkeypatch.setattr(LocalSwitch, "userspace", False)
+        await rejected("cilium-cni is not installed")
+        (tmp_path / "cilium-cni").touch()
+        assert (await rig.service.add(request)).interface == "eth0"

@@ -54,9 +54,9 @@ def _ready(network: Json, world: World) -> Json:
 
 
 def weather(rows: list[Row], world: World, rng: random.Random) -> list[Row]:
-    """Rows: columns of northd, the order of lists, options of live migrations."""
+    """Rows: columns of northd, the order of lists, the option that a live migration leaves."""
     machines = {
-        pods.port_name(p, net, world)
+        pods.port_name(p, net, world): spec(p)["nodeName"]
         for p in pods.served(world)
         if pods.holder(p, world) != name(p)
         for net in pods.nets(p, world)
@@ -64,7 +64,7 @@ def weather(rows: list[Row], world: World, rng: random.Random) -> list[Row]:
     return [_weathered(row, machines, world, rng) for row in rows]
 
 
-def _weathered(row: Row, machines: set[str], world: World, rng: random.Random) -> Row:
+def _weathered(row: Row, machines: dict[str, str], world: World, rng: random.Random) -> Row:
     columns: dict[str, Any] = dict(row.columns)
     if row.table == "NB_Global":
         northd = {"mac_prefix": "3e:ec:47", "max_tunid": "16711680", "northd_internal_version": "25.03.0"}
@@ -76,8 +76,8 @@ def _weathered(row: Row, machines: set[str], world: World, rng: random.Random) -
             names = parents.split(",")
             columns["options"] = {**columns["options"], "virtual-parents": ",".join(rng.sample(names, len(names)))}
         if columns["name"] in machines and rng.random() < 0.5:
-            hosts = [chassis(node) for node in world.nodes()]
-            columns["options"] = {"requested-chassis": ",".join(hosts[:2]), "activation-strategy": "rarp"}
+            host = next(chassis(node) for node in world.nodes() if name(node) == machines[columns["name"]])
+            columns["options"] = {"requested-chassis": host} if host else {}
     if row.table == "Logical_Router_Policy" and columns["priority"] == 30050 and rng.random() < 0.5:
         # The specification marks all policies of overlayOnly; Kube-OVN's own unit test has this one without.
         kept = {k: v for k, v in columns["external_ids"].items() if k != "isU2OOverlayOnlyRoutePolicy"}

@@ -106,10 +106,15 @@ def port_options(reader: Reader, machine: str, provider: str, port: str) -> dict
     current = reader.query(chassis_of, first.node) if first.node else ""
     if not current or not options(reader).enable_live_migration_optimize:
         return {}
-    target = next((reader.query(chassis_of, other.node) for other in others if other.incoming), "")
-    both = f"{current},{target}"
+    node = next((other.node for other in others if other.incoming), "")
+    target = reader.query(chassis_of, node) if node else ""
+    if target in ("", current):
+        return {_REQUESTED: current}
+    both, existing = f"{current},{target}", reader.get(_TWO_CHASSIS, port)
+    if existing == f"{first.node},{node}":  # Kube-OVN began this migration. OVN also accepts host names.
+        both = existing
     # OVN remembers an activated chassis until the port requests a single one. So that state precedes each new pair.
-    if target in ("", current) or reader.get(_TWO_CHASSIS, port) not in (None, both):
+    if existing not in (None, both):
         return {_REQUESTED: current}
     return {_REQUESTED: both, "activation-strategy": "rarp"}
 

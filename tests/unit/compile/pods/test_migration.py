@@ -152,6 +152,18 @@ def test_the_port_requests_one_chassis_between_two_migrations_also_after_an_outa
     assert [change.columns["options"] for change in updates] == [on("c2"), between("c2", "c1")]
 
 
+@pytest.mark.parametrize("left", [on("n-2"), between("n-2", "n-1")])
+def test_options_that_kube_ovn_left_are_corrected(left: dict[str, str]) -> None:
+    site = Site()
+    site.cluster.run()
+    row = {"options": ["map", [list(pair) for pair in left.items()]]}
+    where = [["name", "==", "vm.a"]]
+    site.cluster.database.transact([{"op": "update", "table": "Logical_Switch_Port", "where": where, "row": row}])
+    site.cluster.start()
+    assert site.cluster.row("Logical_Switch_Port", "vm.a")["options"] == left
+    assert site.options() == on("c1")
+
+
 def test_a_volume_attachment_pod_is_not_a_target() -> None:
     site = Site()
     volume = owned(pod("a/hp-volume-x", "n-2"), "Pod", "l0", "v1")

@@ -312,7 +312,8 @@ def machines(site: Written) -> None:
     port["options"] = {"activation-strategy": "rarp", "requested-chassis": "node1,node2"}
     target = site.pod("virt-launcher-vm3-b", owner=moving, spec={"nodeName": "node2"})
     target["metadata"]["annotations"] = dict(site.objects["pods"][-2]["metadata"]["annotations"])
-    target["metadata"]["creationTimestamp"] = "2026-11-23T23:40:00Z"
+    target["metadata"]["annotations"]["kubevirt.io/migrationJobName"] = "move"
+    target["metadata"]["creationTimestamp"] = "2126-11-23T23:40:00Z"
     site.objects["virtualmachines"] = [
         {"kind": "VirtualMachine", "apiVersion": "kubevirt.io/v1", "metadata": {"name": n, "namespace": "dist"}}
         for n in ("vm1", "vm2", "vm3")
