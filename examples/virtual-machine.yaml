@@ -10,6 +10,7 @@ metadata:
   name: machines
 spec:
   cidrBlock: 10.70.0.0/24
+  natOutgoing: true
   enableDHCP: true
   dhcpV4Options: dns_server=10.96.0.10
   namespaces:
