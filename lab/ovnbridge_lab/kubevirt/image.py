@@ -21,9 +21,11 @@ _INIT: Final = f"""#!/bin/busybox sh
 mount -t proc proc /proc
 mount -t devtmpfs dev /dev
 modprobe -a virtio_pci virtio_net
+{" ".join(ECHO_SERVER)} &
 /network
+until netstat -ltn | grep -q LISTEN; do sleep 0.1; done
 echo {BOOTED}
-exec {" ".join(ECHO_SERVER)}
+wait
 """
 _BUILD: Final = """
 cd "$1"

@@ -68,6 +68,8 @@ async def watched(client: str, address: str) -> AsyncIterator[Traffic]:
         tasks = [asyncio.create_task(one) for one in work]
         try:
             await traffic.flowing(address)
+            if traffic.broken:
+                raise LabError(f"the guest at {address} accepts no TCP connection: {traffic.broken}")
             yield traffic
             await traffic.flowing(address)
         finally:
