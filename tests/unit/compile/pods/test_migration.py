@@ -10,6 +10,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.engine.diff import Update
+from ovnbridge.model.ovn import Ref
 from tests.support.addresses import (
     S1,
     address,
@@ -156,9 +157,8 @@ def test_the_port_requests_one_chassis_between_two_migrations_also_after_an_outa
 def test_options_that_kube_ovn_left_are_corrected(left: dict[str, str]) -> None:
     site = Site()
     site.cluster.run()
-    row = {"options": ["map", [list(pair) for pair in left.items()]]}
-    where = [["name", "==", "vm.a"]]
-    site.cluster.database.transact([{"op": "update", "table": "Logical_Switch_Port", "where": where, "row": row}])
+    uuid = site.cluster.memory.uuid_of(Ref("Logical_Switch_Port", "vm.a"))
+    site.cluster.database.edit(lambda content: content["Logical_Switch_Port"][uuid].update(options=left))
     site.cluster.start()
     assert site.cluster.row("Logical_Switch_Port", "vm.a")["options"] == left
     assert site.options() == on("c1")
