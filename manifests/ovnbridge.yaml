@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (297ba57099c01255) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (ad3bd6c700dbdb44) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6284,6 +6284,9 @@ rules:
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies/status, baselineadminnetworkpolicies/status, clusternetworkpolicies/status]
     verbs: [patch]
+  - apiGroups: [submariner.io]
+    resources: [endpoints]
+    verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch, list]
@@ -6377,6 +6380,9 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
+    verbs: [get, list, watch]
+  - apiGroups: [submariner.io]
+    resources: [endpoints]
     verbs: [get, list, watch]
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]

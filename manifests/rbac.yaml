@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (297ba57099c01255) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (ad3bd6c700dbdb44) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -59,6 +59,9 @@ rules:
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies/status, baselineadminnetworkpolicies/status, clusternetworkpolicies/status]
     verbs: [patch]
+  - apiGroups: [submariner.io]
+    resources: [endpoints]
+    verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch, list]
