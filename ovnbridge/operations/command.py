@@ -6,17 +6,13 @@ import argparse
 import asyncio
 import functools
 import itertools
-import os
-import shlex
-import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 from ovnbridge import output
-from ovnbridge.controller import SB_COLUMNS, ControllerState
+from ovnbridge.controller import ControllerState
 from ovnbridge.observe.log import configure
-from ovnbridge.operations import doctor, obstacles, status, sysdump, uninstall
+from ovnbridge.operations import doctor, inputs, obstacles, status, sysdump, uninstall
 from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.formatting import key_text, not_examined
 from ovnbridge.operations.plans import node as node_report
@@ -33,14 +29,13 @@ from ovnbridge.operations.plans.explain import (
 from ovnbridge.operations.plans.report import PlanReport
 from ovnbridge.operations.policy import command as policy_command
 from ovnbridge.operations.sources import archive
-from ovnbridge.operations.sources.files import FLAGS_TOO, InputError, Notes, from_files
-from ovnbridge.operations.sources.live import from_cluster, open_connection
+from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
+from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.operations.tracing import command as trace_command
 from ovnbridge.operations.tracing import ovn_trace
 from ovnbridge.output import FAILED, NEGATIVE, Command, Result, remark
 from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
-from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems, flags_of
-from ovnbridge.settings import FLAGS_VARIABLE, KLOG_FLAGS, parse
+from ovnbridge.roles.controller_flags import compile_options
 
 _RETRY_SECONDS = 2.0
 _CLUSTER_POLICIES = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
@@ -53,7 +48,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         help="show pending changes of the controller, or with --node of an agent; exit status 2 if there are any",
         description=FLAGS_TOO,
     )
-    _add_inputs(plan)
+    inputs.add_options(plan)
     node_report.add_arguments(plan)
     plan.set_defaults(run=_runner(_plan))
     explain = subparsers.add_parser(
@@ -65,14 +60,14 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     explain.add_argument(
         "name", metavar="NAME", help="an object's name, or a row's natural key or parts of it, separated by |"
     )
-    _add_inputs(explain)
+    inputs.add_options(explain)
     node_report.add_arguments(explain)
     explain.set_defaults(run=_runner(_explain))
     health = subparsers.add_parser(
         "status",
         help="summarise component health and free addresses; exit status 2 if anything needs attention",
     )
-    _add_inputs(health)
+    inputs.add_options(health)
     health.add_argument(
         "--wait", type=float, default=0, metavar="SECONDS", help="repeat the check until it finds no problem"
     )
@@ -85,28 +80,14 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         description=FLAGS_TOO,
     )
     trace_command.add_arguments(path)
-    _add_inputs(path)
+    inputs.add_options(path)
     path.set_defaults(run=_runner(_trace))
-    doctor.add_command(subparsers, _add_inputs, _runner, _state)
-    policy_command.add_command(subparsers, _add_inputs, _runner, _compiled)
+    doctor.add_command(subparsers, inputs.add_options, _runner, inputs.read_state)
+    policy_command.add_command(subparsers, inputs.add_options, _runner, _compiled)
     sysdump.add_command(subparsers, _runner, _sources)
     for name in ("plan", "explain", "status", "trace", "doctor", "policy", "sysdump"):
         subparsers.choices[name].set_defaults(takes_rest=True)  # the controller's flags
     uninstall.add_command(subparsers)
-
-
-def _add_inputs(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--from-dir", type=Path, help="read manifests or a dump: a directory, one file, or a sysdump")
-    parser.add_argument("--nb", help="OVN NB remotes; with --from-dir, a database file or its JSON dump")
-    parser.add_argument("--sb", default="", help="OVN SB remotes; with --from-dir, a database file or its JSON dump")
-    parser.add_argument("--kubeconfig", default="", help="kubeconfig of the cluster; not used with --from-dir")
-    output.add_option(parser)
-
-    def error(message: str) -> NoReturn:
-        parser.print_usage(sys.stderr)
-        parser.exit(FAILED, f"{parser.prog}: error: {message}\n")  # argparse's status 2 would mean a negative result
-
-    parser.error = error  # type: ignore[method-assign]
 
 
 def _runner(command: Command) -> Callable[[argparse.Namespace], int]:
@@ -124,78 +105,20 @@ def _runner(command: Command) -> Callable[[argparse.Namespace], int]:
     return run
 
 
-def _given(values: argparse.Namespace) -> list[str]:
-    """Return the controller's flags, followed by those on the command line. Raises InputError.
-
-    They come from the environment or, if it has none, from the controller process of this container.
-    """
-    try:
-        inherited = shlex.split(os.environ.get(FLAGS_VARIABLE, ""))
-    except ValueError as error:
-        raise InputError(f"{FLAGS_VARIABLE}: {error}") from error
-    if not inherited and getattr(values, "from_dir", None) is None:
-        inherited = _beside()
-    return [*inherited, *values.rest]
-
-
-def _beside(path: Path = Path("/proc/1/cmdline")) -> list[str]:
-    """Return the flags of the container's first process if it is the controller. `kubectl ko` runs commands there."""
-    try:
-        return flags_of(path.read_text(errors="replace").split("\0")[:-1])
-    except OSError:
-        return []
-
-
 def _sources(values: argparse.Namespace) -> sysdump.Sources:
     """Return the database remotes and flags for `sysdump`. Raises InputError."""
-    settings = _settings(values)
+    settings = inputs.controller_settings(values)
     return sysdump.Sources(
         nb=northbound_remotes(values.nb or settings.ovn_nb_addr),
         sb=southbound_remotes(values.sb or settings.ovn_sb_addr),
         tls=tls_files(settings),
-        flags=tuple(_given(values)),
+        flags=tuple(inputs.given_flags(values)),
     )
-
-
-def _settings(values: argparse.Namespace) -> argparse.Namespace:
-    """Parse and validate the controller's flags. Raises InputError."""
-    settings, rest = parse((*FLAGS, *KLOG_FLAGS), _given(values), prog=f"ovnbridge {values.command}")
-    if rest:
-        raise InputError(f"unknown arguments: {' '.join(rest)}")
-    if problems := "; ".join(flag_problems(settings)):
-        raise InputError(problems)
-    return settings
-
-
-async def _state(
-    values: argparse.Namespace, sb_columns: Mapping[str, Sequence[str]] = SB_COLUMNS, *, nb_needed: bool = True
-) -> tuple[ControllerState, Notes, argparse.Namespace]:
-    settings = _settings(values)
-    if values.from_dir is not None:
-        nb, sb = (Path(given) if given else None for given in (values.nb, values.sb))
-        namespace = getattr(values, "namespace", "") or "default"
-        state, notes = await from_files(values.from_dir, nb, sb, sb_columns, namespace=namespace)
-        if nb is None and nb_needed:
-            remark("not examined: OVN NB, which is assumed to be empty (give --nb FILE)")
-    else:
-        state, notes = await from_cluster(
-            values.kubeconfig,
-            northbound_remotes(values.nb or settings.ovn_nb_addr),
-            southbound_remotes(values.sb or settings.ovn_sb_addr),
-            sb_columns,
-            tls_files(settings),
-            nb_needed=nb_needed,
-        )
-    for warning in notes.warnings:
-        remark(f"ignored: {warning}")
-    for problem in notes.problems:
-        remark(f"cannot be read: {problem}")
-    return state, notes, settings
 
 
 async def _compiled(values: argparse.Namespace) -> ControllerState:
     """Return the state after a dry run, for queries about desired rows. No NB database is needed."""
-    state, notes, settings = await _state(values, nb_needed=False)
+    state, notes, settings = await inputs.read_state(values, nb_needed=False)
     if notes.problems and notes.manifests:
         raise InputError("cannot evaluate policies until the unreadable objects are corrected")
     for kind in () if settings.enable_anp else _CLUSTER_POLICIES:
@@ -208,7 +131,7 @@ async def _compiled(values: argparse.Namespace) -> ControllerState:
 async def _node_rows(values: argparse.Namespace) -> list[node_report.NodeRow]:
     if values.from_dir is not None:
         raise InputError("--node queries a running agent and cannot be used with --from-dir")
-    _settings(values)  # rejects unknown arguments
+    inputs.controller_settings(values)  # rejects unknown arguments
     return await node_report.node_rows(values.agent_port, values.node)
 
 
@@ -222,7 +145,7 @@ async def _plan_node(values: argparse.Namespace) -> Result[Any]:
 async def _plan(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
         return await _plan_node(values)
-    state, notes, settings = await _state(values)
+    state, notes, settings = await inputs.read_state(values)
     report = PlanReport(state, await dry_run(state, compile_options(settings)), notes, obstacles.of_flags(settings))
     # A plan that lacks unreadable objects cannot be trusted.
     status = FAILED if notes.problems else 0 if report.empty else NEGATIVE
@@ -236,7 +159,7 @@ async def _explain(values: argparse.Namespace) -> Result[Any]:
 
 
 async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
-    state, notes, settings = await _state(values)
+    state, notes, settings = await inputs.read_state(values)
     await dry_run(state, compile_options(settings))
     kind, table = find_kind(values.what), find_table(values.what)
     if notes.unseen and of_southbound(table, kind):
@@ -258,7 +181,7 @@ async def _status(values: argparse.Namespace) -> Result[Any]:
         raise InputError("status needs a running cluster; use `ovnbridge doctor` for files")
     deadline = asyncio.get_running_loop().time() + values.wait
     while True:
-        facts, _, findings = await doctor.look(values, _state)
+        facts, _, findings = await doctor.look(values, inputs.read_state)
         connection = await open_connection(values.kubeconfig)
         try:
             daemons, warnings = await status.read(connection, values.namespace)
@@ -277,7 +200,7 @@ async def _trace(values: argparse.Namespace) -> Result[Any]:
     words = list(itertools.takewhile(lambda word: not word.startswith("-"), values.rest))
     values.rest = values.rest[len(words) :]
     request = trace_command.parse(values.source, values.target, [*values.words, *words])
-    state, _, settings = await _state(values)
+    state, _, settings = await inputs.read_state(values)
     await dry_run(state, compile_options(settings))
     run = functools.partial(ovn_trace.run, southbound_remotes(values.sb or settings.ovn_sb_addr), tls_files(settings))
     return trace_command.trace(state, request, run, texts=values.ovn_trace, openflow=values.openflow)
