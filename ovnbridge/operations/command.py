@@ -12,7 +12,7 @@ from typing import Any
 from ovnbridge import output
 from ovnbridge.controller import ControllerState
 from ovnbridge.observe.log import configure
-from ovnbridge.operations import doctor, inputs, obstacles, status, sysdump, uninstall
+from ovnbridge.operations import doctor, loading, obstacles, status, sysdump, uninstall
 from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.formatting import key_text, not_examined
 from ovnbridge.operations.plans import node as node_report
@@ -48,7 +48,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         help="show pending changes of the controller, or with --node of an agent; exit status 2 if there are any",
         description=FLAGS_TOO,
     )
-    inputs.add_options(plan)
+    loading.add_options(plan)
     node_report.add_arguments(plan)
     plan.set_defaults(run=_runner(_plan))
     explain = subparsers.add_parser(
@@ -60,14 +60,14 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     explain.add_argument(
         "name", metavar="NAME", help="an object's name, or a row's natural key or parts of it, separated by |"
     )
-    inputs.add_options(explain)
+    loading.add_options(explain)
     node_report.add_arguments(explain)
     explain.set_defaults(run=_runner(_explain))
     health = subparsers.add_parser(
         "status",
         help="summarise component health and free addresses; exit status 2 if anything needs attention",
     )
-    inputs.add_options(health)
+    loading.add_options(health)
     health.add_argument(
         "--wait", type=float, default=0, metavar="SECONDS", help="repeat the check until it finds no problem"
     )
@@ -80,10 +80,10 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         description=FLAGS_TOO,
     )
     trace_command.add_arguments(path)
-    inputs.add_options(path)
+    loading.add_options(path)
     path.set_defaults(run=_runner(_trace))
-    doctor.add_command(subparsers, inputs.add_options, _runner, inputs.read_state)
-    policy_command.add_command(subparsers, inputs.add_options, _runner, _compiled)
+    doctor.add_command(subparsers, loading.add_options, _runner, loading.read_state)
+    policy_command.add_command(subparsers, loading.add_options, _runner, _compiled)
     sysdump.add_command(subparsers, _runner, _sources)
     for name in ("plan", "explain", "status", "trace", "doctor", "policy", "sysdump"):
         subparsers.choices[name].set_defaults(takes_rest=True)  # the controller's flags
@@ -107,18 +107,18 @@ def _runner(command: Command) -> Callable[[argparse.Namespace], int]:
 
 def _sources(values: argparse.Namespace) -> sysdump.Sources:
     """Return the database remotes and flags for `sysdump`. Raises InputError."""
-    settings = inputs.controller_settings(values)
+    settings = loading.controller_settings(values)
     return sysdump.Sources(
         nb=northbound_remotes(values.nb or settings.ovn_nb_addr),
         sb=southbound_remotes(values.sb or settings.ovn_sb_addr),
         tls=tls_files(settings),
-        flags=tuple(inputs.given_flags(values)),
+        flags=tuple(loading.given_flags(values)),
     )
 
 
 async def _compiled(values: argparse.Namespace) -> ControllerState:
     """Return the state after a dry run, for queries about desired rows. No NB database is needed."""
-    state, notes, settings = await inputs.read_state(values, nb_needed=False)
+    state, notes, settings = await loading.read_state(values, nb_needed=False)
     if notes.problems and notes.manifests:
         raise InputError("cannot evaluate policies until the unreadable objects are corrected")
     for kind in () if settings.enable_anp else _CLUSTER_POLICIES:
@@ -131,7 +131,7 @@ async def _compiled(values: argparse.Namespace) -> ControllerState:
 async def _node_rows(values: argparse.Namespace) -> list[node_report.NodeRow]:
     if values.from_dir is not None:
         raise InputError("--node queries a running agent and cannot be used with --from-dir")
-    inputs.controller_settings(values)  # rejects unknown arguments
+    loading.controller_settings(values)  # rejects unknown arguments
     return await node_report.node_rows(values.agent_port, values.node)
 
 
@@ -145,7 +145,7 @@ async def _plan_node(values: argparse.Namespace) -> Result[Any]:
 async def _plan(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
         return await _plan_node(values)
-    state, notes, settings = await inputs.read_state(values)
+    state, notes, settings = await loading.read_state(values)
     report = PlanReport(state, await dry_run(state, compile_options(settings)), notes, obstacles.of_flags(settings))
     # A plan that lacks unreadable objects cannot be trusted.
     status = FAILED if notes.problems else 0 if report.empty else NEGATIVE
@@ -159,7 +159,7 @@ async def _explain(values: argparse.Namespace) -> Result[Any]:
 
 
 async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
-    state, notes, settings = await inputs.read_state(values)
+    state, notes, settings = await loading.read_state(values)
     await dry_run(state, compile_options(settings))
     kind, table = find_kind(values.what), find_table(values.what)
     if notes.unseen and of_southbound(table, kind):
@@ -181,7 +181,7 @@ async def _status(values: argparse.Namespace) -> Result[Any]:
         raise InputError("status needs a running cluster; use `ovnbridge doctor` for files")
     deadline = asyncio.get_running_loop().time() + values.wait
     while True:
-        facts, _, findings = await doctor.look(values, inputs.read_state)
+        facts, _, findings = await doctor.look(values, loading.read_state)
         connection = await open_connection(values.kubeconfig)
         try:
             daemons, warnings = await status.read(connection, values.namespace)
@@ -200,7 +200,7 @@ async def _trace(values: argparse.Namespace) -> Result[Any]:
     words = list(itertools.takewhile(lambda word: not word.startswith("-"), values.rest))
     values.rest = values.rest[len(words) :]
     request = trace_command.parse(values.source, values.target, [*values.words, *words])
-    state, _, settings = await inputs.read_state(values)
+    state, _, settings = await loading.read_state(values)
     await dry_run(state, compile_options(settings))
     run = functools.partial(ovn_trace.run, southbound_remotes(values.sb or settings.ovn_sb_addr), tls_files(settings))
     return trace_command.trace(state, request, run, texts=values.ovn_trace, openflow=values.openflow)
