@@ -153,7 +153,7 @@ async def test_plan_and_explain_tell_about_a_node(lab: Lab) -> None:
 
     async def refused() -> bool:
         said = await on_node1(lab, "plan", "--node")
-        return said.startswith("update HostChain inet | firewalld | filter_FORWARD; wanted by forwarding\n  refused: ")
+        return said.startswith("update HostChain inet | firewalld | filter_FORWARD; wanted by forwarding\n  rejected: ")
 
     try:
         await until(refused, what="a refused row in the plan")

@@ -97,7 +97,7 @@ def test_old_import_path_of_the_lab_gives_the_same_modules() -> None:
     )
     subprocess.run([sys.executable, "-c", program], check=True)
     usage = subprocess.run([sys.executable, "-m", "ovnbridge.lab", "--help"], capture_output=True, check=True)
-    assert b"bring a lab up" in usage.stdout
+    assert b"start a lab" in usage.stdout
 
 
 @pytest.mark.slow

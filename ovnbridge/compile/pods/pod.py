@@ -261,7 +261,9 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
         has_nat = annotated and me.opts.enable_eip_snat and denied.keys().isdisjoint(pod_nat.SUFFIXES)
         rerouted = not has_nat and bool(_north_gateway(me))
         barred = rerouted and reader.query(restricted, pod.metadata.namespace)
-        if view.gateway_type == DISTRIBUTED and not has_nat and (barred or not rerouted):
+        # The annotations translate only the primary network. The pod's other ports must not use the node's address.
+        shut = not net.primary and me.opts.enable_eip_snat and pod_nat.requested(me.wishes)
+        if view.gateway_type == DISTRIBUTED and not has_nat and not shut and (barred or not rerouted):
             group = me.opts.gateway_group(view.name, node)
             items.append(Member("Port_Group", group, "ports", port, STANDS if barred else None))
         if has_nat:

@@ -241,6 +241,8 @@ async def test_every_row_and_object_can_be_explained(scenario: str) -> None:
             wanted = bool(row["owner"] or row["members"])
             if row["changes"] and all(map(corrections.of_row, state.diff(table, key))):
                 continue  # corrected once
+            if scenario == "09-eip" and table in ("NAT", "Load_Balancer") and row["changes"]:
+                continue  # test_nat_takeover.py checks these documented differences
             assert row["verdict"].startswith("is foreign") == (not wanted), (table, key)
             assert wanted == row["verdict"].endswith("is up to date"), (table, key)
     for resource, *_ in FEATURES.kinds:
