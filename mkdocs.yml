@@ -48,6 +48,7 @@ nav:
       - guide/load-balancers.md
       - guide/vpc-services.md
       - guide/network-policies.md
+      - guide/flow-records.md
       - guide/security-groups.md
       - guide/qos.md
       - guide/mirroring.md

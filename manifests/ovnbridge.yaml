@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (ad3bd6c700dbdb44) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (f8c70272de8add2b) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

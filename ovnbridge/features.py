@@ -14,7 +14,7 @@ from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_ru
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, guest, migration, pod, reservation
-from ovnbridge.compile.policies import admin_policy, match_names, network_policy, security_group
+from ovnbridge.compile.policies import admin_policy, flow_records, match_names, network_policy, security_group
 from ovnbridge.compile.qos import policy, shared_rate
 from ovnbridge.compile.services import (
     external_address,
@@ -46,7 +46,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     router.FEATURE,
     external.FEATURE,
     u2o.FEATURE,
-    switch.FEATURE,
+    flow_records.sampled(switch.FEATURE),
     status.FEATURE,
     vlan.FEATURE,
     provider_network.FEATURE,
@@ -57,9 +57,10 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     namespace.FEATURE,
     grants.FEATURE,
     pod.FEATURE,
-    network_policy.FEATURE,
-    security_group.FEATURE,
-    admin_policy.FEATURE,
+    flow_records.sampled(network_policy.FEATURE),
+    flow_records.sampled(security_group.FEATURE),
+    flow_records.sampled(admin_policy.FEATURE),
+    flow_records.FEATURE,
     sticky.FEATURE,
     migration.FEATURE,
     guest.FEATURE,

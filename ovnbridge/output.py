@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import argparse
+import os
 import sys
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable
+from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 
@@ -26,7 +28,15 @@ class Result(Generic[T]):
     status: int = 0
 
 
-Command: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, Result[Any]]]
+@dataclass(frozen=True)
+class Stream(Generic[T]):
+    """The results of a command that may not end. Each is printed on one line, as JSON or as the text of `line`."""
+
+    values: AsyncGenerator[T, None]
+    line: Callable[[T], str]
+
+
+Command: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, Result[Any] | Stream[Any]]]
 Runner: TypeAlias = Callable[[Command], Callable[[argparse.Namespace], int]]
 
 
@@ -45,6 +55,22 @@ def show(result: Result[Any], form: str) -> int:
         for line in result.lines(result.value):
             print(printable(line))
     return result.status
+
+
+async def show_stream(stream: Stream[Any], form: str) -> int:
+    """Print each result on standard output as it arrives, until the stream ends or the output is closed."""
+    import msgspec
+
+    async with aclosing(stream.values) as values:
+        async for value in values:
+            try:
+                print(
+                    msgspec.json.encode(value).decode() if form == "json" else printable(stream.line(value)), flush=True
+                )
+            except BrokenPipeError:
+                os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes again at its exit
+                break
+    return 0
 
 
 def remark(text: str) -> None:

@@ -111,6 +111,9 @@ ovnbridge:
   # address, as in Kube-OVN. See docs/operations/tenancy.md
   tenancy: strict
   portSecurity: true  # A pod can send only from its own addresses.
+  # `all` records each new connection and each drop, and `policies` only those that a policy decides. `none` records
+  # nothing. See docs/guide/flow-records.md
+  flowRecords: none
   nodeRestriction: true  # An agent can update only its own Node.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.
   kubeProxyReplacement: false

@@ -137,6 +137,9 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--tunnel", choices=("geneve", "vxlan"), default="geneve", help="the encapsulation")
     parser.add_argument("--bgp", action="store_true", help="run BGP on the nodes' router, and a speaker on each node")
+    parser.add_argument(
+        "--flow-records", action="store_true", help="record all flows, for `ovnbridge flows`; needs OVN 24.09 or later"
+    )
     parser.add_argument("--ovs-root", default="", metavar="DIR", help="take OVS and OVN from this root directory")
     parser.add_argument(
         "--network-cidr", default="10.16.0.0/16", metavar="CIDR[,CIDR]", help="CIDR of the default subnet"
@@ -191,7 +194,7 @@ def _make(values: argparse.Namespace) -> Lab:
         datapath=values.datapath,
         tunnel=values.tunnel,
         bgp=values.bgp,
-        controller_args=values.controller_arg,
+        controller_args=[*(["--flow-records=all"] if values.flow_records else []), *values.controller_arg],
         cni_args=values.cni_arg,
         controller=not values.no_controller,
         cni=not values.no_cni,

@@ -28,7 +28,13 @@ class EmbeddedCluster:
         self._namespaces = namespaces
         self._port = 0
         self._running = False
-        self._server = ApiServer(service_cidrs=options.network.services.split(","))
+        self._server = ApiServer(service_cidrs=options.network.services.split(","), dial=self._dial)
+
+    async def _dial(self, node: str, port: int) -> socket.socket:
+        if node not in self._options.node_names:
+            raise OSError(f"the lab has no node {node}")
+        address = self._options.node_addresses(self._options.node_names.index(node) + 1)[0]
+        return await self._namespaces.connect(CENTRAL, address, port)
 
     async def start(self) -> None:
         address = self._options.central_addresses[0]

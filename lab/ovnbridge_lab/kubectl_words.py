@@ -7,7 +7,7 @@ from typing import Final
 
 from ovnbridge_lab.errors import LabError
 
-KO_COMMANDS: Final = ("status", "doctor", "trace", "policy", "explain", "plan")
+KO_COMMANDS: Final = ("status", "doctor", "trace", "policy", "flows", "explain", "plan")
 """The commands of `kubectl ko` that have the same name and arguments in `ovnbridge`."""
 
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Self
 import msgspec
 
 from ovnbridge.model.resource import EVENT, POD, Resource
+from ovnbridge_lab import flows
 from ovnbridge_lab import kubernetes as control_plane
 from ovnbridge_lab.client import Client, Object
 from ovnbridge_lab.complaints import Complaints
@@ -145,6 +146,8 @@ class Lab:
         await launcher.start(self._progress)
         self._logs = Complaints(launcher.paths.logs, launcher.paths.disk)
         self._attached = Remote(self.options.name)
+        if flows.wanted(self.options.controller_args):
+            await self.apply(flows.ACCESS)
 
     async def stop(self) -> None:
         """Stop the lab and wait until its state is removed. An attached lab keeps running."""

@@ -20,6 +20,7 @@ from ovnbridge.model.resource import (
     STATEFUL_SET,
     SUBNET,
 )
+from ovnbridge_lab import flows
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.due import Due
 from ovnbridge_lab.errors import LabError
@@ -27,6 +28,7 @@ from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.show import show_migrations
 from ovnbridge_lab.lab import Lab
 from ovnbridge_lab.matrix import Matrix
+from ovnbridge_lab.role_processes import network_flags
 from ovnbridge_lab.show_nat import show_nat
 from ovnbridge_lab.show_services import show_services
 
@@ -70,6 +72,8 @@ async def run_manifests(lab: Lab, files: Sequence[str], timeout: float) -> bool:
     reached = await _show_reach(lab)
     if machines:
         reached = await show_migrations(lab) and reached
+    if flows.wanted(lab.options.controller_args):
+        reached = await flows.show_flows(lab.kubeconfig, network_flags(lab.options)) and reached
     _show_words(await lab.words(), await lab.items(SERVICE))
     good = reached and not waiting
     verdict = "every workload is available and every pod reached" if good else "FAILED, see above"

@@ -13,6 +13,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.vpcs import egress_events as gateway_edits
 from ovnbridge.controller.memberships import Memberships
+from ovnbridge.controller.samples import with_acl
 from ovnbridge.controller.southbound import Southbound
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import ActualRow, Change, Differ, Insert, Mutate
@@ -202,6 +203,8 @@ class ControllerState:
         if table in SOUTHBOUND:
             return self.southbound.diff(table, key) if self.southbound else []
         changes = self._differ.diff(table, key, members)
+        if table == "Sample":
+            return [with_acl(self.engine.desired, change) for change in changes]
         if table == "Port_Group" and any(isinstance(change, Mutate) and change.remove for change in changes):
             changes = [change for change in map(self._keep_foreign_ports, changes) if change is not None]
         return changes

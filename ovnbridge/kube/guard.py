@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Mapping
+from typing import Any, Final
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import Resource
@@ -23,8 +23,18 @@ UNKNOWN, FORBIDDEN, ALLOWED, UNSURE = 401, 403, 200, 503
 class Guard:
     """Checks bearer tokens against the API server and caches the results."""
 
-    def __init__(self, connection: Connection, *, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        *,
+        clock: Callable[[], float] = time.monotonic,
+        audience: str = "",
+        resource: Mapping[str, str] | None = None,
+    ) -> None:
+        """With `audience`, tokens must have it. With `resource`, that is authorized in place of a request's path."""
         self._connection = connection
+        self._audiences = {"audiences": [audience]} if audience else {}
+        self._resource = resource
         self._clock = clock
         self._known: dict[tuple[bytes, str, str], tuple[float, int]] = {}
 
@@ -47,9 +57,11 @@ class Guard:
         return status
 
     async def _review(self, token: str, path: str, verb: str) -> int:
-        body = {"apiVersion": TOKEN_REVIEW.api_version, "kind": TOKEN_REVIEW.kind, "spec": {"token": token}}
+        spec: dict[str, Any] = {"token": token, **self._audiences}
+        body = {"apiVersion": TOKEN_REVIEW.api_version, "kind": TOKEN_REVIEW.kind, "spec": spec}
         found = (await self._connection.create(TOKEN_REVIEW, "", body)).get("status") or {}
-        if not found.get("authenticated"):
+        # An authenticator that ignores audiences does not confirm any.
+        if not found.get("authenticated") or any(found.get(name) != one for name, one in self._audiences.items()):
             return UNKNOWN
         user = found.get("user") or {}
         spec = {
@@ -57,8 +69,11 @@ class Guard:
             "uid": user.get("uid", ""),
             "groups": user.get("groups") or [],
             "extra": user.get("extra") or {},
-            "nonResourceAttributes": {"path": path, "verb": verb},
         }
+        if self._resource is None:
+            spec["nonResourceAttributes"] = {"path": path, "verb": verb}
+        else:
+            spec["resourceAttributes"] = {**self._resource, "verb": verb}
         body = {"apiVersion": ACCESS_REVIEW.api_version, "kind": ACCESS_REVIEW.kind, "spec": spec}
         answer = (await self._connection.create(ACCESS_REVIEW, "", body)).get("status") or {}
         return ALLOWED if answer.get("allowed") and not answer.get("denied") else FORBIDDEN

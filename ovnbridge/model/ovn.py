@@ -224,10 +224,17 @@ _NB: Final = (
             "meter",
             "options",
             "external_ids",
+            "sample_new",
         ),
         parents=(("Port_Group", "acls"), ("Logical_Switch", "acls")),
         rank=37,
     ),
+    TableFacts(name="Sampling_App", key=("type",), columns=("type", "id", "external_ids"), rank=8),
+    TableFacts(
+        name="Sample_Collector", key=("id",), columns=("id", "name", "probability", "set_id", "external_ids"), rank=8
+    ),
+    # OVSDB deletes a Sample with the last ACL that refers to it. `controller/samples.py` inserts it with an ACL.
+    TableFacts(name="Sample", key=("metadata",), columns=("metadata", "collectors"), rank=37),
     TableFacts(
         name="Logical_Router_Static_Route",
         key=("@parent", "route_table", "policy", "ip_prefix", "nexthop"),
@@ -281,6 +288,9 @@ _SB: Final = (
         rank=20,
     ),
     TableFacts(name="Chassis_Private", key=("name",), columns=("name",), inserted=False, rank=30),
+    TableFacts(
+        name="Datapath_Binding", key=("tunnel_key",), columns=("tunnel_key", "external_ids"), inserted=False, rank=40
+    ),
 )
 
 _OVS: Final = (
@@ -369,13 +379,26 @@ _OVS: Final = (
         replaced=True,
         rank=40,
     ),
+    TableFacts(
+        name="Flow_Sample_Collector_Set", key=("id",), columns=("id", "bridge", "ipfix", "external_ids"), rank=45
+    ),
+    TableFacts(
+        name="IPFIX",
+        key=("@parent",),
+        columns=("targets", "cache_active_timeout", "cache_max_flows", "template_interval"),
+        parents=(("Flow_Sample_Collector_Set", "ipfix"),),
+        rank=46,
+    ),
 )
 
 NORTHBOUND: Final[Mapping[str, TableFacts]] = {t.name: t for t in _NB}
 """OVN_Northbound tables."""
 
-TRAFFIC_RULES: Final = frozenset({"Address_Set", "Port_Group", "ACL"})
+TRAFFIC_RULES: Final = frozenset({"Address_Set", "Port_Group", "ACL", "Sample"})
 """The tables that together define the ACL rules. Related changes to them are committed atomically."""
+
+OPTIONAL_TABLES: Final = frozenset({"Sampling_App", "Sample_Collector", "Sample", "Datapath_Binding"})
+"""The tables that only flow records need. An older OVN or a dump may lack them."""
 
 REFERENCES: Final[Mapping[tuple[str, str], str]] = {
     ("Port_Group", "ports"): "Logical_Switch_Port",

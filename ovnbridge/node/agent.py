@@ -21,6 +21,7 @@ from ovnbridge.node.cni.service import CniService, Limits
 from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.dataplane.machine import Machine
+from ovnbridge.node.flows.recorder import FlowLimits, Recorder
 from ovnbridge.node.host import GatewayWatch, Host, HostOptions
 from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
@@ -79,6 +80,7 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The VICI socket of strongSwan's daemon."""
     certificate_seconds: int = 63072000
     """The validity of the node's IPsec certificate."""
+    flows: FlowLimits = msgspec.field(default_factory=FlowLimits)
 
 
 class Agent:
@@ -156,6 +158,7 @@ class Agent:
         self.nat_gateways = NatGateways(
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
         )
+        self.flows = Recorder(cluster=cluster, switch=switch, machine=self.machine, limits=options.flows)
         self.service = CniService(
             cluster=cluster,
             switch=switch,
@@ -206,6 +209,7 @@ class Agent:
                     ("probes", self.probes.run),
                     ("name servers", self.name_servers.run),
                     ("nat gateways", self.nat_gateways.run),
+                    ("flow records", self.flows.run),
                     ("reporter", self.reporter.run),
                     ("ready", self._become_ready),
                 ):

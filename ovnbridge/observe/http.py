@@ -28,6 +28,9 @@ Check = Callable[[], str | None]
 Action: TypeAlias = Callable[[], Awaitable[Mapping[str, Any]]]
 """The handler of a POST action. Returns the JSON response."""
 
+Query: TypeAlias = Callable[[bytes], Awaitable[tuple[int, bytes]]]
+"""The handler of a POST query, which authorises the request itself. Returns the status and the body of the reply."""
+
 
 class Observation(msgspec.Struct, frozen=True):
     """A current problem on a node. `subject` is ovn-controller, ovs, agent, cluster or other."""
@@ -53,6 +56,7 @@ class HealthServer:
         self._ready: dict[str, Check] = {}
         self._observers: list[Observe] = []
         self._actions: dict[str, tuple[Action, str, float]] = {}
+        self._queries: dict[str, Query] = {}
         self._runners: list[web.AppRunner] = []
         self._refresh: list[Callable[[], Awaitable[None] | None]] = []
         self._busy: dict[str, float] = {}
@@ -86,6 +90,10 @@ class HealthServer:
         two runs.
         """
         self._actions[name] = (do, refusal, rests)
+
+    def query(self, name: str, answer: Query) -> None:
+        """Serve `POST /name` with a handler that gets the request's body, of at most 1 MiB."""
+        self._queries[name] = answer
 
     def before_scrape(self, refresh: Callable[[], Awaitable[None] | None]) -> None:
         """Call `refresh` before each /metrics page is rendered."""
@@ -139,6 +147,9 @@ class HealthServer:
 
     async def _act(self, request: web.Request) -> web.Response:
         name = request.match_info["action"]
+        if name in self._queries:
+            status, body = await self._queries[name](await request.read())
+            return web.Response(status=status, body=body, content_type="application/json")
         if name not in self._actions:
             raise web.HTTPNotFound(text=f"no such action: {name}\n")
         do, refusal, rests = self._actions[name]

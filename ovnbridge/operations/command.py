@@ -14,6 +14,7 @@ from ovnbridge.controller import ControllerState
 from ovnbridge.observe.log import configure
 from ovnbridge.operations import doctor, loading, obstacles, status, sysdump, uninstall
 from ovnbridge.operations.dry_run import dry_run
+from ovnbridge.operations.flows import command as flows_command
 from ovnbridge.operations.formatting import key_text, not_examined
 from ovnbridge.operations.plans import node as node_report
 from ovnbridge.operations.plans.explain import (
@@ -33,9 +34,10 @@ from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.operations.tracing import command as trace_command
 from ovnbridge.operations.tracing import ovn_trace
-from ovnbridge.output import FAILED, NEGATIVE, Command, Result, remark
+from ovnbridge.output import FAILED, NEGATIVE, Command, Result, Stream, remark
 from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.roles.controller_flags import compile_options
+from ovnbridge.shell import INTERRUPTED
 
 _RETRY_SECONDS = 2.0
 _CLUSTER_POLICIES = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
@@ -84,6 +86,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     path.set_defaults(run=_runner(_trace))
     doctor.add_command(subparsers, loading.add_options, _runner, loading.read_state)
     policy_command.add_command(subparsers, loading.add_options, _runner, _compiled)
+    flows_command.add_command(subparsers, _runner)
     sysdump.add_command(subparsers, _runner, _sources)
     for name in ("plan", "explain", "status", "trace", "doctor", "policy", "sysdump"):
         subparsers.choices[name].set_defaults(takes_rest=True)  # the controller's flags
@@ -95,7 +98,12 @@ def _runner(command: Command) -> Callable[[argparse.Namespace], int]:
         configure(verbosity=-2)  # the command itself reports unreadable inputs
         try:
             with archive.opened(values):
-                return output.show(asyncio.run(command(values)), values.output)
+                result = asyncio.run(command(values))
+                if isinstance(result, Stream):
+                    return asyncio.run(output.show_stream(result, values.output))
+                return output.show(result, values.output)
+        except KeyboardInterrupt:
+            return INTERRUPTED
         except InputError as error:
             remark(str(error))
             return FAILED
@@ -113,6 +121,7 @@ def _sources(values: argparse.Namespace) -> sysdump.Sources:
         sb=southbound_remotes(values.sb or settings.ovn_sb_addr),
         tls=tls_files(settings),
         flags=tuple(loading.given_flags(values)),
+        options=compile_options(settings),
     )
 
 

@@ -1,8 +1,8 @@
 """`ovnbridge sysdump`: writes an archive for diagnosing a cluster without access to it.
 
 Each part is collected independently. A part that is missing or forbidden is listed in the archive and does not stop the
-others. `sources/archive.py` defines what may be included. `plan`, `explain`, `doctor` and `policy` read the archive
-with `--from-dir`.
+others. `sources/archive.py` defines what may be included. `plan`, `explain`, `doctor`, `policy` and `flows` read the
+archive with `--from-dir`.
 """
 
 from __future__ import annotations
@@ -24,11 +24,14 @@ import msgspec
 import orjson
 
 from ovnbridge import __version__
+from ovnbridge.compile.options import Options
 from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import EVENT, POD
-from ovnbridge.operations.sources.archive import FLAGS, MISSING, NB, OBJECTS, SB, scrubbed
+from ovnbridge.operations.flows.reader import Scope, cluster_flows
+from ovnbridge.operations.sources.archive import FLAGS, FLOWS, MISSING, NB, OBJECTS, SB, scrubbed
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.operations.status import PARTS
@@ -39,6 +42,7 @@ _PAGE: Final = 500
 _SECONDS: Final = 120.0
 """Timeout for one program or request."""
 _LOG_BYTES: Final = 20_000_000
+_FLOWS_OF_NODE: Final = 10_000
 
 
 class Packed(msgspec.Struct, frozen=True):
@@ -55,6 +59,7 @@ class Sources(msgspec.Struct, frozen=True):
     sb: tuple[str, ...]
     tls: TlsFiles
     flags: tuple[str, ...]
+    options: Options = msgspec.field(default_factory=Options)
 
 
 def add_command(
@@ -65,7 +70,7 @@ def add_command(
     """Add `sysdump`."""
     parser = subparsers.add_parser(
         "sysdump",
-        help="write an archive for a bug report: objects without secrets, databases, logs, status",
+        help="write an archive for a bug report: objects without secrets, databases, logs, status, flows",
         description=FLAGS_TOO,
     )
     parser.add_argument(
@@ -165,6 +170,7 @@ class _Collector:
             for kind in FEATURES.kinds:
                 await self._part(kind.resource.plural, self._kind(connection, kind))
             await self._part("events", self._events(connection))
+            await self._part("flow records", self._flows(connection))
             await self._part("logs", self._logs(connection))
             self._write("kubernetes-version.json", await connection.request("GET", "/version", timeout=_SECONDS))
         finally:
@@ -201,6 +207,15 @@ class _Collector:
     async def _events(self, connection: Connection) -> None:
         params = {"fieldSelector": "type=Warning", "limit": str(_PAGE)}
         self._write("warnings.json", await connection.request("GET", EVENT.path(), params=params, timeout=_SECONDS))
+
+    async def _flows(self, connection: Connection) -> None:
+        """Write the recent flows with their names, which the objects in the archive may no longer have."""
+        scope, namespace = Scope(backlog=_FLOWS_OF_NODE), self._values.namespace
+        async with cluster_flows(connection, self._sources.options, namespace=namespace, scope=scope) as reader:
+            page = await reader.read(limit=scope.keep)
+        self._write(FLOWS, msgspec.json.encode(page))
+        if failed := [node for node in page.nodes if node.state in ("unreachable", "forbidden")]:
+            raise InputError(f"{abridged([node.node for node in failed])}: {failed[0].reason}")
 
     async def _logs(self, connection: Connection) -> None:
         namespace, selector = self._values.namespace, {"labelSelector": f"app in ({','.join(PARTS)})"}

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import orjson
 
+from ovnbridge.model.ovn import OPTIONAL_TABLES
 from ovnbridge.ovsdb.dumps import documents, is_readable, is_table_dump, read_readable, read_table_dump
 from ovnbridge.ovsdb.log import WireTables, read_log
 from ovnbridge.ovsdb.schema import DatabaseSchema
@@ -99,7 +100,7 @@ class FileDatabase:
 
     def _missing(self, tables: Iterable[str]) -> list[str]:
         assert self.schema is not None
-        return [table for table in tables if not self.schema.has_table(table)]
+        return [table for table in tables if not self.schema.has_table(table) and table not in OPTIONAL_TABLES]
 
     async def _load(self, tables: WireTables, columns: Mapping[str, Sequence[str]]) -> None:
         schema = self.schema

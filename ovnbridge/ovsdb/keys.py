@@ -18,6 +18,8 @@ KeyFunction: TypeAlias = Callable[[Mapping[str, Any], Key], Key]
 NAMESPACE: Final = uuid.UUID("6f766e62-7269-5467-8565-000000000000").bytes
 _NUMBERS: Final = frozenset({"tier", "priority", "tag"})
 """The key columns that default to 0, not "", if the server's schema lacks them."""
+_AS_TEXT: Final = frozenset({"id", "metadata", "tunnel_key"})
+"""The integer columns that are a table's whole key. Such a key is a str, like a name."""
 _VARIANT: Final = {digit: "89ab"[int(digit, 16) & 3] for digit in "0123456789abcdef"}
 """Maps a hex digit to one whose upper two bits are 10, the UUID variant (RFC 4122, 4.1.1)."""
 
@@ -41,6 +43,8 @@ def _part(entry: str) -> Callable[[Mapping[str, Any], Key], Any]:
     column, _, subkey = entry.partition(":")
     if subkey:
         return lambda row, parent: row[column].get(subkey, "") if column in row else ""
+    if column in _AS_TEXT:
+        return lambda row, parent: str(row[column])
     default: Any = 0 if column in _NUMBERS else ""
 
     def value(row: Mapping[str, Any], parent: Key) -> Any:

@@ -13,7 +13,9 @@ from typing import Final
 
 from ovnbridge.engine.feature import Kind
 from ovnbridge.kube.connection import ApiError
+from ovnbridge.kube.guard import Guard
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.flows import wire
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import NODE, POD, SUBNET
 from ovnbridge.node import daemons
@@ -24,6 +26,8 @@ from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
 from ovnbridge.node.dataplane import metrics as dataplane_metrics
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
+from ovnbridge.node.flows import serving as flow_serving
+from ovnbridge.node.flows.recorder import FlowLimits
 from ovnbridge.node.host import HostOptions
 from ovnbridge.node.nat_gateway.watch import watch
 from ovnbridge.node.ovs import LocalSwitch
@@ -54,6 +58,10 @@ class CniRole:
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
         """Validate the flags that do not depend on the node."""
         yield from problems(settings)
+        if not 1 <= settings.flow_ring_size <= wire.MOST_RECORDS // 2:
+            yield f"--flow-ring-size {settings.flow_ring_size} must be 1 to {wire.MOST_RECORDS // 2}"
+        if settings.flow_sample_limit < 1:
+            yield f"--flow-sample-limit {settings.flow_sample_limit} must be at least 1"
         if settings.cni_chaining and settings.non_primary_cni_mode:
             yield "--cni-chaining needs ovnbridge as the primary CNI: remove it, or --non-primary-cni-mode"
 
@@ -105,6 +113,9 @@ class CniRole:
         shared.health.observer(observe)
         shared.health.before_scrape(lambda: dataplane_metrics.publish(agent.machine, shared.health.metrics))
         shared.health.before_scrape(lambda: agent.nat_gateways.publish(shared.health.metrics))
+        shared.health.before_scrape(lambda: flow_serving.publish(agent.flows, shared.health.metrics))
+        guard = Guard(await shared.connection(), audience=wire.AUDIENCE, resource=wire.RESOURCE)
+        shared.health.query(wire.PATH, partial(flow_serving.answer, agent.flows, guard))
         shared.health.action("rows", agent.machine.report, refusal="run this on the node itself: ovnbridge plan --node")
         shared.health.action("cni", agent.configuration, refusal="run this on the node itself: ovnbridge doctor --node")
         if settings.pprof_port:
@@ -153,6 +164,7 @@ def agent_options(settings: argparse.Namespace) -> AgentOptions:
         probe_relay=PROBE_RELAY if settings.enable_tproxy else 0,
         certificate_seconds=settings.ovn_ipsec_cert_duration,
         learn_pod_macs=settings.mac_learning_fallback,
+        flows=FlowLimits(ring=settings.flow_ring_size, samples=settings.flow_sample_limit),
         service_cidrs=tuple(comma_list(settings.service_cluster_ip_range)),
     )
 

@@ -24,6 +24,8 @@ _DECLARED: Final = (
     Flag("max-mtu", 0, "upper limit of the pod MTU; 0 for none (ovnbridge only)", int),
     Flag("enable-mirror", False, "mirror all pod traffic to --mirror-iface", boolean),
     Flag("mirror-iface", "mirror0", "interface that receives mirrored traffic"),
+    Flag("flow-ring-size", 20000, "flow records to keep of allowed connections, and of drops (ovnbridge only)", int),
+    Flag("flow-sample-limit", 5000, "samples per second above which flow records pause (ovnbridge only)", int),
     Flag("bind-socket", "/run/openvswitch/kube-ovn-daemon.sock", "socket of the CNI server"),
     Flag("ovs-socket", "", "database of the local Open vSwitch"),
     Flag("service-cluster-ip-range", "10.96.0.0/12", "service CIDRs"),

@@ -19,7 +19,7 @@ from datetime import UTC, datetime
 from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import tunnel_keys
 from ovnbridge.compile.workloads.networks import pod_annotation
-from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks
+from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.metrics import publish
 from ovnbridge.controller.self_check import Checked, SelfChecks
@@ -135,6 +135,8 @@ class Controller:
             database.on_exchange(exchange_observer(metrics, database.name))
         shared.health.before_scrape(expose(metrics, lambda: self._metrics(cache)))
         shared.health.before_scrape(lambda: publish(metrics, self.state))
+        desired, replica = self.state.engine.desired, self.state.replica
+        shared.health.before_scrape(lambda: samples.publish(metrics, desired, replica.keys("Sample")))
         gc.disable()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(watch_loop(metrics), name="loop lag")
@@ -310,6 +312,8 @@ class _Role:
             return
         if not remotes:
             yield "no OVN NB address: pass --ovn-nb-addr, or set OVN_NB_ADDR or OVN_DB_IPS"
+        if settings.flow_records != "none" and not southbound_remotes(settings.ovn_sb_addr):
+            yield "--flow-records needs OVN SB: pass --ovn-sb-addr, or set OVN_SB_ADDR"
         yield from remote_problems((*remotes, *southbound_remotes(settings.ovn_sb_addr)))
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:

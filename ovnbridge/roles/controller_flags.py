@@ -11,6 +11,7 @@ from itertools import combinations
 from typing import Final
 
 from ovnbridge.compile.options import PROTOCOLS, Options
+from ovnbridge.compile.policies.flow_records import ALWAYS
 from ovnbridge.compile.vpcs.defaults import UNDERLAY
 from ovnbridge.features import FEATURES
 from ovnbridge.model import address
@@ -87,6 +88,8 @@ def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
         yield "--network-type=vlan needs --default-interface-name"
     if settings.ovsdb_inactivity_timeout <= settings.ovsdb_con_timeout:
         yield "--ovsdb-inactivity-timeout must be longer than --ovsdb-con-timeout"
+    if not 1 <= settings.flow_drop_one_in <= ALWAYS:
+        yield f"--flow-drop-one-in {settings.flow_drop_one_in} must be 1 to {ALWAYS}"
     life, deadline = settings.leader_elect_lease_duration, settings.leader_elect_renew_deadline
     if not life > deadline > 1.2 * settings.leader_elect_retry_period:
         yield (

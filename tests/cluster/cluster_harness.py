@@ -19,6 +19,11 @@ from tests.support.waiting import until
 ROOT = Path(__file__).resolve().parents[2]
 
 
+def has_sampling() -> bool:
+    """Whether the OVN of a lab can sample ACLs."""
+    return "Sampling_App" in json.loads(Path("/usr/share/ovn/ovn-nb.ovsschema").read_text())["tables"]
+
+
 @contextlib.asynccontextmanager
 async def running(lab: Lab, machine: str, *command: str) -> AsyncIterator[None]:
     """A program on a machine of the lab, as long as the block lasts; it is asked to end, as Kubernetes does."""

@@ -68,7 +68,8 @@ def queries() -> dict[str, str]:
         for file in (*sorted(SHARED.glob("*.json")), MONITORING / "dashboard.json")
         for expression in expressions(json.loads(file.read_text()))
     }
-    return {query: file for query, file in found.items() if not any(name in query for name in ELSEWHERE)}
+    others = (*ELSEWHERE, "ovnbridge_flow_")  # test_flow_records.py has a lab with flow records
+    return {query: file for query, file in found.items() if not any(name in query for name in others)}
 
 
 class Prometheus:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 import yaml
+from cluster_harness import has_sampling
 from ovnbridge_lab import Lab
 
 from tests.support.waiting import until
@@ -58,6 +59,16 @@ async def run(lab, command):
 @pytest.mark.asyncio(loop_scope="module")
 @each_guide
 async def test_the_commands_print_what_the_guide_shows(lab, page):
+    if page.stem != "flow-records":
+        await follow(lab, page)
+    elif has_sampling():
+        async with Lab(nodes=2, controller_args=["--flow-records=all"]) as own:
+            await follow(own, page)
+    else:
+        pytest.skip("this OVN has no sampling: use tools/with-image-programs")
+
+
+async def follow(lab, page):
     assert any(expected for _, expected in commands(page))
     for command, expected in commands(page):
         if not expected:

@@ -212,12 +212,20 @@ _UNIQUE = (
 )
 
 
-def schema(without: Iterable[str] = ()) -> DatabaseSchema:
+_SAMPLING: dict[str, tuple[dict[str, Any], bool]] = {
+    "ACL": ({**_SCHEMA["ACL"][0], "sample_new": _ref("Sample", "strong", **_OPTIONAL)}, False),
+    "Sample": ({"metadata": _I, "collectors": _ref("Sample_Collector", "strong", **_SET)}, False),
+    "Sample_Collector": ({"id": _I, "name": _S, "probability": _I, "set_id": _I, "external_ids": _SM}, True),
+    "Sampling_App": ({"type": _S, "id": _I, "external_ids": _SM}, True),
+}
+
+
+def schema(without: Iterable[str] = (), *, sampling: bool = False) -> DatabaseSchema:
     """The schema; `without` names columns (`TABLE.column`) that an older server lacks."""
     missing = set(without)
     tables = {
         table: {"columns": {c: spec for c, spec in columns.items() if f"{table}.{c}" not in missing}, "isRoot": root}
-        for table, (columns, root) in _SCHEMA.items()
+        for table, (columns, root) in (_SCHEMA | (_SAMPLING if sampling else {})).items()
     }
     return DatabaseSchema.from_json({"name": "OVN_Northbound", "version": "7.11.0", "tables": tables})
 
@@ -227,6 +235,7 @@ def southbound_schema() -> DatabaseSchema:
     private = {"name": _S, "chassis": _ref("Chassis", "weak", **_OPTIONAL)}
     chassis = {"name": _S, "hostname": _S, "external_ids": _SM, "other_config": _SM}
     tables = {"SB_Global": {"external_ids": _SM}, "Chassis": chassis, "Chassis_Private": private}
+    tables["Datapath_Binding"] = {"tunnel_key": _I, "external_ids": _SM}
     described = {table: {"columns": columns, "isRoot": True} for table, columns in tables.items()}
     return DatabaseSchema.from_json({"name": "OVN_Southbound", "version": "20.27.0", "tables": described})
 

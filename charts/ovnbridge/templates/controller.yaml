@@ -80,6 +80,9 @@ spec:
             - --non-primary-cni-mode={{ .Values.cni_conf.NON_PRIMARY_CNI }}
             - --tenancy={{ .Values.ovnbridge.tenancy }}
             - --port-security={{ .Values.ovnbridge.portSecurity }}
+            {{- if ne .Values.ovnbridge.flowRecords "none" }}
+            - --flow-records={{ .Values.ovnbridge.flowRecords }}
+            {{- end }}
             - --image={{ include "image" . }}
             {{- include "flags" (list . "controller") | nindent 12 }}
             - --vpc-source-routes=false  # OVN as its project publishes it needs none

@@ -24,7 +24,11 @@ def _authenticated(review: Object) -> Object:
     token = str((review.get("spec") or {}).get("token", ""))
     if token.startswith("lab:"):
         _, namespace, name = token.split(":", 2)
-        return {"authenticated": True, "user": {"username": f"system:serviceaccount:{namespace}:{name}"}}
+        name, _, audience = name.partition(":")
+        user = {"username": f"system:serviceaccount:{namespace}:{name}"}
+        if wanted := review["spec"].get("audiences"):
+            return {"authenticated": True, "user": user, "audiences": [audience]} if audience in wanted else {}
+        return {"authenticated": True, "user": user}
     return {"authenticated": bool(token), "user": USER}
 
 
@@ -51,7 +55,8 @@ def bind(resource: Resource, entry: Entry, node: str) -> None:
 
 def token(request: Object, namespace: str, name: str) -> Object:
     seconds = (request.get("spec") or {}).get("expirationSeconds") or 3600
-    status = {"token": f"lab:{namespace}:{name}", "expirationTimestamp": now(seconds)}
+    audiences = (request.get("spec") or {}).get("audiences") or ()
+    status = {"token": ":".join(("lab", namespace, name, *audiences[:1])), "expirationTimestamp": now(seconds)}
     spec = {**(request.get("spec") or {}), "expirationSeconds": seconds}
     head = {"kind": "TokenRequest", "apiVersion": "authentication.k8s.io/v1"}
     return {**head, "metadata": {"name": name, "namespace": namespace}, "spec": spec, "status": status}

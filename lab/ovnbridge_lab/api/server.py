@@ -15,6 +15,7 @@ from collections.abc import Sequence
 import orjson
 from aiohttp import web
 
+from . import proxy
 from .errors import ApiError, Object
 from .faults import Faults
 from .lifecycle import Lifecycle
@@ -37,7 +38,9 @@ class ApiServer:
         service_cidrs: Sequence[str] = ("10.96.0.0/12",),
         history: int = 100_000,
         bookmark_interval: float = 10.0,
+        dial: proxy.Dial | None = None,
     ) -> None:
+        self._dial = dial
         self._store = Store(history)
         self._registry = Registry(self._store)
         self._services = ServiceAllocator(service_cidrs)
@@ -96,6 +99,8 @@ class ApiServer:
         self.requests[request.method, path if target is None else target.label()] += 1
         try:
             await self.faults.intercept(f"{request.method} {path}")
+            if self._dial is not None and (node := proxy.PATH.fullmatch(request.raw_path)):
+                return await proxy.forward(request, node, self._dial)
             return await self._requests.handle(request, target, query)
         except ApiError as refusal:
             return _error_response(refusal)

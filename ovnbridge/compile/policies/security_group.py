@@ -31,7 +31,7 @@ from ovnbridge.compile.policies.tiers import (
 from ovnbridge.compile.rows import acl, address_set, port_group
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Status, warning
+from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Row, Status, warning
 from ovnbridge.model import address
 from ovnbridge.model.crd.security import SecurityGroup, SecurityGroupRule, SecurityGroupSpec, SecurityGroupStatus
 from ovnbridge.model.names import set_name
@@ -133,6 +133,20 @@ def _rules(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[Item]
         for (priority, match), action in found.items():
             rank = last_priority(reader, priority) if spec.tier else priority
             yield _acl(reader, group, way, rank, match, action, place)
+
+
+def deciding_rule(reader: Reader, name: str, row: Row) -> str:
+    """Return the field of a group that produced an ACL, such as `ingressRules[0]`, or "" if it has none."""
+    group = reader.get(SecurityGroup, name)
+    if group is None:
+        return ""
+    way = INGRESS if row.columns["direction"] == INGRESS.direction else EGRESS
+    for number, rule in enumerate(group.spec.ingress_rules if way is INGRESS else group.spec.egress_rules):
+        same = rule.policy != "pass" and (rule.policy == "allow") == (row.columns["action"] != "drop")
+        ranked = GROUP_FIRST - rule.priority == row.columns["priority"]
+        if same and ranked and str(row.columns["match"]).endswith(_match(way, name, rule)):
+            return f"{'ingress' if way is INGRESS else 'egress'}Rules[{number}]"
+    return "allowSameGroupTraffic" if row.columns["priority"] == GROUP_INSIDE else ""
 
 
 def _acl(reader: Reader, group: str, way: Way, priority: int, match: str, action: str, place: int) -> Item:

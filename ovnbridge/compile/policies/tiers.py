@@ -36,6 +36,8 @@ POLICY_DROP: Final = 2000
 TRIAL_ALLOW: Final = 2
 TRIAL_LOG: Final = 1
 """Dry-run policies only log, so they are below every enforcing ACL."""
+RECORD_ONLY: Final = 0
+"""The ACLs of flow records match only what no other ACL does."""
 
 
 def has_tiers(reader: Reader) -> bool:

@@ -143,7 +143,8 @@ class Machine:
         await self._surveyed.wait()
         self._running = True
         await self._settle()
-        self.switch.touch([("Mirror", key) for key in self.switch.replica.keys("Mirror")])  # from before a restart
+        for table in ("Mirror", "Flow_Sample_Collector_Set"):  # from before a restart
+            self.switch.touch([(table, key) for key in self.switch.replica.keys(table)])
         self.switch.touch(
             [("Port", k) for k in self.switch.replica.keys("Port") if str(k).startswith(NEXT_HOP_INTERFACE)]
         )

@@ -9,10 +9,12 @@ from typing import Final, Literal, Protocol, TypeAlias
 
 import msgspec
 
-Verdict: TypeAlias = Literal["allowed", "dropped", "would-drop"]
-Direction: TypeAlias = Literal["ingress", "egress"]
+from ovnbridge.model.flows import sampling
+
+Verdict: TypeAlias = sampling.Verdict
+Direction: TypeAlias = sampling.Direction
 NodeState: TypeAlias = Literal["recording", "paused", "off", "no-sampling", "unreachable", "forbidden"]
-VERDICTS: Final[tuple[Verdict, ...]] = ("allowed", "dropped", "would-drop")
+VERDICTS: Final = sampling.VERDICTS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.policies.flow_records import only_records
 from ovnbridge.compile.policies.sets import named_ports
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.compile.workloads.sticky import alive, holder
@@ -228,7 +229,7 @@ class Reach:
         if found is None:
             places = [switch, *self._of_port.get(port, ())]
             rows = [*(row for place in places for row in self._rows.get(place, ())), *self._everywhere.get(switch, ())]
-            unique = {row.key: row for row in rows}.values()
+            unique = {row.key: row for row in rows if not only_records(row)}.values()
             found = [row for row in unique if row.columns["direction"] == direction and _behind(row) == behind]
             found.sort(key=lambda row: (row.columns["tier"], -int(str(row.columns["priority"]))))
             self._stages[key] = found

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -21,9 +22,14 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import abridged
+from ovnbridge.operations.flows.command import add_agent_port
+from ovnbridge.operations.flows.connections import Seen, passed
+from ovnbridge.operations.flows.text import clock, name_of
 from ovnbridge.operations.paths.reachability import Reach
+from ovnbridge.operations.policy import recent
 from ovnbridge.operations.policy.check import Checker, check
 from ovnbridge.operations.policy.endpoints import Target
+from ovnbridge.operations.policy.suggest import Suggester, manifest
 from ovnbridge.operations.sources import manifests
 from ovnbridge.operations.sources.files import InputError, Json, read_manifests
 from ovnbridge.output import NEGATIVE, Result, Runner, remark
@@ -42,13 +48,15 @@ class Cell(msgspec.Struct, frozen=True, rename={"source": "from", "target": "to"
     allowed: bool
 
 
-class Changed(msgspec.Struct, frozen=True, rename={"source": "from", "target": "to"}):
-    """One connection of `policy diff`."""
+class Changed(msgspec.Struct, frozen=True, omit_defaults=True, rename={"source": "from", "target": "to"}):
+    """One connection of `policy diff`. `seen` counts the recent connections of this kind that the change would cut."""
 
     source: str
     target: str
     port: str
     opens: bool
+    seen: int = 0
+    last_seen: datetime | None = None
 
 
 def add_command(
@@ -57,7 +65,7 @@ def add_command(
     runner: Runner,
     compiled: State,
 ) -> None:
-    """Add `policy check`, `policy matrix` and `policy diff`."""
+    """Add `policy check`, `policy matrix`, `policy diff` and `policy suggest`."""
     parser = subparsers.add_parser(
         "policy", help="show which connections the policies allow, and the rule that decides"
     )
@@ -79,13 +87,32 @@ def add_command(
         )
         command.add_argument("--port", default="", help="check this port of all pods instead")
 
+    suggest = commands.add_parser("suggest", help="write the NetworkPolicies that allow exactly the recorded flows")
+    suggest.add_argument("-n", "--namespace", required=True, help="the namespace to write policies for")
+    suggest.add_argument("--dry-run", action="store_true", help="annotate the policies, so that they drop nothing")
+
+    async def run_diff(values: argparse.Namespace) -> Result[Any]:
+        state = await compiled(values)
+        return _diff(values, state, await _recent_flows(values, state))
+
+    async def run_suggest(values: argparse.Namespace) -> Result[Any]:
+        if not values.namespace:
+            raise InputError("--namespace must not be empty")
+        return _suggest(values, await compiled(values), await recent.read(values))
+
+    for command, run in ((change, run_diff), (suggest, run_suggest)):
+        recent.add_arguments(command)
+        add_agent_port(command)
+        add_inputs(command)
+        command.set_defaults(run=runner(run))
+
     def of(work: Callable[[argparse.Namespace, ControllerState], Result[Any]]) -> Callable[..., int]:
         async def run(values: argparse.Namespace) -> Result[Any]:
             return work(values, await compiled(values))
 
         return runner(run)
 
-    for command, work in ((one, _check), (matrix, _matrix), (change, _diff)):
+    for command, work in ((one, _check), (matrix, _matrix)):
         add_inputs(command)
         command.set_defaults(run=of(work))
 
@@ -169,8 +196,45 @@ def _cell(ports: Sequence[Cell]) -> str:
     return "." if len(opened) == len(ports) else ",".join(opened) or "X"
 
 
-def _diff(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
-    before = _some_flows(values, state)
+def _suggest(values: argparse.Namespace, state: ControllerState, found: recent.Recent) -> Result[Any]:
+    suggester = Suggester(Reader(state.engine), values.namespace, dry_run=values.dry_run)
+    policies = suggester.policies(passed(found.flows))
+    remark(f"the oldest flow is from {min(flow.time for flow in found.flows):%F %T %Z}; older connections get no rule")
+    for warning in (*found.warnings, *suggester.warnings):
+        remark(warning)
+    return Result({"apiVersion": "v1", "kind": "List", "items": policies}, manifest)
+
+
+async def _recent_flows(values: argparse.Namespace, state: ControllerState) -> list[Seen]:
+    """Return the recorded connections that `policy diff` checks. It also works without them."""
+    try:
+        found = await recent.read(values) if recent.exist(values, state) else recent.Recent()
+    except InputError as error:
+        if values.flows is not None:
+            raise
+        found = recent.Recent(warnings=(str(error),))
+    for warning in found.warnings:
+        remark(f"flow records: {warning}")
+    return passed(found.flows)
+
+
+def _allowed(state: ControllerState, connections: Sequence[Seen]) -> list[bool | None]:
+    return list(map(recent.Replay(state).allows, connections)) if connections else []
+
+
+def _with_cut(changed: Iterable[Changed], cut: Iterable[Seen]) -> list[Changed]:
+    """Add the recorded connections that close. They can have other ends and ports than the pairs of pods."""
+    found = {(one.source, one.target, one.port): one for one in changed}
+    for seen in cut:
+        key = (name_of(seen.source), name_of(seen.destination), seen.port)
+        known = found.get(key) or Changed(*key, opens=False)
+        last = max(seen.last, known.last_seen or seen.last)
+        found[key] = Changed(*key, opens=False, seen=known.seen + seen.count, last_seen=last)
+    return [found[key] for key in sorted(found)]
+
+
+def _diff(values: argparse.Namespace, state: ControllerState, connections: Sequence[Seen] = ()) -> Result[Any]:
+    before, allowed_before = _some_flows(values, state), _allowed(state, connections)
     kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
     changes = list(_applicable(read_manifests(values.manifest), state, values.namespace or "default"))
     if not changes:
@@ -188,6 +252,10 @@ def _diff(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
     state.reactor.settle()
     after = sorted(_flows(values, state).items())
     changed = [Changed(*flow, allowed) for flow, allowed in after if before.get(flow, allowed) != allowed]
+    verdicts = list(zip(connections, allowed_before, _allowed(state, connections), strict=True))
+    if unknown := sum(seen.count for seen, was, now in verdicts if was is None or now is None):
+        remark(f"not checked: {unknown} recent connections of pods that are gone, or of other protocols")
+    changed = _with_cut(changed, (seen for seen, was, now in verdicts if was and now is False))
     return Result(changed, _changes, NEGATIVE if changed else 0)
 
 
@@ -207,4 +275,9 @@ def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str)
 
 def _changes(changed: Sequence[Changed]) -> list[str]:
     lines = [f"{'opens ' if one.opens else 'closes'} {one.source} → {one.target} {one.port}" for one in changed]
+    if cut := [(one, one.last_seen) for one in changed if one.last_seen is not None]:
+        lines += ["", "recent flows that it would cut:"]
+        for one, last in cut:
+            count = f"{one.seen} connections, the last" if one.seen > 1 else "1 connection"
+            lines.append(f"  {one.source} → {one.target} {one.port}: {count} at {clock(last)}")
     return lines or ["no connection opens or closes"]

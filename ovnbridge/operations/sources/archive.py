@@ -24,6 +24,7 @@ OBJECTS: Final = "objects"
 NB: Final = "nb.db"
 SB: Final = "sb.db"
 FLAGS: Final = "controller-flags"
+FLOWS: Final = "flows.json"
 MISSING: Final = "MISSING.txt"
 
 _CONTAINERS: Final = frozenset({"containers", "initContainers", "ephemeralContainers"})

@@ -114,7 +114,7 @@ async def open_connection(kubeconfig: str) -> Connection:
         raise InputError(f"no Kubernetes API: {getattr(error, 'message', error)}") from error
 
 
-async def _may_read(connection: Connection, resource: Resource) -> None:
+async def may_read(connection: Connection, resource: Resource) -> None:
     """Raise InputError if a resource cannot be listed for a lasting reason. A reflector would retry indefinitely."""
     try:
         await connection.request("GET", resource.path(""), params={"limit": 1}, timeout=SECONDS)
@@ -153,7 +153,7 @@ async def _southbound(database: Database, remotes: Sequence[str], state: Control
 
 async def _objects(connection: Connection, state: ControllerState, notes: Notes) -> None:
     """Read the objects of all kinds. Raises InputError."""
-    await asyncio.gather(*(_may_read(connection, kind.resource) for kind in FEATURES.kinds))
+    await asyncio.gather(*(may_read(connection, kind.resource) for kind in FEATURES.kinds))
     reflectors = [
         Reflector(
             connection=connection,

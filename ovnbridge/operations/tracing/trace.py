@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ovnbridge.compile.policies import flow_records
 from ovnbridge.controller import ControllerState
 from ovnbridge.model.names import abridged
 from ovnbridge.model.ovn import Key
@@ -242,6 +243,8 @@ class Tracer:
         if key is None or row is None:
             return ""
         owner = self._state.engine.desired.row_owner(table, key)
+        if owner is not None and owner.unit == flow_records.UNIT:  # its ACLs decide nothing
+            return ""
         origin = unit_text(owner) if owner is not None else "a rule that no object defines"
         action = row.columns["action"]
         does = "stopped" if action in ("drop", "reject") else "allowed" if table == "ACL" else "forwarded"

@@ -18,6 +18,7 @@ from ovnbridge.engine.items import Annotations, Event, Labels, Status
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.flows.workload import CHANGING_LABELS
 from ovnbridge.model.inputs import ANNOTATIONS, FIELDS, LABELS, STATUS_RECORDS, Entry, Use
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.shaping import requests as wishes
@@ -40,6 +41,8 @@ NO_KEYS = {
     "kubevirt.io/migrationJob",  # the beginning of two listed keys
     "ovnbridge.io/total-",  # the same
     "ovn.kubernetes.io/",
+    *CHANGING_LABELS,  # flow records leave them out of a pod's labels, and name its workload by them
+    "kubernetes.io/metadata.name",  # in the selectors that `policy suggest` prints
 }
 
 

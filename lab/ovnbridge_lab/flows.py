@@ -1,0 +1,49 @@
+"""Flow records in a lab: the objects that the chart would create for readers, and the output of `lab run`."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from ovnbridge.model.flows.wire import ACCOUNT, RESOURCE
+from ovnbridge_lab.processes import complete
+
+FLAG = "--flow-records"
+ACCESS = f"""\
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{name: {ACCOUNT}, namespace: kube-system}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{name: "system:{ACCOUNT}"}}
+rules: [{{apiGroups: [{RESOURCE["group"]}], resources: [{RESOURCE["resource"]}], verbs: [get]}}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {{name: {ACCOUNT}}}
+roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:{ACCOUNT}"}}
+subjects: [{{kind: ServiceAccount, name: {ACCOUNT}, namespace: kube-system}}]
+"""
+_EXPORT_SECONDS = 1.5
+"""Longer than ovs-vswitchd keeps a record in its cache."""
+
+
+def wanted(controller_args: Sequence[str]) -> bool:
+    """Return whether a lab's controller has a flag for flow records."""
+    return any(argument.startswith(FLAG) for argument in controller_args)
+
+
+async def show_flows(kubeconfig: Path, flags: Sequence[str]) -> bool:
+    """Print the last flows of each verdict. Returns whether the nodes record flows."""
+    await asyncio.sleep(_EXPORT_SECONDS)
+    for verdict in ("dropped", "would-drop", "allowed"):
+        words = ("flows", "--verdict", verdict, "--last", "5")
+        command = (sys.executable, "-m", "ovnbridge", *words, f"--kubeconfig={kubeconfig}", *flags)
+        done = await complete(command, timeout=120)
+        print(f"$ ovnbridge {' '.join(words)}\n{done.stdout}{done.stderr}")
+        if done.returncode:
+            return False
+    return True

@@ -1,0 +1,1 @@
+"""What the controller, the agents and the readers of flow records agree on."""

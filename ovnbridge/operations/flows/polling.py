@@ -1,0 +1,251 @@
+"""Polls the agents for new records, names them, and keeps the newest flows for any number of clients."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from ovnbridge.compile.options import Options
+from ovnbridge.engine.world import Index, World
+from ovnbridge.model.address import host_family
+from ovnbridge.model.flows.sampling import direction_of, is_rule_number, sampling_of, verdict_of
+from ovnbridge.model.flows.wire import MOST_RECORDS, Answer, Record, Request
+from ovnbridge.model.kube import Node, Pod
+from ovnbridge.model.names import annotation
+from ovnbridge.operations.flows import addresses
+from ovnbridge.operations.flows.agents import AGENT_PORT, Agent, Agents, NoAnswer
+from ovnbridge.operations.flows.flow import EVERY_FLOW, Flow, FlowFilter, FlowPage, Gap, NodeRecords, NodeState
+from ovnbridge.operations.flows.rules import Rules
+
+_AGENTS: Final = Index(
+    "flow-agents", "Pod", lambda pod: (pod.metadata.namespace,) if pod.metadata.label("app") == "kube-ovn-cni" else ()
+)
+INDEXES: Final = (*addresses.INDEXES, _AGENTS)
+"""The indexes that the World must have, in addition to the controller's."""
+
+OFF: Final = "Flow records are switched off. Set the chart value ovnbridge.flowRecords to all or policies."
+NO_SAMPLING: Final = "This OVN has no sampling. Flow records need OVN 24.09 or later."
+_PAUSED: Final = "The node has paused its records, because it had more samples than --flow-sample-limit."
+_STARTING: Final = "The agent has not started to record yet."
+_PROTOCOLS: Final = {1: "icmp", 6: "tcp", 17: "udp", 58: "icmp", 132: "sctp"}
+_INTERVAL: Final = 0.4
+"""Clients that read within this many seconds share one poll."""
+_PATIENCE: Final = 0.5
+"""The seconds that a read waits for answers. A later read takes those of slower agents."""
+_RETRY_SECONDS: Final = 3.0
+_PER_POLL: Final = 10_000
+_SLICE: Final = 200
+_LONGEST_FILTER: Final = 10_000
+
+
+@dataclass(frozen=True, kw_only=True)
+class Scope:
+    """What a reader collects: the flows that `only` selects, starting with each node's last `backlog` records.
+
+    It keeps the newest `keep` flows.
+    """
+
+    only: FlowFilter = EVERY_FLOW
+    backlog: int = 2000
+    keep: int = 50_000
+
+
+@dataclass
+class _Node:
+    """What the reader knows about one agent."""
+
+    shown: NodeRecords
+    cursor: Request = field(default_factory=Request)
+    missed: int = 0
+    asking: asyncio.Task[Answer] | None = None
+    retry_at: float = 0.0
+
+
+class ClusterFlows:
+    """A `FlowReader` of a running cluster. `world` must follow the cluster's objects."""
+
+    def __init__(
+        self, world: World, agents: Agents, options: Options, scope: Scope, agent_port: int = AGENT_PORT
+    ) -> None:
+        self._world, self._agents, self._scope, self._port = world, agents, scope, agent_port
+        self._namespace = options.namespace
+        self._rules = Rules(world, options)
+        self._addresses = addresses.Addresses(world, options.cluster_router)
+        self._nodes: dict[str, _Node] = {}
+        self._flows: deque[Flow] = deque(maxlen=scope.keep)
+        self._cursor = 0
+        """The number of flows that were ever added."""
+        self._left_out = 0
+        """The records of the first poll that exceeded the backlog."""
+        self._polled: float | None = None
+        self._polling: asyncio.Task[None] | None = None
+
+    async def read(self, after: int = 0, wanted: FlowFilter = EVERY_FLOW, limit: int = 1000) -> FlowPage:
+        """Implement `FlowReader.read`. A cursor that this reader has not returned counts as 0."""
+        if self._polling is None or (self._polling.done() and time.monotonic() - (self._polled or 0) >= _INTERVAL):
+            self._polling = asyncio.create_task(self._poll())
+        await asyncio.shield(self._polling)  # A client that leaves must not interrupt the poll of the others.
+        after = after if 0 <= after <= self._cursor else 0
+        newer = [flow for flow in islice(reversed(self._flows), self._cursor - after) if wanted.matches(flow)]
+        forgotten = max(self._cursor - len(self._flows) - after, 0) + (0 if after else self._left_out)
+        return FlowPage(
+            flows=tuple(reversed(newer[:limit])),
+            cursor=self._cursor,
+            nodes=tuple(node.shown for _, node in sorted(self._nodes.items())),
+            omitted=max(len(newer) - limit, 0) + forgotten,
+        )
+
+    async def close(self) -> None:
+        """End the requests in flight."""
+        tasks = [task for task in (self._polling, *(node.asking for node in self._nodes.values())) if task is not None]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _poll(self) -> None:
+        first, self._polled = self._polled is None, time.monotonic()
+        agents = {agent.node: agent for agent in self._find_agents()}
+        for name in self._nodes.keys() - agents.keys():
+            self._abandon(self._nodes.pop(name))
+            self._addresses.learn(name, (), complete=True)
+        for name in agents.keys() - self._nodes.keys():
+            self._nodes[name] = _Node(NodeRecords(node=name, state="unreachable", reason="The agent has not answered."))
+        if (why := why_none(self._world)) is not None:
+            for name, node in self._nodes.items():
+                self._abandon(node)
+                node.shown = NodeRecords(node=name, state=why[0], reason=why[1])
+            return
+        await self._rules.settle(time.monotonic())
+        request = await self._first_request(agents) if first else self._request(_PER_POLL)
+        for name, node in self._nodes.items():
+            if node.asking is None and time.monotonic() >= node.retry_at:
+                cursor = {key: getattr(node.cursor, key) for key in ("run", "after", "changes")}
+                limit = request.limit if node.cursor.run else min(self._scope.backlog, MOST_RECORDS)
+                own = msgspec.structs.replace(request, **cursor, limit=limit)
+                node.asking = asyncio.create_task(self._agents.ask(agents[name], own))
+        if asking := [node.asking for node in self._nodes.values() if node.asking is not None]:
+            await asyncio.wait(asking, timeout=None if first else _PATIENCE)
+        await self._add([(name, record) for name, node in self._nodes.items() for record in self._answered(name, node)])
+
+    def _abandon(self, node: _Node) -> None:
+        if node.asking is not None:
+            node.asking.cancel()
+            node.asking.add_done_callback(lambda task: task.cancelled() or task.exception())
+            node.asking = None
+
+    def _find_agents(self) -> Iterator[Agent]:
+        pods = (self._world.get("Pod", key) for key in sorted(self._world.lookup(_AGENTS.name, self._namespace)))
+        by_node = {pod.spec.node_name: pod for pod in pods if isinstance(pod, Pod) and not pod.metadata.deleting}
+        for name in self._world.keys("Node"):
+            node, pod = self._world.get("Node", name), by_node.get(name)
+            assert isinstance(node, Node)
+            own = (one.address for one in node.status.addresses or () if one.type == "InternalIP")
+            if node.metadata.annotation(annotation("chassis")):  # an agent has run there
+                port = _probe_port(pod) if pod is not None else 0
+                yield Agent(
+                    name, next(filter(host_family, own), ""), port or self._port, pod.metadata.name if pod else ""
+                )
+
+    def _request(self, limit: int) -> Request:
+        only = self._scope.only
+        subnets = self._addresses.subnets(only.vpc) if only.vpc else None
+        return Request(limit=limit, verdict=only.verdict, port=only.port, subnets=subnets)
+
+    async def _first_request(self, agents: dict[str, Agent]) -> Request:
+        """Return the request for the backlog. Agents know only their own pods, so names become addresses first."""
+        request, only = self._request(0), self._scope.only
+        if not (only.namespace or only.pod):
+            return request
+        asked = (self._agents.ask(agent, request) for agent in agents.values())
+        for name, answer in zip(agents, await asyncio.gather(*asked, return_exceptions=True)):
+            if isinstance(answer, Answer):
+                self._addresses.learn(name, answer.holders, complete=True)
+        known = self._addresses.of_pods(only.namespace, only.pod)
+        return msgspec.structs.replace(request, addresses=known) if len(known) <= _LONGEST_FILTER else request
+
+    def _answered(self, name: str, node: _Node) -> list[Record]:
+        """Take an agent's answer if it has arrived, and return its records."""
+        if node.asking is None or not node.asking.done():
+            return []
+        task, node.asking = node.asking, None
+        try:
+            answer = task.result()
+        except NoAnswer as error:
+            node.retry_at = time.monotonic() + _RETRY_SECONDS
+            node.shown = replace(node.shown, state=error.state, reason=str(error))
+            return []
+        self._addresses.learn(name, answer.holders, complete=answer.run != node.cursor.run)
+        if node.cursor.run:
+            node.missed += answer.omitted + answer.overwritten
+        else:
+            self._left_out += answer.omitted
+        node.cursor = Request(run=answer.run, after=answer.serial, changes=answer.changes)
+        node.shown = _shown(name, answer, node.missed)
+        return [record for record in answer.records if is_rule_number(record.rule)]
+
+    async def _add(self, records: list[tuple[str, Record]]) -> None:
+        records.sort(key=lambda one: one[1].time)
+        await self._rules.settle(time.monotonic())
+        self._left_out += max(len(records) - self._scope.keep, 0)
+        for count, (node, record) in enumerate(records[-self._scope.keep :], 1):
+            if self._scope.only.matches(flow := self._named(node, record)):
+                self._flows.append(flow)
+                self._cursor += 1
+            if not count % _SLICE:
+                await asyncio.sleep(0)
+
+    def _named(self, node: str, record: Record) -> Flow:
+        source = self._addresses.endpoint(record.source, record.source_port, record.subnet, record.time)
+        destination = self._addresses.endpoint(record.destination, record.destination_port, record.subnet, record.time)
+        direction = direction_of(record.rule)
+        end = destination if direction == "ingress" else source
+        policies, explanation = self._rules.decision(record.rule, end, record.time)
+        return Flow(
+            time=_moment(record.time),
+            node=node,
+            vpc=self._addresses.vpc(record.subnet),
+            source=source,
+            destination=destination,
+            protocol=_PROTOCOLS.get(record.protocol) or str(record.protocol),
+            direction=direction,
+            verdict=verdict_of(record.rule),
+            packets=record.packets,
+            policies=policies,
+            explanation=explanation,
+        )
+
+
+def why_none(world: World) -> tuple[NodeState, str] | None:
+    """Return why no node of a cluster has flow records, or None if a subnet has them."""
+    subnets = filter(None, (world.get("Subnet", name) for name in world.keys("Subnet")))
+    sampled = [found for subnet in subnets if (found := sampling_of(subnet.metadata)) is not None]
+    if any(found.tunnel_key for found in sampled):
+        return None
+    return ("no-sampling", NO_SAMPLING) if sampled else ("off", OFF)
+
+
+def _probe_port(pod: Pod) -> int:
+    probes = (container.readiness_probe for container in pod.spec.containers or ())
+    ports = (probe.http_get.port for probe in probes if probe is not None and probe.http_get is not None)
+    return next((port for port in ports if isinstance(port, int)), 0)
+
+
+def _shown(name: str, answer: Answer, missed: int) -> NodeRecords:
+    gaps = tuple(Gap(start=_moment(start), end=None if end is None else _moment(end)) for start, end in answer.gaps)
+    if answer.since is None:
+        return NodeRecords(node=name, state="off", reason=_STARTING)
+    shown = NodeRecords(node=name, state="recording", since=_moment(answer.since), lost=answer.lost + missed, gaps=gaps)
+    return replace(shown, state="paused", reason=_PAUSED) if gaps and gaps[-1].end is None else shown
+
+
+def _moment(seconds: float) -> datetime:
+    """Convert a time from an agent. A node cannot make the reader fail with an impossible one."""
+    return datetime.fromtimestamp(round(min(max(seconds, 0), 2**32), 3), UTC)
