@@ -12,16 +12,16 @@ SIDE_BY_SIDE := -n 3 --dist loadfile --no-loadscope-reorder
 LONG := -m "slow or real_kubernetes or real_nodes"
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
 MATRICES := tests/unit tests/oracle
-OWN_PARTS := $(addprefix tests/,cluster conformance emulated faults install kernel nat)
+OWN_PARTS := $(addprefix tests/,cluster conformance console emulated faults install kernel nat)
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them.
-PARTS := test-image test-kernel test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real test-faults test-components test-install \
+PARTS := test-image test-kernel test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real test-console test-faults test-components test-install \
 	test-upgrade test-conformance $(CONFORMANCE) test-matrices test-properties test-properties-live
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image manifests install-demo bench lock crds references annotations docs clean
+.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image console manifests install-demo bench lock crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -36,6 +36,7 @@ help:
 	@echo "make bench      measure; figures go to build/bench.json"
 	@echo "make lock       refresh both lists of locked packages make crds       regenerate manifests/crds"
 	@echo "make references regenerate the CRDs and the generated pages of docs/reference"
+	@echo "make console    build the web console from web/ into the package"
 	@echo "make docs       build the manual into build/site"
 
 system:
@@ -91,6 +92,10 @@ test-cluster: test-tools
 test-cluster-real: test-tools nodes
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "real_kubernetes or real_nodes" tests/cluster
 
+test-console: test-tools kube
+	@tools/system-packages chromium
+	@$(IMAGE_PYTEST) -s $(LONG) tests/console
+
 test-faults: test-tools kube
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) tests/faults
 
@@ -133,12 +138,13 @@ lint: $(VENV)/.installed
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@command -v shellcheck > /dev/null || tools/system-packages shellcheck
-	@grep -rlIE '^#!.*/(env )?(ba)?sh$$' --exclude={'*.py','*.md'} --exclude-dir={.git,$(VENV),build} . | xargs shellcheck
+	@grep -rlIE '^#!.*/(env )?(ba)?sh$$' --exclude={'*.py','*.md'} --exclude-dir={.git,$(VENV),build,node_modules} . | xargs shellcheck
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_crds.py --check
 	@$(BIN)/python tools/generate_annotations.py --check
 	@$(BIN)/python tools/generate_references.py --check
+	@tools/build-console --check
 	@$(MAKE) --no-print-directory docs
 
 kube:
@@ -171,6 +177,9 @@ crds: $(VENV)/.installed
 references annotations: crds
 	@$(BIN)/python tools/generate_annotations.py
 	@$(BIN)/python tools/generate_references.py
+
+console:
+	@tools/build-console
 
 docs: $(VENV)/.installed
 	@NO_MKDOCS_2_WARNING=true $(BIN)/mkdocs build --strict

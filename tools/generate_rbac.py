@@ -114,6 +114,14 @@ def speaker() -> str:
     return rules({(kind.resource.group, kind.resource.plural): READ for kind in ANNOUNCED.kinds}, REVIEWS)
 
 
+def console() -> str:
+    """Return the rules of the service account `ovnbridge-console`: the reads of `status`, and reviews of its users."""
+    verbs: dict[tuple[str, str], tuple[str, ...]] = {
+        (kind.resource.group, kind.resource.plural): READ for kind in FEATURES.kinds
+    }
+    return rules(verbs, [([""], ["events"], ("list",)), *REVIEWS])
+
+
 def guarded() -> set[Resource]:
     """Return the `kubeovn.io` kinds that have admission checks. IP is excluded, because every pod creates one."""
     checked = {check.kind for check in FEATURES.checks} - {IP.kind}
@@ -150,6 +158,7 @@ WANTED: Final[dict[str, Callable[[], str]]] = {
     "admission-compiled-rules.yaml": lambda: admission(compiled(), "CREATE, UPDATE"),
     "admission-guarded-rules.yaml": lambda: admission(guarded(), "CREATE, UPDATE, DELETE"),
     "cni-rules.yaml": agent,
+    "console-rules.yaml": console,
     "controller-rules.yaml": controller,
     "speaker-rules.yaml": speaker,
     "webhook-rules.yaml": webhook,

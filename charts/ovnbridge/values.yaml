@@ -125,6 +125,9 @@ ovnbridge:
   apiServer: {host: "", port: 6443}
   webhook: true  # Run the admission webhook.
   webhookPort: 10664  # The webhook's port on its node.
+  console: false  # Run the web console. See docs/guide/console.md
+  consolePort: 10668  # The console's port on its node.
+  consoleSecret: ""  # A TLS Secret with the console's certificate. Without one, the certificate is self-signed.
   monitor: true  # Export metrics of OVN's databases and of ovn-northd, on port 10661.
   pinger: true  # Check connectivity from each node, and export the results on port 8080.
   # Flags of the BGP speaker, such as `[--cluster-as=65000, --neighbor-as=65001, --neighbor-address=192.0.2.1]`. With

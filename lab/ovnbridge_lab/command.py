@@ -8,6 +8,7 @@ import io
 import os
 import shlex
 import signal
+import socket
 import sys
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
@@ -78,6 +79,11 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     kubectl.takes_command()
     _add_name(kubectl)
     kubectl.set_defaults(run=_sync(_kubectl))
+
+    console = commands.add_parser("console", help="serve the web console of a lab on this host")
+    _add_name(console)
+    console.add_argument("--port", type=int, default=0, help="port on 127.0.0.1 (default: a free one)")
+    console.set_defaults(run=_sync(_console))
 
     kubevirt = commands.add_parser("kubevirt", help="stand in for KubeVirt: install its CRDs, or migrate machines")
     _add_name(kubevirt)
@@ -235,6 +241,9 @@ def _emulate_if_needed(values: argparse.Namespace, *, shell: bool) -> None:
 
 def _leave_up(lab: Lab) -> None:
     """Detach the lab. An interrupt before this point stops the lab, and a later one is ignored."""
+    if lab.options.ovn != "none":
+        name = "" if lab.name == _DEFAULT_NAME else f" --name {lab.name}"
+        print(f"to open the web console, run: ovnbridge lab console{name}", file=sys.stderr)
     print(f"export KUBECONFIG={lab.kubeconfig}", flush=True)
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     lab.detach()
@@ -342,6 +351,21 @@ async def _kubectl(values: argparse.Namespace) -> int:
         return 0
     os.environ["KUBECONFIG"] = kubeconfig
     return _become((kubectl_binary(),), values.command_line)
+
+
+async def _console(values: argparse.Namespace) -> int:
+    """Run the console on the machine `central`, which reaches the nodes, with a socket of this host."""
+    from ovnbridge_lab.errors import LabError
+
+    try:
+        listening = socket.create_server(("127.0.0.1", values.port))
+    except (OSError, OverflowError) as error:
+        raise LabError(f"cannot listen: {error}; choose another --port") from error
+    with listening:
+        listening.set_inheritable(True)
+        values.node = "central"
+        values.command_line = [sys.executable, "-m", "ovnbridge", "console", f"--socket-fd={listening.fileno()}"]
+        return await _node(values)
 
 
 async def _kubevirt(values: argparse.Namespace) -> int:

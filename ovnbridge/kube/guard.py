@@ -33,7 +33,7 @@ class Guard:
     ) -> None:
         """With `audience`, tokens must have it. With `resource`, that is authorized in place of a request's path."""
         self._connection = connection
-        self._audiences = {"audiences": [audience]} if audience else {}
+        self._audience = audience
         self._resource = resource
         self._clock = clock
         self._known: dict[tuple[bytes, str, str], tuple[float, int]] = {}
@@ -57,23 +57,35 @@ class Guard:
         return status
 
     async def _review(self, token: str, path: str, verb: str) -> int:
-        spec: dict[str, Any] = {"token": token, **self._audiences}
-        body = {"apiVersion": TOKEN_REVIEW.api_version, "kind": TOKEN_REVIEW.kind, "spec": spec}
-        found = (await self._connection.create(TOKEN_REVIEW, "", body)).get("status") or {}
-        # An authenticator that ignores audiences does not confirm any.
-        if not found.get("authenticated") or any(found.get(name) != one for name, one in self._audiences.items()):
+        user = await authenticated(self._connection, token, self._audience)
+        if user is None:
             return UNKNOWN
-        user = found.get("user") or {}
-        spec = {
-            "user": user.get("username", ""),
-            "uid": user.get("uid", ""),
-            "groups": user.get("groups") or [],
-            "extra": user.get("extra") or {},
-        }
         if self._resource is None:
-            spec["nonResourceAttributes"] = {"path": path, "verb": verb}
+            attributes = {"nonResourceAttributes": {"path": path, "verb": verb}}
         else:
-            spec["resourceAttributes"] = {**self._resource, "verb": verb}
-        body = {"apiVersion": ACCESS_REVIEW.api_version, "kind": ACCESS_REVIEW.kind, "spec": spec}
-        answer = (await self._connection.create(ACCESS_REVIEW, "", body)).get("status") or {}
-        return ALLOWED if answer.get("allowed") and not answer.get("denied") else FORBIDDEN
+            attributes = {"resourceAttributes": {**self._resource, "verb": verb}}
+        return ALLOWED if await allowed(self._connection, user, attributes) else FORBIDDEN
+
+
+async def authenticated(connection: Connection, token: str, audience: str = "") -> dict[str, Any] | None:
+    """Return the user of a token, as the fields of a SubjectAccessReview, or None. Raises ApiError."""
+    spec = {"token": token, "audiences": [audience]} if audience else {"token": token}
+    body = {"apiVersion": TOKEN_REVIEW.api_version, "kind": TOKEN_REVIEW.kind, "spec": spec}
+    found = (await connection.create(TOKEN_REVIEW, "", body)).get("status") or {}
+    # An authenticator that ignores audiences does not confirm any.
+    if not found.get("authenticated") or (audience and found.get("audiences") != [audience]):
+        return None
+    user = found.get("user") or {}
+    return {
+        "user": user.get("username", ""),
+        "uid": user.get("uid", ""),
+        "groups": user.get("groups") or [],
+        "extra": user.get("extra") or {},
+    }
+
+
+async def allowed(connection: Connection, user: Mapping[str, Any], attributes: Mapping[str, Any]) -> bool:
+    """Return whether a user may do what the `attributes` of a SubjectAccessReview describe. Raises ApiError."""
+    body = {"apiVersion": ACCESS_REVIEW.api_version, "kind": ACCESS_REVIEW.kind, "spec": {**user, **attributes}}
+    answer = (await connection.create(ACCESS_REVIEW, "", body)).get("status") or {}
+    return bool(answer.get("allowed")) and not answer.get("denied")

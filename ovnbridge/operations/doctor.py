@@ -107,7 +107,8 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
             facts = await observers.observed(facts, connection, namespace, getattr(values, "agent_port", AGENT_PORT))
         finally:
             await connection.close()
-    found = examine_objects(facts) if values.from_dir is not None and not values.nb else examine(facts)
+    has_nb = values.nb or (values.from_dir is None and northbound_remotes(settings.ovn_nb_addr))
+    found = examine(facts) if has_nb else examine_objects(facts)
     return facts, notes, [_unreadable(problem) for problem in notes.problems] + found
 
 

@@ -20,13 +20,14 @@ from ovnbridge.roles.controller_flags import FLAGS, flag_problems, flags_of
 from ovnbridge.settings import FLAGS_VARIABLE, KLOG_FLAGS, parse
 
 
-def add_options(parser: argparse.ArgumentParser) -> None:
-    """Add the options that name the inputs, and `--output`."""
+def add_options(parser: argparse.ArgumentParser, *, with_output: bool = True) -> None:
+    """Add the options that name the inputs, and by default `--output`."""
     parser.add_argument("--from-dir", type=Path, help="read manifests or a dump: a directory, one file, or a sysdump")
     parser.add_argument("--nb", help="OVN NB remotes; with --from-dir, a database file or its JSON dump")
     parser.add_argument("--sb", default="", help="OVN SB remotes; with --from-dir, a database file or its JSON dump")
     parser.add_argument("--kubeconfig", default="", help="kubeconfig of the cluster; not used with --from-dir")
-    output.add_option(parser)
+    if with_output:
+        output.add_option(parser)
 
     def error(message: str) -> NoReturn:
         parser.print_usage(sys.stderr)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import base64
 import shutil
+import ssl
+import tempfile
 from pathlib import Path
 from typing import Any, Final
 
@@ -72,3 +74,17 @@ def read_key_pair(directory: Path) -> KeyPair:
         return KeyPair((directory / "tls.crt").read_bytes(), (directory / "tls.key").read_bytes())
     except OSError as error:
         raise CertificateError(str(error)) from None
+
+
+def load_key_pair(context: ssl.SSLContext, pair: KeyPair) -> None:
+    """Make a context use a certificate for new connections. Raises CertificateError, and then changes nothing."""
+    with tempfile.TemporaryDirectory(prefix="ovnbridge-tls-") as directory:
+        path = Path(directory, "pair.pem")
+        path.touch(mode=0o600)
+        path.write_bytes(pair.certificate + b"\n" + pair.key)
+        try:
+            # OpenSSL replaces the certificate before it finds that the key does not match.
+            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(path)
+            context.load_cert_chain(path)
+        except OSError as error:
+            raise CertificateError(f"certificate and key cannot be used: {error}") from None

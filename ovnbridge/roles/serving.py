@@ -9,14 +9,12 @@ import argparse
 import os
 import re
 import ssl
-import tempfile
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import Final
 
 from ovnbridge.kube.guard import Guard
 from ovnbridge.pki.openssl import CertificateError
-from ovnbridge.pki.serving import make_key_pair
+from ovnbridge.pki.serving import load_key_pair, make_key_pair
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, Unusable, boolean, comma_list
 
@@ -69,11 +67,7 @@ async def _context(settings: argparse.Namespace) -> ssl.SSLContext:
         pair = await make_key_pair(("ovnbridge", "localhost"))
     except CertificateError as error:
         raise Unusable(f"--secure-serving: {error}") from error
-    with tempfile.TemporaryDirectory(prefix="ovnbridge-tls-") as directory:
-        path = Path(directory, "pair.pem")
-        path.touch(mode=0o600)
-        path.write_bytes(pair.certificate + pair.key)
-        context.load_cert_chain(path)
+    load_key_pair(context, pair)
     return context
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import ssl
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +17,7 @@ from ovnbridge.observe.log import logger
 from ovnbridge.pki.openssl import CertificateError as CertificateError
 from ovnbridge.pki.serving import SECRET as SECRET
 from ovnbridge.pki.serving import KeyPair as KeyPair
+from ovnbridge.pki.serving import load_key_pair
 from ovnbridge.pki.serving import make_key_pair as make_key_pair
 from ovnbridge.pki.serving import read_key_pair as read_key_pair
 from ovnbridge.pki.serving import shared_key_pair as shared_key_pair
@@ -80,15 +80,7 @@ class AdmissionServer:
 
     def use(self, pair: KeyPair) -> None:
         """Use this certificate for new connections. Raises CertificateError."""
-        with tempfile.TemporaryDirectory(prefix="ovnbridge-webhook-") as directory:
-            certificate, key = Path(directory, "tls.crt"), Path(directory, "tls.key")
-            certificate.write_bytes(pair.certificate)
-            key.touch(mode=0o600)
-            key.write_bytes(pair.key)
-            try:
-                self._context.load_cert_chain(certificate, key)
-            except (ssl.SSLError, OSError) as error:
-                raise CertificateError(f"certificate and key cannot be used: {error}") from None
+        load_key_pair(self._context, pair)
 
     async def follow(self, directory: Path) -> None:
         """Load the certificate from a directory, and reload it when it changes, until cancelled."""

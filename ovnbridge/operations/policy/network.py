@@ -15,7 +15,7 @@ from ovnbridge.model import address
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.service import Backend
 from ovnbridge.operations.paths.evaluate import Packet, compiled
-from ovnbridge.operations.paths.path import ITSELF, Flow, Leg
+from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Place
 from ovnbridge.operations.paths.topology import Port, RouterPort, Topology
 
 _MOST_HOPS: Final = 16
@@ -54,6 +54,7 @@ class WantedNetwork:
         """Pass a packet through a switch. `hop` has the destination MAC; it is None if no OVN port has the address
         `host`.
         """
+        leg = replace(leg, places=(*leg.places, Place("subnet", entry.switch)))
         leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}")
         if leg.verdict != "delivered":
             yield leg
@@ -110,6 +111,8 @@ class WantedNetwork:
         else:
             place = f"{'entering' if direction == 'from-lport' else 'leaving'} subnet {at.switch}"
         because = tuple(f"{place}: {reason}" for reason in self._reasons_of(row))
+        *passed, here = leg.places
+        leg = replace(leg, places=(*passed, replace(here, notes=(*here.notes, *because))))
         if str(row.columns["action"]).startswith("allow"):
             return replace(leg, because=because if at.kind == "pod" else leg.because or because)
         return replace(leg, verdict="dropped", text=f"in {at.switch}", because=because)
@@ -146,6 +149,7 @@ class WantedNetwork:
     # -- routers
 
     def _router(self, before: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
+        before = replace(before, places=(*before.places, Place("vpc", entry.router)))
         for leg in self._balanced(before, "Logical_Router", entry.router, sender):
             if leg.verdict != "delivered":
                 yield leg

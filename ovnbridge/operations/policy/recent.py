@@ -83,9 +83,9 @@ class Replay:
     """Checks recorded connections in one state. A pod that is gone is replaced by one with the same labels."""
 
     def __init__(self, state: ControllerState) -> None:
-        self._checker = Checker(state)
+        self.checker = Checker(state)
         self._alike: dict[tuple[str, frozenset[tuple[str, str]]], End] = {}
-        for key, end in self._checker.topology.pods.items():
+        for key, end in self.checker.topology.pods.items():
             pod = state.world.get("Pod", key)
             assert pod is not None
             self._alike.setdefault((pod.metadata.namespace, frozenset(lasting_labels(pod).items())), end)
@@ -96,15 +96,15 @@ class Replay:
         if source is None or target is None or seen.protocol not in _PROTOCOLS:
             return None
         if source.port and target.port and source.port != target.port:
-            paths = self._checker.paths(source, Target(target, seen.protocol, seen.destination.port))
+            paths = self.checker.paths(source, Target(target, seen.protocol, seen.destination.port))
             return all(path.arrives for path in paths)
         # The record does not say how a packet came into OVN or left it, so only the pod's ACLs are evaluated.
-        return self._checker.topology.reach.verdict(source, target, seen.protocol, seen.destination.port).allowed
+        return self.checker.topology.reach.verdict(source, target, seen.protocol, seen.destination.port).allowed
 
     def _end(self, recorded: Endpoint) -> End | None:
         if not recorded.pod:
             return End(recorded.address, (recorded.address,))
-        found = self._checker.topology.pods.get(f"{recorded.namespace}/{recorded.pod}")
+        found = self.checker.topology.pods.get(f"{recorded.namespace}/{recorded.pod}")
         found = found or self._alike.get((recorded.namespace, frozenset(recorded.labels.items())))
         own = found.address(host_family(recorded.address) or 4) if found is not None else ""
         return msgspec.structs.replace(found, addresses=(own,)) if found is not None and own else None

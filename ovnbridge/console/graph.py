@@ -1,0 +1,265 @@
+"""The topology as a tree of objects with links between its roots. Pure.
+
+The roots are VPCs, provider networks and gateways. They contain subnets and EIPs, and subnets contain workloads and
+nodes. An item's `id` has the form that the doctor's findings use, `Kind key`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.compile.vpcs.external import attached_subnets
+from ovnbridge.console.viewer import Viewer
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.flows.workload import workload_of
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import node_port_name
+from ovnbridge.operations.findings import Facts, Finding
+from ovnbridge.operations.paths.topology import Topology
+from ovnbridge.operations.translations import RULES, of_object
+
+_OTHER_NETWORKS: Final = "Networks outside OVN"
+_IPTABLES_RULES: Final = ("IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
+_MOST_RULES: Final = 20
+
+
+class Replica(msgspec.Struct, frozen=True):
+    """One pod of a workload."""
+
+    name: str
+    addresses: tuple[str, ...]
+    node: str
+
+
+class Item(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One object. `findings` are positions in `Graph.findings`, and `details` are pairs of a label and a value."""
+
+    id: str
+    kind: str
+    name: str
+    namespace: str = ""
+    parent: str = ""
+    summary: str = ""
+    details: tuple[tuple[str, str], ...] = ()
+    pods: tuple[Replica, ...] = ()
+    findings: tuple[int, ...] = ()
+
+
+class Link(msgspec.Struct, frozen=True):
+    """A connection between two roots."""
+
+    source: str
+    target: str
+    label: str
+
+
+class Graph(msgspec.Struct, frozen=True):
+    """The topology. A parent precedes its children."""
+
+    items: tuple[Item, ...]
+    links: tuple[Link, ...]
+    findings: tuple[Finding, ...]
+
+
+def graph(topology: Topology, facts: Facts, findings: Sequence[Finding]) -> Graph:
+    """Return the topology of the whole cluster."""
+    subnets = {name: topology.subnet(name) for name in sorted(topology.state.world.keys("Subnet"))}
+    roots = {name: _root(view) for name, view in subnets.items()}
+    items = [
+        *_vpcs(topology),
+        *_provider_networks(facts, roots),
+        *_gateways(facts),
+        *(_subnet(name, view, facts) for name, view in subnets.items()),
+        *_ovn_eips(topology, facts),
+        *_iptables_eips(facts),
+        *_nodes(topology),
+        *_workloads(topology, facts),
+    ]
+    known = {item.id for item in items}
+    # An object may name a parent that does not exist. It stays visible, together with the finding about that.
+    items = [replace(item, parent="") if item.parent and item.parent not in known else item for item in items]
+    links = (link for link in _links(topology, facts, subnets, roots) if link.source != link.target)
+    drawn = tuple(dict.fromkeys(link for link in links if link.source in known and link.target in known))
+    return _with_findings(items, drawn, findings)
+
+
+def visible(whole: Graph, viewer: Viewer) -> Graph:
+    """Return the part that a viewer may see: their objects, and the names and CIDRs of the networks around them."""
+    if not viewer.is_tenant:
+        return whole
+    by_id = {item.id: item for item in whole.items}
+    own = [item for item in whole.items if item.namespace and viewer.sees(item.namespace)]
+    subnets = {item.parent for item in own}
+    around = subnets | {by_id[name].parent for name in subnets if name}
+    items = [
+        Item(id=one.id, kind=one.kind, name=one.name, parent=one.parent, summary=one.summary if one.parent else "")
+        for one in whole.items
+        if one.id in around
+    ]
+    items += [replace(item, findings=()) for item in own]
+    known = {item.id for item in items}
+    links = tuple(link for link in whole.links if link.source in known and link.target in known)
+    return _with_findings(items, links, [finding for finding in whole.findings if concerns_only(finding, viewer)])
+
+
+def concerns_only(finding: Finding, viewer: Viewer) -> bool:
+    """Return whether a viewer may see every object of a finding."""
+    keys = [name.partition(" ")[2] for name in finding.objects]
+    return not viewer.is_tenant or (bool(keys) and all(map(viewer.sees_key, keys)))
+
+
+def _with_findings(items: Sequence[Item], links: tuple[Link, ...], findings: Sequence[Finding]) -> Graph:
+    """Attach each finding to the items that it names. A pod's findings go to its workload."""
+    about: dict[str, list[int]] = {}
+    for number, finding in enumerate(findings):
+        for name in finding.objects:
+            about.setdefault(name, []).append(number)
+
+    def marked(item: Item) -> Item:
+        names = (f"{item.kind} {_key(item)}", *(f"Pod {item.namespace}/{pod.name}" for pod in item.pods))
+        numbers = {number for name in names for number in about.get(name, ())}
+        return replace(item, findings=tuple(sorted(numbers))) if numbers else item
+
+    return Graph(tuple(map(marked, items)), links, tuple(findings))
+
+
+def _key(item: Item) -> str:
+    return f"{item.namespace}/{item.name}" if item.namespace else item.name
+
+
+def _item(kind: str, key: str, *details: tuple[str, object], **fields: Any) -> Item:
+    namespace, _, name = key.rpartition("/")
+    shown = tuple((label, str(value)) for label, value in details if value not in ("", None))
+    return Item(id=f"{kind} {key}", kind=kind, name=name, namespace=namespace, details=shown, **fields)
+
+
+def _joined(*texts: str) -> str:
+    return ", ".join(filter(None, texts))
+
+
+def _vpcs(topology: Topology) -> Iterator[Item]:
+    vpcs = topology.reader.all(Vpc)
+    for vpc in sorted(vpcs, key=lambda vpc: (vpc.metadata.name != topology.default_vpc, vpc.metadata.name)):
+        name, spec = vpc.metadata.name, vpc.spec
+        routes = (("Static route", f"{one.cidr} via {one.next_hop_ip}") for one in spec.static_routes[:_MOST_RULES])
+        summary = "default VPC" if name == topology.default_vpc else ""
+        yield _item("Vpc", name, ("Namespaces", _joined(*spec.namespaces)), *routes, summary=summary)
+
+
+def _provider_networks(facts: Facts, roots: dict[str, str]) -> Iterator[Item]:
+    for name, network in sorted(facts.all("ProviderNetwork").items()):
+        status = network.status
+        nodes = ("Ready nodes", len(status.ready_nodes)), ("Nodes not ready", _joined(*status.not_ready_nodes))
+        yield _item("ProviderNetwork", name, *nodes, summary=network.spec.default_interface)
+    if _OTHER_NETWORKS in roots.values():
+        yield Item(id=_OTHER_NETWORKS, kind="Networks", name="outside OVN")
+
+
+def _root(view: SubnetView | None) -> str:
+    """Return the root that contains a subnet, or "" for a subnet that the controller rejects."""
+    if view is None:
+        return ""
+    if not view.is_ovn:
+        return _OTHER_NETWORKS
+    return f"ProviderNetwork {view.network}" if view.vlan else f"Vpc {view.vpc}"
+
+
+def _subnet(name: str, view: SubnetView | None, facts: Facts) -> Item:
+    if view is None:
+        return _item("Subnet", name, summary="not in effect")
+    usage, overlay = facts.usage.get(name), view.is_ovn and not view.vlan
+    return _item(
+        "Subnet",
+        name,
+        ("Gateway", view.gateway),
+        ("Gateway type", view.gateway_type if overlay else ""),
+        ("Gateway nodes", view.gateway_node),
+        ("SNAT to the node", "yes" if view.nat_outgoing else ""),
+        ("VLAN", f"{view.vlan}, tag {view.tag}" if view.vlan else ""),
+        ("Provider", view.provider),
+        ("Addresses in use", usage.using if usage is not None else None),
+        parent=_root(view),
+        summary=view.cidr_block.replace(",", ", "),
+    )
+
+
+def _gateways(facts: Facts) -> Iterator[Item]:
+    for name, gateway in sorted(facts.all("VpcNatGateway").items()):
+        details = ("Subnet", gateway.spec.subnet), ("Replicas", gateway.spec.replicas or None)
+        yield _item("VpcNatGateway", name, *details, summary=gateway.status.lan_ip or gateway.spec.lan_ip)
+    for key, gateway in sorted(facts.all("VpcEgressGateway").items()):
+        status = gateway.status
+        details = ("Internal addresses", _joined(*status.internal_ips)), ("Replicas", gateway.spec.replicas)
+        yield _item("VpcEgressGateway", key, *details, summary=_joined(*status.external_ips))
+
+
+def _ovn_eips(topology: Topology, facts: Facts) -> Iterator[Item]:
+    """Yield each OvnEip inside the VPC whose rules use it, or else inside its external subnet."""
+    vpcs = {rule.spec.ovn_eip: rule.status.vpc for kind in RULES for rule in facts.all(kind).values()}
+    for name, eip in sorted(facts.all("OvnEip").items()):
+        rules = (("Translation", text) for text in of_object(topology.state, "OvnEip", name)[:_MOST_RULES])
+        parent = f"Vpc {vpcs[name]}" if vpcs.get(name) else f"Subnet {eip.spec.external_subnet}"
+        details = ("Type", eip.spec.type), ("External subnet", eip.spec.external_subnet), *rules
+        yield _item("OvnEip", name, *details, parent=parent, summary=_joined(eip.status.v4_ip, eip.status.v6_ip))
+
+
+def _iptables_eips(facts: Facts) -> Iterator[Item]:
+    rules: dict[str, list[tuple[str, str]]] = {}
+    for kind in _IPTABLES_RULES:
+        for name, rule in sorted(facts.all(kind).items()):
+            rules.setdefault(rule.spec.eip, []).append((kind, name))
+    for name, eip in sorted(facts.all("IptablesEIP").items()):
+        details = ("External subnet", eip.spec.external_subnet), *rules.get(name, [])[:_MOST_RULES]
+        yield _item("IptablesEIP", name, *details, parent=f"VpcNatGateway {eip.spec.nat_gw_dp}", summary=eip.status.ip)
+
+
+def _nodes(topology: Topology) -> Iterator[Item]:
+    for name, end in topology.nodes.items():
+        port = topology.ports.get(node_port_name(name))
+        parent = f"Subnet {port.switch}" if port is not None else ""
+        yield _item("Node", name, parent=parent, summary=_joined(*end.addresses))
+
+
+def _workloads(topology: Topology, facts: Facts) -> Iterator[Item]:
+    """Yield one item for each workload and subnet. A workload with ports in two subnets appears in both."""
+    pods: dict[tuple[str, str, str], list[Replica]] = {}
+    for port in topology.ports.values():
+        pod = facts.all("Pod").get(port.owner) if port.kind == "pod" else None
+        if isinstance(pod, Pod):
+            kind, name = workload_of(pod)
+            place = (f"{pod.metadata.namespace}/{name}", kind, port.switch)
+            pods.setdefault(place, []).append(Replica(pod.metadata.name, port.addresses, port.node))
+    for (key, kind, subnet), replicas in sorted(pods.items()):
+        item = _item(kind, key, parent=f"Subnet {subnet}", pods=tuple(sorted(replicas, key=lambda pod: pod.name)))
+        yield replace(item, id=f"{item.id} in {subnet}")
+
+
+def _links(
+    topology: Topology, facts: Facts, subnets: dict[str, SubnetView | None], roots: dict[str, str]
+) -> Iterator[Link]:
+    vpcs = facts.all("Vpc")
+    for name, vpc in sorted(vpcs.items()):
+        for peering in vpc.spec.vpc_peerings:
+            other = vpcs.get(peering.remote_vpc)
+            if other is None or all(one.remote_vpc != name for one in other.spec.vpc_peerings):
+                yield Link(f"Vpc {name}", f"Vpc {peering.remote_vpc}", "peering, declared on one side only")
+            elif name < peering.remote_vpc:
+                yield Link(f"Vpc {name}", f"Vpc {peering.remote_vpc}", "peering")
+        for subnet in topology.reader.query(attached_subnets, name):
+            yield Link(f"Vpc {name}", roots.get(subnet, ""), f"attached to {subnet}")
+    for name, view in subnets.items():
+        if view is not None and view.vlan and view.needs_router:
+            yield Link(f"Vpc {view.vpc}", roots[name], f"routes {name}")
+    for name, gateway in sorted(facts.all("VpcNatGateway").items()):
+        yield Link(f"Vpc {gateway.spec.vpc}", f"VpcNatGateway {name}", gateway.spec.subnet)
+        for subnet in gateway.status.external_subnets or gateway.spec.external_subnets:
+            yield Link(f"VpcNatGateway {name}", roots.get(subnet, ""), subnet)
+    for key, gateway in sorted(facts.all("VpcEgressGateway").items()):
+        spec = gateway.spec
+        yield Link(f"Vpc {spec.vpc or topology.default_vpc}", f"VpcEgressGateway {key}", "egress")
+        yield Link(f"VpcEgressGateway {key}", roots.get(spec.external_subnet, ""), spec.external_subnet)

@@ -1,0 +1,155 @@
+"""Traces a connection for the console, and removes from the result what a tenant may not see.
+
+An operator's trace runs ovn-trace where that is possible. Every other trace evaluates the controller's desired rows, as
+`ovnbridge policy check` does. So a tenant cannot make the console read OVN SB again and again.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from ovnbridge.console.access import Rejected
+from ovnbridge.console.graph import visible
+from ovnbridge.console.snapshot import Snapshot
+from ovnbridge.console.viewer import Viewer
+from ovnbridge.model.address import host_family
+from ovnbridge.operations.paths.evaluate import Unreadable
+from ovnbridge.operations.paths.path import Path, Place, Verdict
+from ovnbridge.operations.paths.reachability import End
+from ovnbridge.operations.paths.topology import Topology
+from ovnbridge.operations.paths.walk import Walker
+from ovnbridge.operations.policy.endpoints import Ends
+from ovnbridge.operations.policy.network import WantedNetwork
+from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.tracing.endpoints import first_flow
+from ovnbridge.operations.tracing.trace import Tracer
+
+_POLICY_NOTE: Final = re.compile(r"(?:leaving|entering) \S+(?:, after load balancing)?: NetworkPolicy ([^/\s]+)/")
+_FOREIGN_RULE: Final = "a rule outside your namespaces applies"
+_ENDINGS: Final = {"delivered": "to {}", "dropped": "on its way to {}", "unanswered": "{} does not answer"}
+_SIMULATED: Final = "This trace evaluates the rows that the controller wants in OVN. It does not apply NAT rules."
+
+
+class Question(msgspec.Struct, frozen=True):
+    """A connection as `policy check` takes it. `vpc` tells apart pods that have the same source address."""
+
+    source: str
+    target: str
+    port: str
+    vpc: str = ""
+
+
+class Trace(msgspec.Struct, frozen=True, kw_only=True):
+    """The answer of `/api/trace`: the path of the first packet, or a failing one if a Service has several.
+
+    `sender` and `receiver` are pods as `namespace/name`, or "".
+    """
+
+    source: str
+    target: str
+    port: str
+    verdict: Verdict
+    text: str
+    hops: tuple[Place, ...]
+    sender: str
+    receiver: str
+    notes: tuple[str, ...]
+    command: str
+
+
+def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool) -> Trace:
+    """Trace a connection. `seen` says that the viewer has it among their flows. Raises InputError and Rejected."""
+    if viewer.is_tenant:
+        _check_tenant(question, viewer, seen=seen)
+    run = None if viewer.is_tenant else snapshot.ovn_trace
+    tracer = Tracer(snapshot.state, run) if run is not None else None
+    topology = tracer.topology if tracer is not None else Topology(snapshot.state)
+    walker = Walker(topology, tracer, tracer.eip_entry) if tracer else Walker(topology, WantedNetwork(topology))
+    ends = Ends(snapshot.state, topology.reach, "", topology)
+    try:
+        source = _source(topology, ends, question)
+        paths = [
+            (path, one)
+            for one in ends.targets(question.target, question.port, source)
+            for path in walker.paths(source, one.end, first_flow(source, one.end, one.protocol, one.port))
+        ]
+    except Unreadable as error:
+        match = "a rule" if viewer.is_tenant else f"the match {error}"
+        raise InputError(f"cannot evaluate {match}: use `kubectl ko trace`, which queries OVN") from error
+    except InputError as error:
+        if not viewer.is_tenant:
+            raise
+        raise InputError("cannot trace this: check that the pods or the Service exist and have the port") from error
+    path, target = min(paths, key=lambda found: found[0].arrives)
+    port = [target.protocol, str(target.port)] if target.port else [target.protocol]
+    notes = [*path.limits, *(tracer.limits if tracer else [_SIMULATED])]
+    if len(paths) > 1:
+        notes.insert(0, f"{sum(one.arrives for one, _ in paths)} of {len(paths)} backends can be reached.")
+    words = ["trace", source.name, question.target, *port] if tracer and source.port else []
+    found = Trace(
+        source=source.name,
+        target=target.end.name,
+        port="/".join(port),
+        verdict=path.verdict,
+        text=path.text,
+        hops=path.places,
+        sender=source.name if source.port else "",
+        receiver=_receiver(topology, path, source, target.end),
+        notes=tuple(notes),
+        command=shlex.join(["kubectl", "ko", *(words or ["policy", "check", *msgspec.structs.astuple(question)[:3]])]),
+    )
+    return _for_tenant(found, path, question, snapshot, viewer) if viewer.is_tenant else found
+
+
+def _source(topology: Topology, ends: Ends, question: Question) -> End:
+    port = topology.holder(question.source, question.vpc) if question.vpc else None
+    if port is not None and port.kind == "pod":
+        return End(port.owner, (question.source,), port.name, port.switch, node=port.node)
+    return ends.end(question.source)
+
+
+def _receiver(topology: Topology, path: Path, source: End, target: End) -> str:
+    """Return the pod that gets the packet or was meant to, or ""."""
+    if path.receiver.startswith("pod "):
+        return path.receiver.removeprefix("pod ")
+    port = topology.ports.get(target.port) or topology.holder(path.flow.target, topology.vpc(source.switch))
+    return port.owner if port is not None and port.kind == "pod" else ""
+
+
+def _check_tenant(question: Question, viewer: Viewer, *, seen: bool) -> None:
+    """Allow a tenant's own names and plain addresses. A connection from an address must be one of their flows."""
+    for text in (question.source, question.target):
+        if host_family(text) is None and (text.count("/") != 1 or not viewer.sees_key(text)):
+            raise Rejected(403, f"{text}: give NAMESPACE/NAME in one of your namespaces, or an address.")
+    if host_family(question.source) is not None and not seen:
+        raise Rejected(403, "A trace starts at one of your pods, or repeats one of your recent flows.")
+
+
+def _for_tenant(found: Trace, path: Path, question: Question, snapshot: Snapshot, viewer: Viewer) -> Trace:
+    """Rebuild a trace from the parts that are known to be the tenant's. Free text may name anything, and is dropped."""
+    networks = {(item.kind.lower(), item.name) for item in visible(snapshot.graph, viewer).items}
+
+    def hop(place: Place) -> Place:
+        notes = (note if _is_own(note, viewer) else _FOREIGN_RULE for note in place.notes if place.kind == "subnet")
+        return Place(place.kind, place.name if (place.kind, place.name) in networks else "", (*dict.fromkeys(notes),))
+
+    return replace(
+        found,
+        source=question.source,
+        target=question.target,
+        text=_ENDINGS[path.verdict].format(question.target),
+        hops=tuple(map(hop, found.hops)),
+        sender=found.sender if viewer.sees_key(found.sender) else "",
+        receiver=found.receiver if viewer.sees_key(found.receiver) else "",
+        notes=(_SIMULATED,),
+    )
+
+
+def _is_own(note: str, viewer: Viewer) -> bool:
+    named = _POLICY_NOTE.match(note)
+    return named is not None and viewer.sees(named[1])

@@ -1,0 +1,249 @@
+"""Shows which connections a pasted policy would open or close, within limits of size and time.
+
+The policies are put into the snapshot, the connections are checked, and the policies are taken out again. They create
+no other object, so that restores the snapshot. Pods with the same workload, labels and subnet are checked once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import time
+from collections.abc import Iterable, Iterator, Sequence, Set
+from typing import Any, Final
+
+import msgspec
+import yaml
+
+from ovnbridge.console.access import Rejected
+from ovnbridge.console.connections import workload_text
+from ovnbridge.console.snapshot import Snapshot
+from ovnbridge.console.viewer import Viewer
+from ovnbridge.controller import ControllerState
+from ovnbridge.engine.feature import Kind
+from ovnbridge.engine.items import Event
+from ovnbridge.features import FEATURES
+from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.flows.workload import workload_of
+from ovnbridge.model.kube import Pod
+from ovnbridge.operations.flows.connections import Seen
+from ovnbridge.operations.flows.flow import Flow
+from ovnbridge.operations.paths.reachability import End, Reach
+from ovnbridge.operations.policy.check import Checker
+from ovnbridge.operations.policy.endpoints import Target
+from ovnbridge.operations.policy.recent import Replay
+from ovnbridge.operations.sources import manifests
+from ovnbridge.operations.sources.files import InputError, why
+
+MOST_BYTES: Final = 64 << 10
+MOST_POLICIES: Final = 20
+MOST_DEPTH: Final = 32
+MOST_CHECKS: Final = 20_000
+MOST_SHOWN: Final = 500
+SECONDS: Final = 5.0
+"""The time for checking connections with the new policies. Checking the same ones without them takes about as long."""
+_CLUSTER_KINDS: Final = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
+_KINDS: Final = {
+    kind.resource.kind: kind
+    for kind in FEATURES.kinds
+    if kind.resource.kind in ("NetworkPolicy", "SecurityGroup", *_CLUSTER_KINDS)
+}
+
+
+class Question(msgspec.Struct, frozen=True):
+    """Policies as YAML or JSON. `namespace` is for those that name none, and `delete` asks about their removal."""
+
+    manifest: str
+    namespace: str = ""
+    delete: bool = False
+
+
+class Change(msgspec.Struct, frozen=True):
+    """A connection whose verdict changes. `packets` is 0 unless it is a recent flow."""
+
+    source: str
+    target: str
+    port: str
+    opens: bool
+    packets: int = 0
+
+
+class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+    """The answer of `/api/what-if`. `complete` is false if a limit ended the checks or shortened a list."""
+
+    flows: tuple[Change, ...]
+    pairs: tuple[Change, ...]
+    checked: int
+    complete: bool
+    warnings: tuple[str, ...]
+
+
+class _Policy(msgspec.Struct, frozen=True):
+    kind: Kind
+    key: str
+    value: Any
+
+
+class _Check(msgspec.Struct, frozen=True):
+    change: Change
+    connection: Seen | tuple[End, Target]
+
+
+def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequence[Flow]) -> Outcome:
+    """Compare the connections with and without the policies. Raises InputError and Rejected."""
+    state, policies = snapshot.state, list(_policies(question, viewer, snapshot.cluster_policies))
+    for policy in policies:
+        if question.delete and state.world.get(policy.kind.resource.kind, policy.key) is None:
+            raise InputError(f"the cluster has no {policy.kind.resource.kind} {policy.key} to delete")
+    keys = {one.key for one in policies}
+    subjects = _subjects(state, keys)
+    with _applied(state, policies, delete=question.delete):
+        replay, warnings = Replay(state), tuple(_warnings(state, policies))
+        subjects |= _subjects(state, keys)
+        spaces = {key.partition("/")[0] for key, end in replay.checker.topology.pods.items() if end.port in subjects}
+        near = (flow for flow in recent if flow.source.namespace in spaces or flow.destination.namespace in spaces)
+        checks = itertools.chain(_of_flows(near), _of_pairs(replay.checker, viewer, subjects))
+        deadline, after = time.monotonic() + SECONDS, []
+        for check in itertools.islice(checks, MOST_CHECKS):
+            after.append((check, _allows(replay, check)))
+            if time.monotonic() > deadline:
+                break
+        complete = next(checks, None) is None
+    replay = Replay(state)
+    changes: dict[tuple[bool, str, str, str, bool], int] = {}
+    for check, allowed in after:
+        if allowed is not None and _allows(replay, check) == (not allowed):
+            one = check.change
+            name = (bool(one.packets), one.source, one.target, one.port, allowed)
+            changes[name] = changes.get(name, 0) + one.packets
+    found = sorted((Change(*name[1:], packets) for name, packets in changes.items()), key=_order)
+    flows, pairs = [one for one in found if one.packets], [one for one in found if not one.packets]
+    return Outcome(
+        flows=tuple(flows[:MOST_SHOWN]),
+        pairs=tuple(pairs[:MOST_SHOWN]),
+        checked=len(after),
+        complete=complete and max(len(flows), len(pairs)) <= MOST_SHOWN,
+        warnings=warnings,
+    )
+
+
+def _order(change: Change) -> tuple[bool, str, str, str]:
+    return change.opens, change.target, change.source, change.port
+
+
+# -- the manifest
+
+
+def _documents(text: str) -> list[Any]:
+    """Parse YAML. Aliases and deep nesting are rejected, because a short text can expand without bound through them."""
+    if len(text.encode(errors="replace")) > MOST_BYTES:
+        raise InputError(f"the manifest exceeds {MOST_BYTES >> 10} KiB: use `kubectl ko policy diff`")
+    try:
+        depth = 0
+        for event in yaml.parse(text, yaml.SafeLoader):
+            depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
+            if isinstance(event, yaml.AliasEvent) or depth > MOST_DEPTH:
+                raise InputError(f"the manifest has a YAML alias or over {MOST_DEPTH} levels: write it out plainly")
+        return [document for document in yaml.safe_load_all(text) if document is not None]
+    except (yaml.YAMLError, ValueError) as error:
+        raise InputError(f"the manifest is not YAML: {why(error)}") from error
+
+
+def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Iterator[_Policy]:
+    documents = _documents(question.manifest)
+    if not 0 < len(documents) <= MOST_POLICIES:
+        raise InputError(f"the manifest has {len(documents)} objects: give 1 to {MOST_POLICIES} policies")
+    for found in documents:
+        if not isinstance(found, dict) or str(found.get("kind")) not in _KINDS or not manifests.is_read(found):
+            raise InputError(f"each document must be one of {', '.join(_KINDS)}")
+        name, kind, metadata = found["kind"], _KINDS[found["kind"]], found.get("metadata")
+        if not isinstance(metadata, dict) or not metadata.get("name"):
+            raise InputError(f"a {name} lacks metadata.name")
+        if name in _CLUSTER_KINDS and not cluster_policies:
+            raise InputError(f"the controller enforces {name} only with --enable-anp")
+        namespace = metadata.get("namespace") or question.namespace or "default"
+        metadata = {key: metadata[key] for key in ("name", "labels", "annotations") if key in metadata}
+        metadata["namespace"] = namespace if kind.resource.namespaced else ""
+        try:
+            value = convert({**found, "metadata": metadata}, kind.type)
+        except msgspec.ValidationError as error:
+            raise InputError(f"{name} {metadata['name']}: {error}") from error
+        if "/" in value.metadata.name + value.metadata.namespace:
+            raise InputError(f"{name} {value.metadata.key}: a name or namespace cannot contain a slash")
+        if not viewer.sees(value.metadata.namespace):
+            raise Rejected(403, f"{name} {value.metadata.key} is not in one of your namespaces.")
+        yield _Policy(kind, value.metadata.key, value)
+
+
+@contextlib.contextmanager
+def _applied(state: ControllerState, policies: Sequence[_Policy], *, delete: bool) -> Iterator[None]:
+    before = [state.world.get(one.kind.resource.kind, one.key) for one in policies]
+    try:
+        for one in policies:
+            state.source.apply(one.kind.resource, one.key, None if delete else one.value)
+        state.reactor.settle()
+        yield
+    finally:
+        for one, value in zip(policies, before):
+            state.source.apply(one.kind.resource, one.key, value)
+        state.reactor.settle()
+
+
+def _warnings(state: ControllerState, policies: Iterable[_Policy]) -> Iterator[str]:
+    """Yield the warnings that the controller would put on the policies."""
+    for one in policies:
+        kind = one.kind.resource.kind
+        events = (item for item in state.engine.desired.items(kind, one.key) if isinstance(item, Event))
+        yield from (f"{kind} {one.key}: {event.message}" for event in events if event.type == "Warning")
+
+
+# -- the connections
+
+
+def _subjects(state: ControllerState, keys: Set[str]) -> set[str]:
+    """Return the ports that have an ACL of one of these policies. No other port's verdicts can change."""
+    desired, reach, groups = state.engine.desired, Reach(state.engine), set()
+    for table, key in desired.row_keys():
+        if table == "ACL" and any(unit.key in keys for unit in desired.units_of_row(table, key)):
+            row = desired.row(table, key)
+            groups |= {str(row.parent.key)} if row is not None and row.parent is not None else set()
+    return {port for group in groups for port in reach.ports(group)}
+
+
+def _of_flows(recent: Iterable[Flow]) -> Iterator[_Check]:
+    for flow in recent:
+        source, target = flow.source, flow.destination
+        seen = Seen(source=source, destination=target, protocol=flow.protocol, nodes=frozenset(), count=1, last=flow.time)
+        yield _Check(Change(workload_text(source), workload_text(target), seen.port, False, max(flow.packets, 1)), seen)
+
+
+def _of_pairs(checker: Checker, viewer: Viewer, subjects: Set[str]) -> Iterator[_Check]:
+    """Yield the connections to and from the subjects, those inside a namespace first.
+
+    A tenant gets only pairs of their own pods. With others, selectors would reveal the labels of other tenants' pods.
+    """
+    alike: dict[object, tuple[str, End]] = {}
+    for key, end in checker.topology.pods.items():
+        pod = checker.topology.reader.get(Pod, key)
+        if pod is not None and viewer.sees(pod.metadata.namespace):
+            name = f"{pod.metadata.namespace}/{workload_of(pod)[1]}"
+            labels = frozenset(pod.metadata.all_labels().items())
+            alike.setdefault((name, labels, end.switch, end.ports, end.port in subjects), (name, end))
+    every = list(alike.values())
+    chosen = [one for one in every if one[1].port in subjects]
+    for near in (True, False):
+        for subject, other in itertools.product(chosen, every):
+            if subject is other or (subject[0].partition("/")[0] == other[0].partition("/")[0]) != near:
+                continue
+            both_ways = other[1].port not in subjects  # otherwise the other's own turn yields the way back
+            for (source, start), (target, end) in [(other, subject), (subject, other)][: 1 + both_ways]:
+                for protocol, port in end.ports or (("icmp", 0),):
+                    text = f"{protocol}/{port}" if port else protocol
+                    yield _Check(Change(source, target, text, False), (start, Target(end, protocol, port)))
+
+
+def _allows(replay: Replay, check: _Check) -> bool | None:
+    """Return whether a state allows a connection, or None for a flow whose pod is gone."""
+    if isinstance(check.connection, Seen):
+        return replay.allows(check.connection)
+    return all(path.arrives for path in replay.checker.paths(*check.connection))

@@ -1,0 +1,228 @@
+"""The console's routes, over manifests and fixed flows. Verdicts follow from the NetworkPolicy API."""
+
+from __future__ import annotations
+
+import argparse
+import json
+
+import pytest
+import pytest_asyncio
+import yaml
+from aiohttp import CookieJar
+from aiohttp.test_utils import TestClient, TestServer
+from console_scene import ADDRESSES, SECRET, Recorded, Tokens, flow, manifests, policy
+
+from ovnbridge.console import connections, what_if
+from ovnbridge.console.access import LocalAccess
+from ovnbridge.console.connections import Connections
+from ovnbridge.console.server import Console
+from ovnbridge.console.snapshot import Snapshots
+from ovnbridge.console.viewer import Viewer
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+ROUTES = [("GET", "overview"), ("GET", "topology"), ("GET", "flows"), ("POST", "trace"), ("POST", "what-if")]
+
+
+@pytest.fixture(scope="module")
+def snapshots(tmp_path_factory):
+    path = tmp_path_factory.mktemp("console") / "objects.yaml"
+    path.write_text(manifests())
+    found = Snapshots(argparse.Namespace(command="console", from_dir=path, nb=None, sb="", rest=[], namespace=""))
+    yield found
+    found.close()
+
+
+def client_of(access, snapshots) -> TestClient:
+    console = Console(access, snapshots, Connections(Recorded()), local=True)
+    return TestClient(TestServer(console.application()), cookie_jar=CookieJar(unsafe=True))
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def ask(snapshots):
+    async with client_of(Tokens(), snapshots) as client:
+
+        async def ask(token, route, status=200, **body):
+            headers = {"Authorization": f"Bearer {token}"}
+            reply = await client.request("POST" if body else "GET", f"/api/{route}", headers=headers, json=body or None)
+            assert reply.status == status, await reply.text()
+            return await reply.json()
+
+        yield ask
+
+
+def changes(listed):
+    return {(one["source"], one["target"], one["port"], one["opens"]) for one in listed}
+
+
+# -- access
+
+
+async def test_only_the_printed_token_opens_a_local_console(snapshots):
+    access = LocalAccess()
+    async with client_of(access, snapshots) as client:
+        for method, route in ROUTES:
+            assert (await client.request(method, f"/api/{route}", json={})).status == 401
+        assert (await client.post("/api/session", json={"token": access.token[:-1]})).status == 401
+        (cookie,) = (await client.post("/api/session", json={"token": access.token})).cookies.values()
+        assert (cookie["httponly"], cookie["samesite"]) == (True, "Strict")
+        assert access.token not in cookie.value
+        assert (await client.get("/api/overview")).status == 200
+        for headers in (
+            {"Host": f"rebound.example:{client.port}"},
+            {"Origin": "http://127.0.0.1:1"},
+            {"Sec-Fetch-Site": "same-site"},
+        ):
+            assert (await client.get("/api/overview", headers=headers)).status == 403, headers
+        await client.delete("/api/session")
+        assert (await client.get("/api/overview")).status == 401
+
+
+async def test_every_reply_forbids_foreign_and_inline_content(snapshots):
+    async with client_of(Tokens(), snapshots) as client:
+        for path, status in (("/", 200), ("/console.js", 200), ("/api/flows", 401), ("/nothing", 404)):
+            reply = await client.get(path)
+            sources = [part.split() for part in reply.headers["Content-Security-Policy"].split(";")]
+            assert (reply.status, sources[0]) == (status, ["default-src", "'none'"])
+            assert {word for _, *words in sources for word in words} == {"'none'", "'self'", "'script'"}
+
+
+# -- an operator
+
+
+async def test_the_topology_nests_objects_and_marks_findings(ask):
+    graph = await ask("operator", "topology")
+    items = {item["id"]: item for item in graph["items"]}
+    assert items["Subnet hush-net"]["parent"] == "Vpc ovn-cluster"
+    assert items["Pod shop/db in ovn-default"]["pods"] == [{"name": "db", "addresses": ["10.16.0.13"], "node": ""}]
+    assert graph["links"] == [{"source": "Vpc hush-a", "target": "Vpc hush-b", "label": "peering"}]
+    found = [graph["findings"][number] for number in items["Subnet hush-broken"]["findings"]]
+    assert any("10.99.0.0/33" in finding["message"] for finding in found)
+
+
+async def test_the_overview_counts_addresses(ask):
+    subnets = {one["name"]: one for one in (await ask("operator", "overview"))["subnets"]}
+    # A /24 has 256 addresses, less the network, the broadcast address, the gateway and two pods.
+    assert (subnets["hush-net"]["used"], subnets["hush-net"]["free"]) == (2, "251")
+
+
+async def test_flows_are_folded_with_drops_first(ask):
+    rows = [row["flow"] for row in (await ask("operator", "flows?namespace=shop&pod=web"))["rows"]]
+    # The record of web's packets leaving towards db is left out, because db's node has their verdict.
+    assert [(one["destination"]["pod"], one["verdict"], one["packets"]) for one in rows] == [
+        ("hush-vault", "dropped", 1),
+        ("db", "dropped", 2),
+        ("api", "allowed", 1),
+    ]
+    assert "port" in (await ask("operator", "flows?port=http", 400))["error"]
+
+
+async def test_the_table_is_bounded(monkeypatch):
+    monkeypatch.setattr(connections, "MOST_KEPT", 2)
+    flows = [flow("shop/web", target, "allowed") for target in ("shop/api", "shop/db", "shop/api", "hush/hush-vault")]
+    rows = await Connections(Recorded(flows)).recent(Viewer(""))
+    assert [row.flow.destination.pod for row in rows] == ["api", "hush-vault"]
+
+
+async def test_a_trace_names_each_hop_and_the_deciding_policy(ask):
+    trace = await ask("operator", "trace", source="shop/web", target="hush/hush-vault", port="tcp/8080")
+    hops = [(hop["kind"], hop["name"]) for hop in trace["hops"]]
+    assert hops == [("subnet", "ovn-default"), ("vpc", "ovn-cluster"), ("subnet", "hush-net")]
+    assert (trace["verdict"], trace["sender"], trace["receiver"]) == ("dropped", "shop/web", "hush/hush-vault")
+    assert "NetworkPolicy hush/hush-lock" in trace["hops"][-1]["notes"][0]
+    assert (await ask("operator", "trace", source="shop/api", target="shop/db", port="5432"))["verdict"] == "delivered"
+    assert "nobody" in (await ask("operator", "trace", 422, source="shop/nobody", target="shop/db", port="80"))["error"]
+
+
+async def test_a_what_if_lists_changes_and_leaves_the_snapshot_as_it_was(ask):
+    manifest = yaml.safe_dump(policy("shop/only-api", "db", "web"))
+    expected = {("shop/api", "shop/db", "tcp/5432", False), ("shop/web", "shop/db", "tcp/5432", True)}
+    for _ in range(2):
+        outcome = await ask("operator", "what-if", manifest=manifest)
+        assert changes(outcome["pairs"]) == changes(outcome["flows"]) == expected
+        assert outcome["complete"]
+    removed = await ask("operator", "what-if", manifest=manifest, delete=True)
+    others = ("shop/web", "hush/hush-client", "hush/hush-vault")
+    assert changes(removed["pairs"]) == {(source, "shop/db", "tcp/5432", True) for source in others}
+
+
+async def test_a_what_if_checks_connections_from_the_selected_pods(ask):
+    locked = policy("shop/no-egress", "api")
+    locked["spec"] = {"podSelector": locked["spec"]["podSelector"], "policyTypes": ["Egress"]}
+    outcome = await ask("operator", "what-if", manifest=json.dumps(locked))
+    assert {one["target"] for one in outcome["pairs"]} == {"shop/web", "shop/db", "hush/hush-client"}
+    assert changes(outcome["flows"]) == {("shop/api", "shop/db", "tcp/5432", False)}
+
+
+async def test_a_what_if_says_when_a_limit_ends_it(ask, monkeypatch):
+    monkeypatch.setattr(what_if, "MOST_CHECKS", 3)
+    outcome = await ask("operator", "what-if", manifest=yaml.safe_dump(policy("shop/closed", "api")))
+    assert (outcome["checked"], outcome["complete"]) == (3, False)
+
+
+@pytest.mark.parametrize(
+    ("manifest", "status", "words"),
+    [
+        ("# nothing", 422, "give 1 to 20"),
+        ("a: [", 422, "not YAML"),
+        ("a: &a [1]\nb: [*a, *a]", 422, "alias"),
+        ("[" * 5000, 422, "32 levels"),
+        ("#" * (65 << 10), 422, "64 KiB"),
+        ("#" * (1 << 20), 413, "64 KiB"),
+        ("kind: [x]", 422, "NetworkPolicy"),
+        ("kind: Pod\nmetadata: {name: a}", 422, "NetworkPolicy"),
+        ("kind: NetworkPolicy\napiVersion: projectcalico.org/v3\nmetadata: {name: a}", 422, "NetworkPolicy"),
+        ("kind: NetworkPolicy", 422, "metadata.name"),
+        ("kind: NetworkPolicy\nmetadata: {name: a}\nspec: {ingress: 7}", 422, "spec.ingress"),
+        ("kind: AdminNetworkPolicy\nmetadata: {name: a}", 422, "--enable-anp"),
+        (yaml.safe_dump_all(policy(f"shop/p{n}", "db") for n in range(21)), 422, "21 objects"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+async def test_a_bad_manifest_gets_the_reason(ask, manifest, status, words):
+    assert words in (await ask("operator", "what-if", status, manifest=manifest))["error"]
+
+
+# -- a tenant
+
+
+async def test_no_answer_to_a_tenant_has_a_name_of_others(ask):
+    opening = policy("shop/open", "db")
+    opening["spec"]["ingress"] = [{}]
+    questions = [
+        ("overview", {}),
+        ("topology", {}),
+        ("flows", {}),
+        ("trace", {"source": "shop/web", "target": ADDRESSES["hush/hush-vault"], "port": "tcp/8080"}),
+        ("trace", {"source": "shop/web", "target": ADDRESSES["hush/hush-client"], "port": "tcp/8080"}),
+        ("trace", {"source": "10.99.0.11", "target": "shop/db", "port": "tcp/5432", "vpc": "ovn-cluster"}),
+        ("what-if", {"manifest": yaml.safe_dump(opening)}),
+    ]
+    for route, body in questions:
+        assert SECRET in json.dumps(await ask("operator", route, **body)), route
+        assert SECRET not in json.dumps(await ask("tenant", route, **body)), route
+
+
+async def test_a_tenant_sees_flows_with_an_end_of_theirs(ask):
+    rows = [row["flow"] for row in (await ask("tenant", "flows?verdict=dropped"))["rows"]]
+    seen = {(one["source"]["address"], one["destination"]["address"], len(one["policies"])) for one in rows}
+    assert seen == {("10.16.0.11", "10.16.0.13", 1), ("10.16.0.11", "10.99.0.12", 0), ("10.99.0.11", "10.16.0.13", 1)}
+    assert (await ask("tenant", "flows"))["counts"] == {"dropped": 3, "would-drop": 0, "allowed": 2}
+    for guess in ("namespace=hush", "pod=hush-client"):
+        assert (await ask("tenant", f"flows?{guess}"))["rows"] == []
+    trace = await ask("tenant", "trace", source="shop/web", target="shop/db", port="5432")
+    assert "NetworkPolicy shop/only-api" in trace["hops"][-1]["notes"][0]
+
+
+async def test_a_tenant_cannot_ask_about_others(ask):
+    for source, target in (
+        ("hush/hush-client", "shop/db"),
+        ("hush/absent", "shop/db"),
+        ("shop/web", "hush/hush-vault"),
+        ("node//hush-node", "shop/db"),
+        ("web", "shop/db"),
+        (ADDRESSES["hush/hush-vault"], "shop/db"),
+        (ADDRESSES["hush/hush-client"], ADDRESSES["hush/hush-vault"]),
+    ):
+        await ask("tenant", "trace", 403, source=source, target=target, port="tcp/8080")
+    await ask("tenant", "what-if", 403, manifest=yaml.safe_dump(policy("hush/mine", "hush-vault")))
+    await ask("tenant", "what-if", 403, manifest="kind: SecurityGroup\nmetadata: {name: a, namespace: shop}")
