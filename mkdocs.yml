@@ -49,6 +49,7 @@ nav:
       - guide/vpc-services.md
       - guide/network-policies.md
       - guide/flow-records.md
+      - guide/console.md
       - guide/security-groups.md
       - guide/qos.md
       - guide/mirroring.md

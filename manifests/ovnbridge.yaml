@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (f8c70272de8add2b) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (3509689be95177ac) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

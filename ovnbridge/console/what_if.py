@@ -213,7 +213,9 @@ def _subjects(state: ControllerState, keys: Set[str]) -> set[str]:
 def _of_flows(recent: Iterable[Flow]) -> Iterator[_Check]:
     for flow in recent:
         source, target = flow.source, flow.destination
-        seen = Seen(source=source, destination=target, protocol=flow.protocol, nodes=frozenset(), count=1, last=flow.time)
+        seen = Seen(
+            source=source, destination=target, protocol=flow.protocol, nodes=frozenset(), count=1, last=flow.time
+        )
         yield _Check(Change(workload_text(source), workload_text(target), seen.port, False, max(flow.packets, 1)), seen)
 
 

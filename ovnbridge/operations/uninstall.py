@@ -45,6 +45,7 @@ _WRITERS: Final = (
     (DEPLOYMENT, "kube-ovn-controller"),
     (DEPLOYMENT, "kube-ovn-webhook"),
     (DEPLOYMENT, "kube-ovn-monitor"),
+    (DEPLOYMENT, "ovnbridge-console"),
 )
 _PINGER: Final = (DAEMON_SET, "kube-ovn-pinger")
 """Its pods use the pod network, so they can terminate only while the agents run."""
@@ -83,13 +84,16 @@ _ACCOUNTS: Final = (
     "kube-ovn-webhook",
     "kube-ovn-pinger",
     "kube-ovn-speaker",
+    "kube-ovn-flows",
+    "ovnbridge-console",
 )
 _OTHER_ROLES: Final = ("ovn-leases", "kube-ovn-cni-config")
 _OWN: Final = ((SERVICE_ACCOUNT, CLEANER), (_CLUSTER_BINDING, CLEANER))
 """The identity under which manifests/uninstall.yaml runs this command."""
 _REST: Final = (
     *((SERVICE, name) for name in ("ovn-nb", "ovn-sb", "ovn-northd", "kube-ovn-webhook", "kube-ovn-monitor")),
-    *((SERVICE, name) for name in ("kube-ovn-controller", "kube-ovn-cni", "kube-ovn-pinger")),
+    *((SERVICE, name) for name in ("kube-ovn-controller", "kube-ovn-cni", "kube-ovn-pinger", "ovnbridge-console")),
+    (_CLUSTER_ROLE, "ovnbridge-console"),
     *((_SECRET, name) for name in ("kube-ovn-tls", "kube-ovn-webhook-serving-cert")),
     *((_SECRET, name) for name in ("ovnbridge-ovn-ca", "ovnbridge-node-ca", "ovn-ipsec-ca")),
     (CONFIG_MAP, "ovn-ipsec-ca"),

@@ -196,6 +196,8 @@ WITHOUT_RESULT = {
     *(f"ovn {daemon}" for daemon in ("db", "relay", "northd", "switch-db", "switch", "controller")),
     *(f"lab {verb}" for verb in ("up", "down", "run", "load", "exec", "logs", "node", "outside", "kubectl")),
     "lab kubevirt",
+    "lab console",
+    "console",
 }
 """Commands that run other programs, and pass on what these print."""
 ON_DATABASE_FILES = {"ovn backup", "ovn restore", "ovn recover"}
