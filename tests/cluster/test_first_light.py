@@ -202,6 +202,8 @@ WITHOUT_RESULT = {
 """Commands that run other programs, and pass on what these print."""
 ON_DATABASE_FILES = {"ovn backup", "ovn restore", "ovn recover"}
 """`tests/ovn/test_raft_members.py` reads their JSON."""
+ON_FLOW_RECORDS = {"flows", "policy suggest"}
+"""`tests/cluster/test_flow_records.py` reads their JSON."""
 
 
 def leaves(parser: argparse.ArgumentParser, name: str = "") -> Iterator[tuple[str, argparse.ArgumentParser]]:
@@ -236,7 +238,8 @@ async def test_every_command_prints_json(cluster: Cluster, capsys: pytest.Captur
     for point in entry_points(group="ovnbridge.commands"):
         point.load()(commands)
     with_json = {name for name, leaf in leaves(parser) if "--output" in leaf._option_string_actions}
-    assert with_json == dict(leaves(parser)).keys() - WITHOUT_RESULT == {*asked, *ON_DATABASE_FILES, "lab status"}
+    assert with_json == dict(leaves(parser)).keys() - WITHOUT_RESULT
+    assert with_json == {*asked, *ON_DATABASE_FILES, *ON_FLOW_RECORDS, "lab status"}
     lines = [f"{name} {words}".split() for name, (words, _) in asked.items()]
     done = await python(lab, "-c", EVERY_COMMAND, json.dumps(lines), timeout=180)
     assert not done.returncode, done.stderr

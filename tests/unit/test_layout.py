@@ -14,6 +14,7 @@ def imported_test_modules(source: str) -> list[str]:
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import | ast.ImportFrom):
             names += [getattr(node, "module", None) or "", *(alias.name for alias in node.names)]
+    names = [name for name in names if name != "aiohttp.test_utils"]
     return [name for name in names if any(part.startswith("test_") for part in name.split("."))]
 
 

@@ -55,6 +55,9 @@ _TUNNEL_KEY: Final = "SwitchTunnelKey"
 _COLLECTOR: Final = "OwnSampleCollector"
 """World table whose keys are the UUIDs of ovnbridge's Sample_Collector rows."""
 _SAMPLES: Final = Index("samples-by-collector", "ExistingSample", lambda collectors: collectors)
+_ANNOTATED: Final = Index(
+    "subnets-with-flow-annotations", "Subnet", lambda one: one.metadata.all_annotations().keys() & {MODE, SAMPLING}
+)
 
 
 class FlowOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -117,7 +120,7 @@ def sampled(feature: Feature) -> Feature:
     def wrapped(unit: Unit) -> Unit:
         def run(reader: Reader, key: str) -> Iterable[Item]:
             items = unit.run(reader, key)
-            if reader.get(unit.table, key) is None or not (reader.query(_active) or reader.query(_left_over)):
+            if not (reader.query(_active) or reader.query(_left_over)):
                 return items
             return _with_samples(items, active=reader.query(_active))
 
@@ -159,6 +162,12 @@ def group_of(subnet: str) -> str:
 def only_records(row: Row) -> bool:
     """Return whether an ACL is one of a subnet's last two, which allow only what OVN would allow without them."""
     return row.parent is not None and row.parent.table == "Port_Group" and str(row.parent.key).startswith("flows.")
+
+
+def _any_subnet(reader: Reader) -> bool:
+    """Return whether records are on, or any Subnet has an annotation about them."""
+    annotated = any(reader.any(_ANNOTATED.name, name) for name in (MODE, SAMPLING))
+    return annotated or options_of(reader, FlowOptions).flow_records != NONE
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -241,10 +250,10 @@ FEATURE = sampled(
         name="flow-records",
         units=(
             Unit("flow-collectors", "Options", _collectors),
-            Unit(UNIT, "Subnet", _subnet),
+            Unit(UNIT, "Subnet", _subnet, needed=_any_subnet),
             Unit("pod-flow-records", "Pod", _pod, needed=_any_last_acls),
         ),
-        indexes=(_SAMPLES,),
+        indexes=(_SAMPLES, _ANNOTATED),
         facts=(
             Fact("Datapath_Binding", _TUNNEL_KEY, _tunnel_key),
             Fact("Sample_Collector", _COLLECTOR, _own_collector),
