@@ -295,9 +295,15 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/nat-binding", _RECORD, "The allocated addresses and their limits, for the node agent"),
     ),
     *(Entry(kind, f"{_OVN}vpc_eip", _OUT, "The rule's IptablesEIP") for kind in _IPTABLES_RULES),
-    *_of("AdminNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
-    *_of("BaselineAdminNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
-    *_of("ClusterNetworkPolicy", (f"{_OVN}log_acl_actions", _IN, "[Not supported](unsupported.md)")),
+    *(
+        entry
+        for kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
+        for entry in _of(
+            kind,
+            (f"{_OVN}log_acl_actions", _IN, "Any of `allow,drop,pass`: rules with these actions log"),
+            (f"{_OVN}acl_log_meter_rate", _IN, "Log lines per second"),
+        )
+    ),
 )
 
 LABELS: Final = (

@@ -93,11 +93,6 @@ _UNUSED: Final = "nothing reads this field"
 _SIGNED: Final = "the controller signs the IPsec certificates, and cert-manager is not used"
 
 
-def _annotated(suffix: str) -> Callable[[Any, Any], object]:
-    key = annotation(suffix)
-    return lambda value, _: value.metadata.annotation(key)
-
-
 def _has_activation_strategy(pod: Any, _: None) -> bool:
     found = pod.metadata.annotations
     return bool(found) and any(key.endswith(".kubernetes.io/activation_strategy") and found[key] for key in found)
@@ -259,16 +254,6 @@ SETTINGS: Final = (
         "it only selects the tunnel interface, and the node does not use DPDK",
         "Remove the label",
         lambda node, _: node.metadata.label(annotation("ovs_dp_type")) == "userspace",
-    ),
-    *(
-        Setting(
-            kind,
-            annotation("log_acl_actions"),
-            "the ACLs of this kind log nothing",
-            "Remove the annotation",
-            _annotated("log_acl_actions"),
-        )
-        for kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
     ),
     # Provider networks
     Setting(

@@ -16,6 +16,7 @@ import msgspec
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Port, Way, port_matches, remote_match
+from ovnbridge.compile.policies.network_policy import LOG_ACTIONS, log_meter, log_rate
 from ovnbridge.compile.policies.sets import (
     PEERS,
     TARGETS,
@@ -28,7 +29,7 @@ from ovnbridge.compile.policies.sets import (
     set_of,
 )
 from ovnbridge.compile.policies.tiers import ADMIN, LAST, has_tiers, last_priorities, last_priority, tier
-from ovnbridge.compile.rows import acl, port_group
+from ovnbridge.compile.rows import acl, meter, port_group
 from ovnbridge.compile.selector import NOTHING, Selection, Terms, catalogues, satisfied, terms
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
@@ -61,6 +62,8 @@ Policy: TypeAlias = AdminNetworkPolicy | BaselineAdminNetworkPolicy | ClusterNet
 _FIRST: Final = 30000
 _BASELINE: Final = 1800
 _ACTIONS: Final = {"Allow": "allow-related", "Accept": "allow-related", "Deny": "drop", "Pass": "pass"}
+_LOG_WORDS: Final = {**{name.lower(): action for name, action in _ACTIONS.items()}, **{a: a for a in _ACTIONS.values()}}
+"""The ACL action for each word of `log_acl_actions`, which can name the actions of rules or those of OVN."""
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 _AFTER_GROUPS: Final = 18485
 """Without ACL tiers, an admin-tier ACL needs a higher priority than those of security groups."""
@@ -198,6 +201,7 @@ def _unit(kind: type[Policy]) -> Unit:
             yield warning(kind.__name__, name, "InvalidPolicy", fault)
         else:
             yield from _ties(reader, kind.__name__, policy)
+            yield from _logging(kind.__name__, policy)
             for place in reader.query(places, ""):
                 for way, number, rule in _rules(policy):
                     yield from _rule(reader, policy, place, way, number, rule)
@@ -220,6 +224,21 @@ def _ties(reader: Reader, kind: str, policy: Policy) -> Iterator[Item]:
     if others and not isinstance(policy, BaselineAdminNetworkPolicy):
         text = f"{', '.join(others)} has the same priority {policy.spec.priority}: their order is undefined"
         yield Event(kind, policy.metadata.name, "Warning", "SamePriority", text)
+
+
+def _log_words(policy: Policy) -> list[str]:
+    return [word for part in policy.metadata.annotation(LOG_ACTIONS).split(",") if (word := part.strip().lower())]
+
+
+def _logging(kind: str, policy: Policy) -> Iterator[Item]:
+    """Yield the meter of a policy that logs, and a warning for an unknown action. The policy is enforced regardless."""
+    words = _log_words(policy)
+    if any(word in _LOG_WORDS for word in words):
+        rate = log_rate(policy.metadata)
+        yield from meter(log_meter(rate), rate)
+    if wrong := next((word for word in words if word not in _LOG_WORDS), ""):
+        message = f"annotation {LOG_ACTIONS} has the unknown action {wrong[:40]!r}: use allow, drop or pass"
+        yield warning(kind, policy.metadata.name, "InvalidLogAction", Fault("metadata.annotations", message))
 
 
 def _rank(policy: Policy) -> tuple[str]:
@@ -266,6 +285,7 @@ def _all(*parts: str) -> str:
 
 def _row(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule, group: str, match: str) -> Item:
     rank, place = priority(policy, number), LAST if baseline(policy) else ADMIN
+    logs = _ACTIONS[rule.action] in map(_LOG_WORDS.get, _log_words(policy))
     return acl(
         Ref("Port_Group", group),
         way.direction,
@@ -276,6 +296,9 @@ def _row(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule, grou
         ids={"parent": group},
         options=way.options,
         name=acl_name(f"{policy.metadata.name}/{'ingress' if way is INGRESS else 'egress'}/{rule.name or number}"),
+        log=logs,
+        severity="warning" if logs else None,
+        meter=log_meter(log_rate(policy.metadata)) if logs else None,
     )
 
 

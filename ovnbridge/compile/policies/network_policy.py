@@ -61,6 +61,7 @@ from ovnbridge.model.kube import (
     NetworkPolicyPeer,
     NetworkPolicyPort,
 )
+from ovnbridge.model.meta import ObjectMeta
 from ovnbridge.model.names import OVN_PROVIDER, acl_name, annotation
 from ovnbridge.model.ovn import Ref, Value
 from ovnbridge.model.resource import NETWORK_POLICY
@@ -205,12 +206,12 @@ def _everywhere(reader: Reader, key: str) -> Iterator[_Policy]:
     if policy is None or not opts.enable_np:
         return
     annotations = policy.metadata.all_annotations()
-    trial, rate = annotations.get(TRIAL) == "true", _rate(annotations.get(LOG_RATE, ""))
+    trial, rate = annotations.get(TRIAL) == "true", log_rate(policy.metadata)
     rate = min(rate, most_log_lines(reader, policy.metadata.namespace))
     log: dict[str, Value] = {}
     if trial or annotations.get(LOG) == "true":
         name = acl_name(f"dry-run {key}" if trial else key)
-        log = {"name": name, "log": True, "severity": "warning", "meter": f"policy-log-{rate}"}
+        log = {"name": name, "log": True, "severity": "warning", "meter": log_meter(rate)}
     for place in reader.query(places, policy.metadata.namespace):
         yield _Policy(
             policy=policy,
@@ -234,7 +235,14 @@ def deciding_rule(reader: Reader, key: str, row: Row) -> str:
     return f"no {'ingress' if row.columns['direction'] == INGRESS.direction else 'egress'} rule allows it"
 
 
-def _rate(text: str) -> int:
+def log_meter(rate: int) -> str:
+    """Return the name of the Meter that all policies with this log rate share."""
+    return f"policy-log-{rate}"
+
+
+def log_rate(metadata: ObjectMeta) -> int:
+    """Return the log lines per second that a policy requests for each of its ACLs."""
+    text = metadata.annotation(LOG_RATE)
     return int(text) if text.isdecimal() and 0 < int(text) < 2**32 else DEFAULT_RATE
 
 

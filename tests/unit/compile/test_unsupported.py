@@ -102,10 +102,6 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ("Subnet", "spec.u2oInterconnection or spec.logicalGateway"): (U2O,),
     ("Node", f"{OVN}/ovs_dp_type"): (node("n-3", "192.168.0.13", labels={f"{OVN}/ovs_dp_type": "userspace"}),),
     ("Service", "spec.internalTrafficPolicy"): (service(internalTrafficPolicy="Local"),),
-    **{
-        (kind, f"{OVN}/log_acl_actions"): (annotated(obj(kind, "default"), "log_acl_actions", "drop"),)
-        for kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
-    },
     **{("IP", f"spec.{n}"): (S2, made(RESERVED, **{n: ["a"]})) for n in ("attachSubnets", "attachIps", "attachMacs")},
     ("IP", "spec.containerID"): (S2, made(RESERVED, containerID="a")),
     ("ProviderNetwork", "spec.preserveVlanInterfaces"): (made(NETWORK, preserveVlanInterfaces=True),),

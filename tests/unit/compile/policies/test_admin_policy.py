@@ -167,3 +167,22 @@ def test_a_peer_of_a_newer_definition_fails_closed(action: str) -> None:
     made.apply(policy("AdminNetworkPolicy", "q", priority=1, ingress=[{"action": action, "from": [{"new": 1}]}])).run()
     assert passes(made, "a", "b") is (action == "Allow")
     assert condition(made, "AdminNetworkPolicy", "q")[0] == "False"
+
+
+def test_logging_of_pass_its_rate_and_an_unknown_action() -> None:
+    made, rules = cluster(), [{"action": "Pass", "from": [A]}, {"action": "Deny", "from": [EVERYBODY]}]
+
+    def logged(**notes: str) -> set[tuple[str, int]]:
+        one = policy("AdminNetworkPolicy", "q", priority=1, ingress=rules)
+        one["metadata"]["annotations"] = {f"ovn.kubernetes.io/{name}": text for name, text in notes.items()}
+        made.apply(one).run()
+        content = made.database.content
+        rates = {row["name"]: content["Meter_Band"][min(row["bands"])]["rate"] for row in content["Meter"].values()}
+        return {(row["action"], rates[row["meter"]]) for row in content["ACL"].values() if row["log"]}
+
+    assert logged(log_acl_actions="pass,drop", acl_log_meter_rate="7") == {("pass", 7), ("drop", 7)}
+    assert logged(log_acl_actions="drop,reject") == {("drop", 100)}
+    events = [getattr(item, "message", "") for item in made.state.reactor.items("AdminNetworkPolicy", "q")]
+    assert any("unknown action 'reject'" in message for message in events)
+    assert logged(log_acl_actions="") == set()
+    assert not made.database.content["Meter"]

@@ -201,3 +201,15 @@ def test_a_rule_for_all_protocols_gives_them_one_verdict(ovn: Ovn, clean: Cluste
     assert ovn.trace("web.app", "10.30.0.12", match=match).reaches("client.app")
     assert ovn.trace("web.app", "10.30.0.13", match=match).dropped
     clean.apply(_pod("web", 11)).run()
+
+
+@pytest.mark.parametrize("kind", ["AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy"])
+def test_an_admin_policy_logs_the_listed_actions(ovn: Ovn, clean: Cluster, kind: str) -> None:
+    for allow, actions, verdict in ((False, "drop", "drop"), (True, "drop", ""), (True, "Drop, allow", "allow")):
+        made = cluster_policy("Admin", allow) if kind == "ClusterNetworkPolicy" else admin(kind, allow)
+        made["metadata"]["annotations"] = {"ovn.kubernetes.io/log_acl_actions": actions}
+        clean.apply(made).run()
+        traced = ovn.trace("client.app", "10.30.0.11")
+        assert traced.reaches("web.app") is allow
+        line = f'log(name="{made["metadata"]["name"]}/ingress/0", verdict={verdict}, severity=warning, meter='
+        assert (line in traced.text) if verdict else ("LOG: " not in traced.text), traced.text
