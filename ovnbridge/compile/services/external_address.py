@@ -3,6 +3,9 @@
 The address comes from the Subnet or IPPool in the Service's annotations, or else from `--service-address-pool`. It is
 written to the Service's status. Nodes without kube-proxy announce and serve it (`node/compile/service_address.py`). A
 Service with another `loadBalancerClass` is ignored.
+
+Kube-OVN writes the subnet's annotation when another program, such as MetalLB, assigns an address. So does this module,
+for underlay subnets. `DERIVED_NOTE` tells that value from a user's request.
 """
 
 from __future__ import annotations
@@ -20,8 +23,9 @@ from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.lb_pod import served_by_pod
+from ovnbridge.compile.services.service import subnets_around
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.subnets.view import node_ready
+from ovnbridge.compile.subnets.view import node_ready, subnet_view
 from ovnbridge.compile.workloads.tenancy import balancer_fault
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Fault, Item, Status, warning
@@ -33,25 +37,31 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus
 from ovnbridge.model.names import annotation
 from ovnbridge.model.resource import ENDPOINT_SLICE, IP_POOL, NODE, SERVICE, SUBNET
-from ovnbridge.model.service import ANNOUNCED_BY
+from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses
 
 CLASS: Final = "kubeovn.io/pool"
 """The `loadBalancerClass` of this feature. A Service without a class is also served if a pool applies to it."""
 SUBNET_NOTE: Final = annotation("service_external_ip_from_subnet")
+DERIVED_NOTE: Final = "ovnbridge.io/derived-subnet"
+"""Repeats `SUBNET_NOTE` when the controller wrote that one. Only a different value of `SUBNET_NOTE` is a request."""
 POOL_NOTE: Final = annotation("ip_pool")
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
-    if service is None or service.spec.type != "LoadBalancer" or service.spec.load_balancer_class not in (None, CLASS):
-        return
-    if served_by_pod(reader, service):
+    if service is None:
         return
     meta = service.metadata
     owner = f"lb.{meta.name}.{meta.namespace}"
-    lease = lease_of(reader, owner)
-    if lease is None and service.status.load_balancer.ingress and not meta.annotation(ANNOUNCED_BY):
-        return  # Another controller, such as MetalLB, assigned the address.
+    balanced = service.spec.type == "LoadBalancer" and not served_by_pod(reader, service)
+    lease = lease_of(reader, owner) if balanced else None
+    # Another controller, such as MetalLB, assigned the address.
+    foreign = (
+        balanced and lease is None and bool(service.status.load_balancer.ingress) and not meta.annotation(ANNOUNCED_BY)
+    )
+    yield from _derived(service, _underlay_around(reader, service) if foreign else "")
+    if not balanced or foreign or service.spec.load_balancer_class not in (None, CLASS):
+        return
     request = _request(reader, service)
     if isinstance(request, Fault):
         yield warning("Service", key, REFUSED, request)
@@ -68,13 +78,34 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     yield Annotations("Service", key, {ANNOUNCED_BY: _announcer(reader, service) or None})
 
 
+def _underlay_around(reader: Reader, service: Service) -> str:
+    """Return the first underlay subnet that contains one of a Service's LoadBalancer addresses, or ""."""
+    names = (name for host in balancer_addresses(service) for name in reader.query(subnets_around, host))
+    return next((name for name in names if (view := reader.query(subnet_view, name)) is not None and view.vlan), "")
+
+
+def _requested_subnet(service: Service) -> str:
+    value = service.metadata.annotation(SUBNET_NOTE)
+    return "" if value == service.metadata.annotation(DERIVED_NOTE) else value
+
+
+def _derived(service: Service, subnet: str) -> Iterator[Item]:
+    """Yield the annotations that name the subnet of another program's address. A request for another one stays."""
+    key = service.metadata.key
+    if _requested_subnet(service) not in ("", subnet):
+        if service.metadata.annotation(DERIVED_NOTE):
+            yield Annotations("Service", key, {DERIVED_NOTE: None})
+    elif subnet or service.metadata.annotation(DERIVED_NOTE):
+        yield Annotations("Service", key, {SUBNET_NOTE: subnet or None, DERIVED_NOTE: subnet or None})
+
+
 def _request(reader: Reader, service: Service) -> AddressRequest | Fault | None:
     """Return a Service's address request, an error, or None if no pool applies and it has no class."""
     key, wanted = service.metadata.annotation, service.spec.load_balancer_ip or ""
     if wanted and host_family(wanted) is None:
         return Fault("spec.loadBalancerIP", f"loadBalancerIP {wanted!r} is not an address")
     given = options(reader).service_address_pool
-    pool, subnet = key(POOL_NOTE) or "", key(SUBNET_NOTE) or ""
+    pool, subnet = key(POOL_NOTE) or "", _requested_subnet(service)
     if not (pool or subnet):  # The flag can name a Subnet or an IPPool.
         pool, subnet = ("", given) if reader.query(described, given) is not None else (given, "")
     if pool:

@@ -99,3 +99,25 @@ def test_a_ready_node_answers_for_it() -> None:
     near["endpoints"][0]["nodeName"], near["endpoints"][1]["nodeName"] = other, first
     cluster.apply(near, balanced(externalTrafficPolicy="Local")).run()
     assert announcer(cluster) == other
+
+
+@pytest.mark.parametrize("spec", [{}, {"loadBalancerClass": "metallb.io/metallb"}])
+@pytest.mark.parametrize(("before", "during"), [("", "wire"), ("wire", "wire"), ("public", "public")])
+def test_the_underlay_subnet_of_another_programs_address_is_an_output(before: str, during: str, spec: Json) -> None:
+    """The value of Kube-OVN or of the controller must not request an address once MetalLB withdraws its own."""
+    note = "ovn.kubernetes.io/service_external_ip_from_subnet"
+    theirs = balanced(notes={note: before} if before else None, **spec)
+    theirs["status"] = {"loadBalancer": {"ingress": [{"ip": "198.51.100.200"}]}}
+    cluster = ready(
+        POOL,
+        {"kind": "ProviderNetwork", "metadata": {"name": "net1"}, "spec": {"defaultInterface": "eth1"}},
+        {"kind": "Vlan", "metadata": {"name": "v"}, "spec": {"provider": "net1", "id": 7}},
+        subnet("wire", cidrBlock="198.51.100.0/24", vlan="v"),
+        theirs,
+    )
+    assert cluster.get("Service", "app/web")["metadata"]["annotations"][note] == during
+    cluster.api.patch("Service", "app/web", {"status": {"loadBalancer": {"ingress": None}}})
+    cluster.run()
+    requested = before == "public"
+    assert (note in cluster.get("Service", "app/web")["metadata"]["annotations"]) is requested
+    assert given(cluster) == ("192.0.2.2" if requested and not spec else "")
