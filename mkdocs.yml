@@ -59,6 +59,7 @@ nav:
       - guide/kubevirt.md
       - guide/cilium.md
       - guide/submariner.md
+      - guide/metallb.md
       - guide/monitoring.md
   - Operate:
       - operations/troubleshooting.md

@@ -17,6 +17,9 @@ NFT_CHAIN: Final = "NftChain"
 LINK: Final = "Link"
 QDISC: Final = "Qdisc"
 STATIC_MAC: Final = "StaticMac"
+BRIDGE_FLOW: Final = "BridgeFlow"
+FLOW_COOKIE: Final = "0x1079"
+"""The first digits of the cookie of each `BridgeFlow`."""
 ROUTE: Final = "Route"
 RULE: Final = "Rule"
 HOST_CHAIN: Final = "HostChain"
@@ -57,6 +60,7 @@ _TABLES: Final = (
         rank=100,
     ),
     TableFacts(name=STATIC_MAC, key=("bridge", "vlan", "mac"), columns=("port",), rank=110),
+    TableFacts(name=BRIDGE_FLOW, key=("bridge", "cookie"), columns=("flow",), rank=115),
     TableFacts(name=SYSCTL, key=("name",), columns=("value",), inserted=False, rank=120),
 )
 

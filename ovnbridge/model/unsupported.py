@@ -237,9 +237,9 @@ SETTINGS: Final = (
     Setting(
         "Subnet",
         "spec.enableExternalLBAddress",
-        "nodes do not forward MetalLB's addresses into the subnet",
-        _KEEP,
-        lambda subnet, _: subnet.spec.enable_external_lb_address,
+        "the subnet has no spec.vlan, and only an underlay subnet has a provider bridge",
+        "Remove the field",
+        lambda subnet, _: subnet.spec.enable_external_lb_address and not subnet.spec.vlan,
     ),
     Setting(
         "Vpc",
@@ -365,7 +365,7 @@ FLAGS: Final = (
         "controller",
         ("enable-ovn-lb-prefer-local",),
         _PATCHED,
-        "Set trafficDistribution or internalTrafficPolicy on the Service instead",
+        "Set a traffic policy or trafficDistribution on the Service instead",
         read=True,
     ),
     FlagSetting(

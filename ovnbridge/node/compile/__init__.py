@@ -28,6 +28,7 @@ from ovnbridge.node.compile import (
     service_senders,
     subnets,
     switch,
+    underlay_addresses,
 )
 
 BUILT_IN: Final[tuple[Feature, ...]] = (
@@ -46,6 +47,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     nat_gateway.FEATURE,
     node_ports.FEATURE,
     service_senders.FEATURE,
+    underlay_addresses.FEATURE,
 )
 
 FEATURES: Final = Features(BUILT_IN)

@@ -67,7 +67,7 @@ def uplinks(
     """Return the uplink of each provider network for a node with these labels. Terminating networks are omitted."""
     tags: dict[str, set[int]] = {}
     for vlan in vlans:
-        provider, tag = _network_and_tag(vlan)
+        provider, tag = network_and_tag(vlan)
         tags.setdefault(provider, {0}).add(tag)
     found = {}
     for network in networks:
@@ -83,7 +83,8 @@ def uplinks(
     return found
 
 
-def _network_and_tag(vlan: Vlan) -> tuple[str, int]:
+def network_and_tag(vlan: Vlan) -> tuple[str, int]:
+    """Return the provider network and the VLAN ID of a Vlan."""
     return vlan.spec.provider or vlan.spec.provider_interface_name, vlan.spec.id or vlan.spec.vlan_id
 
 
@@ -195,7 +196,7 @@ def _behind_patch_port(reader: Reader, subnet: Subnet, mac: str) -> Iterator[Ite
     """Yield the static FDB entry that sends a MAC address of an underlay subnet to OVN."""
     vlan, patch = reader.get(Vlan, subnet.spec.vlan), localnet_patch_port(subnet.metadata.name)
     if vlan is not None and valid_mac(mac) and reader.get(_PATCH_PORTS, patch):
-        network, tag = _network_and_tag(vlan)
+        network, tag = network_and_tag(vlan)
         if found := reader.get(ProviderBridge, network):
             yield static_mac(found.name, tag, mac, patch)
 

@@ -6,12 +6,15 @@ element costs one `add element` or `delete element`.
 
 from __future__ import annotations
 
+import hashlib
 import ipaddress
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Member, Row
 from ovnbridge.model.kernel import (
+    BRIDGE_FLOW,
+    FLOW_COOKIE,
     HEALTH_PORT,
     HOST_CHAIN,
     LINK,
@@ -185,6 +188,12 @@ def qdisc(name: str, netns: str, limited: Iterable[str], rates: Mapping[str, int
 def static_mac(bridge: str, vlan: int, mac: str, port: str) -> Row:
     """Return a static FDB entry, which MAC learning does not override."""
     return Row(STATIC_MAC, (bridge, vlan, mac.lower()), {"port": port})
+
+
+def bridge_flow(bridge: str, flow: str) -> Row:
+    """Return an OpenFlow flow of a provider bridge, in the syntax of `ovs-ofctl`."""
+    cookie = FLOW_COOKIE + hashlib.blake2s(flow.encode(), digest_size=6).hexdigest()
+    return Row(BRIDGE_FLOW, (bridge, cookie), {"flow": flow})
 
 
 def host_chain(family: str, table: str, name: str, accepted: Iterable[str]) -> Row:

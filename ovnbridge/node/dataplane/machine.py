@@ -23,6 +23,7 @@ from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile.options import HOST_ADDRESSES, OPTIONS, NodeOptions
 from ovnbridge.node.dataplane import sysctls
 from ovnbridge.node.dataplane.announcer import Announcer
+from ovnbridge.node.dataplane.bridge_flows import BridgeFlows
 from ovnbridge.node.dataplane.conntrack import Conntrack, again
 from ovnbridge.node.dataplane.fdb import StaticMacs
 from ovnbridge.node.dataplane.health_ports import HealthPorts
@@ -76,6 +77,7 @@ class Machine:
         self._switch = switch
         self.health = Reconciler(HealthPorts(), desired, self._owns, always_read=True)
         self.macs = Reconciler(StaticMacs(switch), desired, self._owns, always_read=True)
+        self.flows = Reconciler(BridgeFlows(switch), desired, self._owns, always_read=True)
         self.qdiscs = Qdiscs(kernel)
         self.limits = Reconciler(self.qdiscs, desired, self._owns, always_read=True)
         self.settings = Reconciler(sysctls.Sysctls(), desired, self._owns, always_read=True)
@@ -100,6 +102,7 @@ class Machine:
             self.health,
             self.limits,
             self.macs,
+            self.flows,
             self.settings,
         )
 
@@ -169,8 +172,9 @@ class Machine:
         """Poll the backends that send no notifications, if they are in use."""
         while True:
             await asyncio.sleep(_POLL_SECONDS)
-            if self.macs.rows.rows:
-                self.macs.look()
+            for reconciler in (self.macs, self.flows):
+                if reconciler.rows.rows:
+                    reconciler.look()
             if legacy_in_use():
                 self.firewall.look()
 
@@ -231,6 +235,8 @@ class Machine:
                 reconciler.touch(rows)
                 if reconciler is self.senders:
                     self._senders_changed.set()
+        if any(table == "Bridge" for table, _ in touched.rows):
+            self.flows.look()  # A bridge that Kube-OVN created can have its flows.
         self.switch.look()
 
     def _on_notification(self, monitor: socket.socket) -> None:

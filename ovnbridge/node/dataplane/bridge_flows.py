@@ -1,0 +1,70 @@
+"""Manages OpenFlow flows on provider bridges.
+
+A flow's cookie is a hash of its text, so the flows that ovs-vswitchd prints need no parsing. ovs-vswitchd keeps flows
+only in memory and does not report their loss, so `machine` polls every few seconds while there are any.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from ovnbridge.engine.desired import DesiredStore, RowKey
+from ovnbridge.engine.diff import Change
+from ovnbridge.model.kernel import BRIDGE_FLOW, FLOW_COOKIE
+from ovnbridge.node.dataplane.tables import Rows, wanted_rows
+from ovnbridge.node.names import INTEGRATION_BRIDGE
+from ovnbridge.node.ovs import LocalSwitch
+
+_COOKIE: Final = re.compile(r"cookie=(0x[0-9a-f]+)")
+_OF_KUBE_OVN: Final = ("0x1000", "0x1001")
+"""The cookies of Kube-OVN's flows for LoadBalancer addresses. They need its patched OVN, and are deleted."""
+
+
+class BridgeFlows:
+    """The backend for `BridgeFlow` rows."""
+
+    tables: Final = frozenset({BRIDGE_FLOW})
+
+    def __init__(self, switch: LocalSwitch) -> None:
+        self._switch = switch
+
+    async def read(self, desired: DesiredStore) -> Rows:
+        """Read the owned flows of the desired provider bridges. Raises OSError."""
+        wanted, found = wanted_rows(desired, BRIDGE_FLOW), {}
+        for bridge in map(str, wanted_rows(desired, "Bridge")):
+            local = self._switch.interface(bridge)
+            if bridge == INTEGRATION_BRIDGE or local is None or not local["ofport"]:
+                continue  # The bridge has a port number once ovs-vswitchd has created it.
+            for cookie in _COOKIE.findall(await _ofctl("dump-flows", "--no-stats", bridge)):
+                if cookie.startswith(FLOW_COOKIE) or cookie in _OF_KUBE_OVN:
+                    found[BRIDGE_FLOW, (bridge, cookie)] = dict(wanted.get((bridge, cookie), {"flow": ""}))
+        return dict(found)
+
+    async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
+        """Apply each bridge's changes in one bundle, so that no packet sees a part. Return the errors by row."""
+        failed: dict[RowKey, str] = {}
+        for bridge in {str(change.key[0]) for change in changes}:
+            keys = [change.key for change in changes if change.key[0] == bridge]
+            rows = {key[1]: desired.row(BRIDGE_FLOW, key) for key in keys}
+            lines = [f"delete cookie={cookie}/-1" for cookie, row in rows.items() if row is None]
+            lines += [f"add cookie={cookie},{row.columns['flow']}" for cookie, row in rows.items() if row is not None]
+            try:
+                await _ofctl("--bundle", "add-flows", bridge, "-", text="\n".join(lines))
+            except OSError as error:
+                failed |= {(BRIDGE_FLOW, key): str(error) for key in keys}
+        return failed
+
+
+async def _ofctl(*arguments: str, text: str = "") -> str:
+    """Run `ovs-ofctl` with `text` as its input, and return its output. Raises OSError."""
+    pipe = asyncio.subprocess.PIPE
+    process = await asyncio.create_subprocess_exec(
+        "ovs-ofctl", "-t30", "-O", "OpenFlow15", "--no-names", *arguments, stdin=pipe, stdout=pipe, stderr=pipe
+    )
+    output, error = await process.communicate(text.encode())
+    if process.returncode:
+        raise OSError(error.decode().strip() or "ovs-ofctl: no answer")
+    return output.decode()
