@@ -60,6 +60,7 @@ nav:
       - guide/cilium.md
       - guide/submariner.md
       - guide/metallb.md
+      - guide/openstack.md
       - guide/monitoring.md
   - Operate:
       - operations/troubleshooting.md

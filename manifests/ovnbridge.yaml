@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (3509689be95177ac) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (d71ad2ccf7f8bad2) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -34,6 +34,7 @@ from ovnbridge.compile.vpcs import (
     egress_events,
     external,
     interconnection,
+    mirrored,
     router,
     submariner,
     tunnel_keys,
@@ -44,6 +45,7 @@ from ovnbridge.engine.feature import Feature, Features
 BUILT_IN: Final[tuple[Feature, ...]] = (
     defaults.FEATURE,
     router.FEATURE,
+    mirrored.FEATURE,
     external.FEATURE,
     u2o.FEATURE,
     flow_records.sampled(switch.FEATURE),

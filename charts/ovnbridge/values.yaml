@@ -48,7 +48,7 @@ func:
   ENABLE_LB: true  # Implement Services with OVN's load balancers.
   ENABLE_NP: true  # Enforce NetworkPolicies.
   NP_ENFORCEMENT: standard  # `standard`, or `lax` to deny only TCP, UDP and SCTP.
-  ENABLE_EXTERNAL_VPC: false  # Not supported. See docs/reference/unsupported.md
+  ENABLE_EXTERNAL_VPC: false  # Create a Vpc for each router of another program. See docs/guide/openstack.md
   HW_OFFLOAD: false  # Sets `hw-offload` of Open vSwitch.
   ENABLE_BIND_LOCAL_IP: true  # Databases and metrics listen only on the node's address.
   ENABLE_LB_SVC: false  # Run a pod as the load balancer of an annotated Service. See docs/guide/load-balancers.md

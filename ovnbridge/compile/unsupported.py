@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.deployment import is_owned
 from ovnbridge.compile.options import TOPOLOGY_OFF, options
+from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
@@ -21,7 +22,6 @@ from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Deployment
-from ovnbridge.model.names import annotation
 from ovnbridge.model.unsupported import CONDITION, NUMEROUS, REASON, SETTINGS, WHOLE_KIND, Setting
 
 BY_KIND: Final = {kind: [s for s in SETTINGS if s.kind == kind] for kind in dict.fromkeys(s.kind for s in SETTINGS)}
@@ -43,7 +43,7 @@ class _Context:
         return not self.is_default_vpc(vpc) and self._reader.query(_lacks_bfd, vpc)
 
     def is_external_vpc(self, name: str) -> bool:
-        return self._reader.query(_is_external, name)
+        return self._reader.query(is_external, name)
 
     def has_load_balancers(self, subnet: str) -> bool:
         view = self._reader.query(subnet_view, subnet)
@@ -70,11 +70,6 @@ class _Context:
 def _lacks_bfd(reader: Reader, name: str) -> bool:
     vpc = reader.get(Vpc, name)
     return vpc is not None and not vpc.spec.enable_bfd
-
-
-def _is_external(reader: Reader, name: str) -> bool:
-    vpc = reader.get(Vpc, name)
-    return vpc is not None and vpc.metadata.label(annotation("vpc_external")) == "true"
 
 
 def settings_of(reader: Reader, kind: str, value: Any) -> list[Setting]:

@@ -375,7 +375,7 @@ LABELS: Final = (
         (f"{_OVN}ip_reserved", _RECORD, "The pod that took the address"),
         (f"{_OVN}switch_lb_health_check", _RECORD, "The controller created the Vip for health checks"),
     ),
-    *_of("Vpc", (f"{_OVN}vpc_external", _IN, "`true`: another program owns the router")),
+    *_of("Vpc", (f"{_OVN}vpc_external", _IN, "`true`: [another program](../guide/openstack.md) owns the router")),
     *_of(
         "OvnEip",
         (f"{_OVN}subnet", _RECORD, "The subnet of the allocated addresses"),
@@ -491,6 +491,7 @@ STATUS_RECORDS: Final = (
     *_of(
         "Vpc",
         ("subnets", _RECORD, "Keeps the rows of a subnet that is invalid"),
+        ("router", _RECORD, "An external VPC has had a router, and is deleted when that is gone"),
         ("enableBfd bfdPort", _RECORD, "Keep the BFD sessions and their nodes"),
     ),
     *_of("Vip", ("v4ip v6ip mac selector", _RECORD, "The allocated addresses. A Vip has no IP object")),

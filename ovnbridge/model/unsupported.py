@@ -103,6 +103,12 @@ def has_replicas_of_kube_ovn(gateway: Any) -> bool:
     return bool(gateway.spec.replicas > 1 and gateway.status.workload.kind == "Deployment")
 
 
+def _configures_router(spec: Any) -> bool:
+    return bool(
+        spec.static_routes or spec.policy_routes or spec.vpc_peerings or spec.enable_external or spec.enable_bfd
+    )
+
+
 def _routed_underlay(subnet: Any) -> bool:
     return bool(subnet.spec.vlan and (subnet.spec.u2o_interconnection or subnet.spec.logical_gateway))
 
@@ -223,16 +229,9 @@ SETTINGS: Final = (
     Setting(
         "Vpc",
         annotation("vpc_external"),
-        "the status does not mirror the router, and subnets are not attached to it",
-        _KEEP,
-        lambda vpc, c: c.is_external_vpc(vpc.metadata.name),
-    ),
-    Setting(
-        "Subnet",
-        "spec.vpc",
-        "the subnet is not attached to the router of an external VPC",
-        "Use a Vpc without the label vpc_external",
-        lambda subnet, c: c.is_external_vpc(subnet.spec.vpc),
+        "another program owns the router, so the routes, peerings and external subnets of the spec have no effect",
+        "Configure them in that program",
+        lambda vpc, c: _configures_router(vpc.spec) and c.is_external_vpc(vpc.metadata.name),
     ),
     Setting(
         "Subnet",
@@ -337,7 +336,6 @@ _DATABASE_FLAGS: Final = ("name", "socket.remote", "file.pid.path", "port.defaul
 _VSWITCH_FLAGS: Final = ("database.vswitch.name", "database.vswitch.file.pid.path")
 
 FLAGS: Final = (
-    FlagSetting("controller", ("enable-external-vpc",), "no Vpc mirrors the routers of other programs", _KEEP),
     FlagSetting("controller", ("frr-image",), "egress gateways run the FRR of their own image"),
     FlagSetting("controller", ("cert-manager-ipsec-cert",), _SIGNED),
     FlagSetting(

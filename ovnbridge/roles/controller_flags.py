@@ -51,7 +51,6 @@ _DECLARED: Final = (
     Flag("enable-pprof", False, "serve profiles", boolean, inert="it profiles Go programs"),
     Flag("pprof-port", 10660, "port of /metrics, /livez and /readyz; 0 for none", int),
     Flag("nodepg-probe-time", 1, "minutes between node port group checks", int, inert="they are updated immediately"),
-    Flag("enable-external-vpc", False, "mirror foreign routers as Vpcs", boolean),
     Flag("enable-metrics", True, "serve metrics", boolean),
     Flag("cert-manager-ipsec-cert", False, "IPsec certificates by cert-manager", boolean),
     Flag("gc-interval", 360, "seconds between garbage collections", int, inert="stale rows are deleted immediately"),

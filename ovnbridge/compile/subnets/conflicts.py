@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 
 from ovnbridge.compile.indexes import ADDRESSED_IPS_BY_SUBNET, VIPS_BY_SUBNET, VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import Options, options
+from ovnbridge.compile.subnets import foreign
 from ovnbridge.compile.subnets.spec import INVALID, SubnetProblem, accepted_spec, described
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault
@@ -31,6 +32,7 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
     if not spec.cidr_block and (users := [*reader.by(ADDRESSED_IPS_BY_SUBNET, name), *reader.by(VIPS_BY_SUBNET, name)]):
         message = f"cidrBlock cannot be removed while its addresses are in use by {', '.join(users[:3])}"
         yield Fault("spec.cidrBlock", message)
+    yield from foreign.conflicts(reader, name, spec)
     for other in _overlapping(reader, spec, opts):
         if other != name and _older(reader, other, name, opts):
             message = f"cidrBlock {spec.cidr_block} overlaps that of subnet {other} in vpc {spec.vpc}"

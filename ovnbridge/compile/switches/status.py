@@ -17,6 +17,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.policies.subnet_acls import ACLS_FAILED, acls_fault
 from ovnbridge.compile.problem import REFUSED, problem_key
 from ovnbridge.compile.problem import TABLE as ROW_PROBLEMS
+from ovnbridge.compile.subnets.foreign import ExistingRouter, is_external
 from ovnbridge.compile.subnets.spec import CENTRALIZED, INVALID, SubnetProblem, accepted_spec
 from ovnbridge.compile.subnets.view import (
     SubnetView,
@@ -219,6 +220,10 @@ def _not_ready(reader: Reader, name: str, view: SubnetView, spec: object) -> Sub
         return None
     if reader.get(Vpc, view.vpc) is None:
         return _transient(INVALID, "spec.vpc", f"vpc {view.vpc} does not exist")
+    if view.needs_router and reader.query(is_external, view.vpc) and reader.get(ExistingRouter, view.vpc) is None:
+        return _transient(
+            "RouterNotFound", "spec.vpc", f"router {view.vpc} does not exist: another program must create it"
+        )
     if (denied := reader.get(ROW_PROBLEMS, problem_key("Subnet", name))) is not None:
         return _transient(REFUSED, "", denied)
     if isinstance(spec, SubnetSpec) and (fault := acls_fault(reader, spec)) is not None:

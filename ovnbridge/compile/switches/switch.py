@@ -16,12 +16,12 @@ from ovnbridge.compile.services import hairpin as service_hairpin
 from ovnbridge.compile.services.service import extra_load_balancers, node_load_balancers
 from ovnbridge.compile.subnets import conflicts as subnet_conflict
 from ovnbridge.compile.subnets import view as subnets
+from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers
-from ovnbridge.compile.vpcs.router import EXTERNAL_VPC
 from ovnbridge.compile.workloads.vip import balanced
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
@@ -103,9 +103,7 @@ def _write_back(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
 
 def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Row:
     lbs: tuple[str, ...] = (*reader.query(node_load_balancers),) if view.name == opts.node_switch else ()
-    vpc = reader.get(Vpc, view.vpc)
-    # An external VPC has no load balancers, and the row would wait for them forever.
-    if view.enable_lb and opts.enable_lb and not (vpc and vpc.metadata.label(EXTERNAL_VPC) == "true"):
+    if view.enable_lb and opts.enable_lb:
         lbs = (*opts.load_balancer_names(view.vpc), *reader.query(extra_load_balancers, view.vpc))
         if view.logical:  # An external switch must pass the EIPs on to the router.
             lbs += tuple(balancer.name for balancer in eip_balancers(reader, view.vpc))
@@ -141,6 +139,8 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
     yield uplink_port(lsp, view.name, lrp, reader.query(balanced, view.name))
     if not view.logical and view.vpc == opts.cluster_router:
         return  # The U2O policies handle traffic to an underlay subnet of the default VPC.
+    if reader.query(is_external, view.vpc):
+        return  # The policy would override those of the router's owner.
     for cidr, _ in view.pairs():
         match = f"ip{address.family(cidr)}.dst == {cidr}"
         yield router_policy(view.vpc, priorities.SUBNET, match, "allow", ids={"subnet": view.name})

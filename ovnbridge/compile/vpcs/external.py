@@ -19,6 +19,7 @@ from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, options_of, router_mac
 from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
 from ovnbridge.compile.rows import gateway_chassis, marked, router_port, switch_port
+from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import bfd, failover, next_hops
@@ -69,7 +70,11 @@ def external_subnets(vpc: Vpc, opts: Options) -> tuple[str, ...]:
 def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     """Return `external_subnets`, and for the default VPC also its own external switch. Memoised query."""
     vpc, opts = reader.get(Vpc, name), options(reader)
-    if vpc is None or (vpc.metadata.deleting and not reader.query(subnets_of_vpc, name)):
+    if (
+        vpc is None
+        or reader.query(is_external, name)
+        or (vpc.metadata.deleting and not reader.query(subnets_of_vpc, name))
+    ):
         return ()
     named = external_subnets(vpc, opts)
     if name != opts.cluster_router:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from msgspec.structs import replace
-
 from ovnbridge.compile import deletion
 from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
 from ovnbridge.compile.rows import address_set, logical_router
+from ovnbridge.compile.subnets.foreign import EXTERNAL_VPC as EXTERNAL_VPC
+from ovnbridge.compile.subnets.foreign import ExistingRouter, foreign_ports, is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.unsupported import with_condition
@@ -24,7 +24,7 @@ from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caut
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
-from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Member, Row, Status, warning
+from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Member, Row, Status, warning
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import split
 from ovnbridge.model.crd.subnet import Subnet
@@ -34,26 +34,18 @@ from ovnbridge.model.names import FINALIZER, abridged, bfd_port_name, overlay_se
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NAMESPACE, VPC
 
-EXTERNAL_VPC = "ovn.kubernetes.io/vpc_external"
-"""Label of a Vpc that mirrors a router created by another program."""
-
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     vpc = reader.get(Vpc, name)
     if vpc is None:
         return
-    if vpc.metadata.label(EXTERNAL_VPC) == "true":
-        yield Hold(vpc_scope(name))  # The router belongs to another program.
-        if vpc.metadata.deleting:
-            yield Finalizer("Vpc", name, FINALIZER, present=False)  # It may have been added before the label.
-        else:
-            conditions = with_condition(reader, vpc, vpc.status.conditions)
-            yield Status("Vpc", name, replace(vpc.status, conditions=conditions), after_commit=False)
-        return
     opts = options(reader)
     subnets = [v for s in reader.query(subnets_of_vpc, name) if (v := reader.query(subnet_view, s)) is not None]
     broken = reader.query(broken_subnets, name)
     users = sorted([*(s.name for s in subnets if s.is_ovn), *broken])
+    if reader.query(is_external, name):
+        yield from _mirror(reader, vpc, opts, users)
+        return
     if vpc.metadata.deleting and not users and name != opts.cluster_router:
         yield Finalizer("Vpc", name, FINALIZER, present=False)
         return
@@ -86,6 +78,29 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
         yield Hold(vpc_scope(name))
     yield from _overlay_cidrs(name, subnets, complete=not broken)
     yield _status(reader, vpc, opts, users, tuple(peered))
+
+
+def _mirror(reader: Reader, vpc: Vpc, opts: Options, users: list[str]) -> Iterator[Item]:
+    """Yield the status of an external VPC, and the load balancers for its subnets. Another program owns the router."""
+    name = vpc.metadata.name
+    yield Hold(vpc_scope(name))
+    if opts.enable_lb and users:
+        yield from vpc_lb.load_balancers(reader, name, opts)
+    if vpc.metadata.deleting:
+        yield Finalizer("Vpc", name, FINALIZER, present=False)  # It may have been added before the label.
+        return
+    exists = reader.get(ExistingRouter, name) is not None
+    if not exists:
+        message = f"router {name} does not exist: create it in the program that owns it, or delete this Vpc"
+        yield warning("Vpc", name, "RouterNotFound", Fault("metadata.name", message, waits=True))
+    status = VpcStatus(
+        conditions=with_condition(reader, vpc, ()),
+        standby=exists,
+        default_logical_switch=reader.query(default_switch, name),
+        router=name if exists else vpc.status.router,  # `mirrored.py` deletes only a Vpc that has had a router.
+        subnets=tuple(sorted({*users, *(port.switch for port in reader.query(foreign_ports, name))} - {""})),
+    )
+    yield Status("Vpc", name, status, after_commit=False)
 
 
 def _deletion_blocked(vpc: Vpc, opts: Options, users: list[str]) -> Event:

@@ -30,7 +30,7 @@ ROOT = Path(__file__).parents[3]
 OVN = "ovn.kubernetes.io"
 OPTIONS = Options(vpc_source_routes=False, service_topology=TOPOLOGY_OFF, enable_anp=True)
 UNBUILT = [setting.kind for setting in SETTINGS if setting.name == WHOLE_KIND]
-EXTERNAL = merged(vpc("v1"), {"metadata": {"labels": {f"{OVN}/vpc_external": "true"}}})
+EXTERNAL = merged(vpc("v1", enableExternal=True), {"metadata": {"labels": {f"{OVN}/vpc_external": "true"}}})
 
 
 def obj(kind: str, name: str = "x", **parts: Any) -> Json:
@@ -97,7 +97,6 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
         routes({"policy": "policySrc", "routeTable": "t"}, {"cidr": "10.60.0.0/16", "routeTable": "t"}),
     ),
     ("Subnet", "spec.enableEcmp"): (vpc("v1"), made(S2, vpc="v1", enableEcmp=True)),
-    ("Subnet", "spec.vpc"): (EXTERNAL, made(S2, vpc="v1")),
     ("Subnet", "spec.enableExternalLBAddress"): (made(S2, enableExternalLBAddress=True),),
     ("Subnet", "spec.u2oInterconnection or spec.logicalGateway"): (U2O,),
     ("Node", f"{OVN}/ovs_dp_type"): (node("n-3", "192.168.0.13", labels={f"{OVN}/ovs_dp_type": "userspace"}),),
@@ -167,10 +166,10 @@ def report(where: Path, capsys: pytest.CaptureFixture[str], *arguments: str) -> 
 
 
 def test_plan_lists_obstacles(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    flags = ("--enable-external-vpc", "--cert-manager-ipsec-cert=false", "--worker-num=5")
+    flags = ("--enable-ovn-lb-prefer-local", "--ls-dnat-mod-dl-dst=false", "--worker-num=5")
     found = json.loads(report(tmp_path, capsys, "plan", "--output", "json", *flags))["summary"]["obstacles"]
     assert {(one["kind"], one["setting"], *one["objects"]) for one in found} == {
-        ("flag", "--enable-external-vpc"),
+        ("flag", "--enable-ovn-lb-prefer-local"),
         ("EvpnConf", WHOLE_KIND, "a", "b"),
         ("Subnet", "spec.vlan", "u"),
         ("NB_Global", "options:bcast_arp_req_flood"),
@@ -215,7 +214,7 @@ def test_each_role_warns_once_about_each_flag(role: str, monkeypatch: pytest.Mon
 
 
 def test_no_warning_for_a_flag_that_is_off_or_that_another_role_reads(monkeypatch: pytest.MonkeyPatch) -> None:
-    flags = ("--enable-external-vpc=false", "--skip-conntrack-dst-cidrs=", "--node-switch=j")
+    flags = ("--enable-ovn-lb-prefer-local=false", "--skip-conntrack-dst-cidrs=", "--node-switch=j")
     assert warned_at_start(monkeypatch, "--role=controller,cni", *flags) == []
     assert warned_at_start(monkeypatch, "--role=cni", "--node-switch=j") == ["--node-switch"]
 

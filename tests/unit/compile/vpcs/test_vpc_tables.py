@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.compile.options import Options
+from ovnbridge.compile.vpcs.mirrored import MirrorOptions
 from ovnbridge.model.ovn import Ref
 from tests.support.cluster import Json, merged, subnet, vpc
 from tests.support.scenarios.vpcs import HOP, ROUTE, VENDOR, keys, ready, status, warnings
@@ -299,3 +300,14 @@ def test_a_vpc_that_mirrors_a_foreign_router_is_left_alone() -> None:
     cluster.apply(vpc("v2")).run()
     cluster.apply(labelled_late).delete("Vpc", "v2").run()
     assert ("Vpc", "v2") not in cluster.api.objects, "our finalizer keeps nobody's object"
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+def test_which_routers_get_a_vpc(enabled: bool) -> None:
+    cluster = ready(options=Options(features=(MirrorOptions(enable_external_vpc=enabled),)))
+    for name in ("theirs", "Not_A_Name", "ovn-default"):
+        cluster.memory.put("Logical_Router", name=name)
+    cluster.apply(merged(vpc("awaited"), {"metadata": {"labels": {"ovn.kubernetes.io/vpc_external": "true"}}})).run()
+    found = {key for kind, key in cluster.api.objects if kind == "Vpc"}
+    assert found == {"ovn-cluster", "awaited", *(["theirs"] if enabled else [])}
+    assert keys(cluster, "Logical_Router") >= {"theirs", "Not_A_Name", "ovn-default"}

@@ -1,0 +1,98 @@
+"""Observes the routers and switches of other programs that share the database, such as OpenStack's Neutron.
+
+A Vpc or Subnet normally adopts the row that has its name. It must not adopt one of Neutron's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from ovnbridge.compile.options import options
+from ovnbridge.engine.feature import Fact
+from ovnbridge.engine.items import Fault
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import SubnetSpec
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.names import annotation, is_ovn
+from ovnbridge.model.ovn import VENDOR, Key
+
+EXTERNAL_VPC: Final = annotation("vpc_external")
+"""Label of a Vpc that mirrors a router created by another program."""
+_NEUTRON_SWITCH: Final = "NeutronSwitch"
+"""World table: True for each of Neutron's switches, by name."""
+
+
+class ExistingRouter(msgspec.Struct, frozen=True):
+    """A Logical_Router row, keyed by name. Only a foreign router has its `ports`, as UUIDs."""
+
+    foreign: bool = False
+    of_neutron: bool = False
+    ports: frozenset[str] = frozenset()
+
+
+class ForeignPort(msgspec.Struct, frozen=True):
+    """A Logical_Router_Port row without the vendor mark, keyed by UUID. `switch` is "" unless Neutron names it."""
+
+    name: str
+    switch: str
+    networks: tuple[str, ...]
+
+
+def is_external(reader: Reader, name: str) -> bool:
+    """Return whether a Vpc stands for another program's router. One of Neutron's needs no label. Memoised query."""
+    vpc, router = reader.get(Vpc, name), reader.get(ExistingRouter, name)
+    return vpc is not None and (vpc.metadata.label(EXTERNAL_VPC) == "true" or bool(router and router.of_neutron))
+
+
+def foreign_ports(reader: Reader, vpc: str) -> tuple[ForeignPort, ...]:
+    """Return the ports that another program has put on an external VPC's router. Memoised query."""
+    router = reader.get(ExistingRouter, vpc) if reader.query(is_external, vpc) else None
+    found = (reader.get(ForeignPort, uuid) for uuid in (router.ports if router is not None else ()))
+    return tuple(sorted((port for port in found if port is not None), key=lambda port: port.name))
+
+
+def conflicts(reader: Reader, name: str, spec: SubnetSpec) -> Iterator[Fault]:
+    """Yield a subnet's conflicts with the rows of another program."""
+    if not is_ovn(spec.provider):
+        return
+    if reader.get(_NEUTRON_SWITCH, name):
+        yield Fault(
+            "metadata.name", f"Neutron has a switch named {name}: give the subnet another name and its own CIDR"
+        )
+    for port in reader.query(foreign_ports, spec.vpc) if spec.vpc != options(reader).cluster_router else ():
+        for network in port.networks:
+            if address.family(network) and address.overlaps(spec.cidr_block, network):
+                message = f"cidrBlock {spec.cidr_block} overlaps {network} of port {port.name} on router {spec.vpc}"
+                yield Fault("spec.cidrBlock", message)
+
+
+def _is_foreign(row: Mapping[str, Any]) -> bool:
+    return bool((row.get("external_ids") or {}).get("vendor") != VENDOR)
+
+
+def _of_neutron(row: Mapping[str, Any]) -> bool:
+    return _is_foreign(row) and any(key.startswith("neutron:") for key in row.get("external_ids") or ())
+
+
+def _router(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, ExistingRouter]:
+    if not _is_foreign(row):
+        return str(key), ExistingRouter()
+    return str(key), ExistingRouter(True, _of_neutron(row), frozenset(row.get("ports") or ()))
+
+
+def _port(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, ForeignPort | None]:
+    if not _is_foreign(row):
+        return uuid, None
+    switch = (row.get("external_ids") or {}).get("neutron:network_name", "")
+    return uuid, ForeignPort(str(key), switch, tuple(sorted(row.get("networks") or ())))
+
+
+FACTS: Final = (
+    Fact("Logical_Router", ExistingRouter.__name__, _router),
+    Fact("Logical_Router_Port", ForeignPort.__name__, _port),
+    Fact("Logical_Switch", _NEUTRON_SWITCH, lambda _, key, row: (str(key), _of_neutron(row) or None)),
+)
