@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (d71ad2ccf7f8bad2) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (650ec8a3749a77d4) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -7446,7 +7446,7 @@ webhooks:
       - operations: [CREATE, UPDATE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [bgp-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
+        resources: [bgp-confs, evpn-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

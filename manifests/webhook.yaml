@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (d71ad2ccf7f8bad2) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (650ec8a3749a77d4) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -145,7 +145,7 @@ webhooks:
       - operations: [CREATE, UPDATE]
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
-        resources: [bgp-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
+        resources: [bgp-confs, evpn-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

@@ -11,6 +11,7 @@ from ovnbridge.model.address import host_family
 
 VIA: Final = " via "
 _OWN_MAP: Final = " route-map next-hop-"
+_EVPN: Final = "address-family l2vpn evpn"
 _OWN_TAG: Final = 1
 """The tag of routes whose next hop is a VPC's router. The neighbours' route maps leave that next hop unchanged."""
 
@@ -21,6 +22,15 @@ class Bfd(msgspec.Struct, frozen=True):
     min_tx: int = 1000
     min_rx: int = 1000
     multiplier: int = 3
+
+
+class Vpn(msgspec.Struct, frozen=True):
+    """A VRF whose prefixes are EVPN routes of type 5 (RFC 9136). `distinguisher` is their route distinguisher."""
+
+    vrf: str
+    vni: int
+    distinguisher: str
+    route_targets: tuple[str, ...]
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,6 +54,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """Advertise IPv4 and IPv6 routes to every neighbour (`--extended-nexthop`)."""
     communities: tuple[str, ...] = ()
     bfd: Bfd | None = None
+    vpn: Vpn | None = None
+    """With it, the sessions carry only EVPN routes, and zebra installs the received ones in the VRF."""
 
 
 class NextHop(msgspec.Struct, frozen=True):
@@ -78,7 +90,17 @@ def general(settings: Settings) -> list[str]:
             f"bgp graceful-restart restart-time {settings.restart_time}",
             f"bgp graceful-restart select-defer-time {settings.deferral_time}",
         ]
+    if (vpn := settings.vpn) is not None:
+        lines += [_EVPN, "advertise-all-vni", "exit-address-family", "exit"]
+        lines += [_prefix_instance(settings), f"bgp router-id {settings.router_id}", "no bgp network import-check"]
+        lines += [_EVPN, f"rd {vpn.distinguisher}", *(f"route-target both {target}" for target in vpn.route_targets)]
+        lines += ["advertise ipv4 unicast", "advertise ipv6 unicast"]
     return lines
+
+
+def _prefix_instance(settings: Settings) -> str:
+    """Return the command that enters the BGP instance with the announced prefixes."""
+    return f"router bgp {settings.local_as}" + (f" vrf {settings.vpn.vrf}" if settings.vpn else "")
 
 
 def networks(settings: Settings, have: Iterable[str], want: Iterable[str]) -> list[str]:
@@ -96,7 +118,7 @@ def networks(settings: Settings, have: Iterable[str], want: Iterable[str]) -> li
     for family in ("ipv4", "ipv6"):
         mine = [change for change in changes if (":" in change) == (family == "ipv6")]
         if mine:
-            lines += [f"router bgp {settings.local_as}", f"address-family {family} unicast", *mine]
+            lines += [_prefix_instance(settings), f"address-family {family} unicast", *mine]
     return lines
 
 
@@ -139,6 +161,10 @@ def _bfd(timers: Bfd) -> str:
 def next_hops(settings: Settings, hops: Mapping[str, NextHop], before: Mapping[str, NextHop]) -> Iterator[str]:
     """Yield the commands that change the next hops from `before` to `hops`. Both are keyed by neighbour."""
     changed = {peer: hop for peer, hop in hops.items() if before.get(peer) != hop}
+    if settings.vpn is not None:  # The next hop of an EVPN route is the local address of the VXLAN link.
+        for peer in changed:
+            yield from (f"router bgp {settings.local_as}", _EVPN, f"neighbor {peer} activate", "exit-address-family")
+        return
     for hop in dict.fromkeys(changed.values()):
         yield from (f"route-map {hop.route_map} permit 5", f"match tag {_OWN_TAG}", "set ip next-hop unchanged")
         yield from _sets(settings, NextHop())

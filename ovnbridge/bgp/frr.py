@@ -7,6 +7,7 @@ missing from the first advertisement.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shutil
 import signal
@@ -15,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ovnbridge.bgp import configuration
-from ovnbridge.bgp.configuration import NextHop, Settings
+from ovnbridge.bgp.configuration import NextHop, Settings, Vpn
 from ovnbridge.model.address import shortest
 from ovnbridge.observe.log import logger
 from ovnbridge.settings import Unusable
@@ -97,7 +98,7 @@ def _without_secrets(line: str) -> str:
 
 
 class Engine:
-    """Runs bgpd; also zebra for BFD or for both address families on one session, and bfdd for BFD."""
+    """Runs bgpd; also zebra for BFD, for EVPN or for both address families on one session, and bfdd for BFD."""
 
     def __init__(self, settings: Settings, directory: Path, programs: str = PROGRAMS) -> None:
         self._settings = settings
@@ -214,21 +215,38 @@ class Engine:
         directory.mkdir(parents=True, mode=0o700)
         shutil.chown(directory, _USER, _USER)
         # FRR 10 rejects IPv6 routes on an IPv4 session unless zebra reports a local IPv6 address.
-        with_zebra = settings.bfd is not None or settings.both_families
+        with_zebra = settings.bfd is not None or settings.both_families or settings.vpn is not None
         if with_zebra:
             await self._child("zebra")
             await _resolve_via_default(await self._connected("zebra"))
+        if settings.vpn is not None:
+            await self._assign_vni(settings.vpn)
         if settings.bfd is not None:
             await self._child("bfdd")
             self._bfdd = await self._connected("bfdd")
-        await self._child("bgpd", "-n", *(() if with_zebra else ("-Z",)), *(() if settings.passive else ("-p", "0")))
+        flags = (*(() if settings.vpn else ("-n",)), *(() if with_zebra else ("-Z",)))
+        await self._child("bgpd", *flags, *(() if settings.passive else ("-p", "0")))
         self._bgpd = await self._connected("bgpd")
+
+    async def _assign_vni(self, vpn: Vpn) -> None:
+        """Tell zebra the VNI of the VRF. In FRR 10, only mgmtd accepts zebra's configuration."""
+        lines = (f"vrf {vpn.vrf}", f"vni {vpn.vni} prefix-routes-only")
+        try:
+            with contextlib.closing(await self._connected("zebra")) as zebra:
+                await zebra.configure(lines)
+        except VtyError as error:
+            if "Unknown command" not in str(error):
+                raise
+            await self._child("mgmtd")
+            with contextlib.closing(await self._connected("mgmtd")) as mgmtd:
+                await mgmtd.configure(lines)
 
     async def _child(self, name: str, *arguments: str) -> None:
         directory = self._directory
         self._children[name] = await asyncio.create_subprocess_exec(
             self._programs / name,
-            *("-f", "/dev/null", "-P", "0", "--log", "stdout", "--log-level", "critical"),
+            *(() if name == "mgmtd" else ("-f", "/dev/null")),
+            *("-P", "0", "--log", "stdout", "--log-level", "critical"),
             *("--vty_socket", str(directory), "-i", str(directory / f"{name}.pid"), "-z", str(directory / "zserv.api")),
             *arguments,
             stdin=asyncio.subprocess.DEVNULL,

@@ -7,27 +7,21 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any, Final
 
-from msgspec.structs import replace
-
 from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.deployment import is_owned
 from ovnbridge.compile.options import TOPOLOGY_OFF, options
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
-from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Event, Item, Status, presentable
+from ovnbridge.engine.feature import Feature
+from ovnbridge.engine.items import Event, Item, presentable
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.base import Condition
-from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Deployment
-from ovnbridge.model.unsupported import CONDITION, NUMEROUS, REASON, SETTINGS, WHOLE_KIND, Setting
+from ovnbridge.model.unsupported import CONDITION, NUMEROUS, REASON, SETTINGS, Setting
 
 BY_KIND: Final = {kind: [s for s in SETTINGS if s.kind == kind] for kind in dict.fromkeys(s.kind for s in SETTINGS)}
-_UNBUILT: Final = tuple(setting.kind for setting in SETTINGS if setting.name == WHOLE_KIND)
-_WITHOUT_STATUS_UNIT: Final = frozenset(_UNBUILT)
-"""Kinds whose status no other unit writes. The units of other kinds call `with_condition`."""
 
 
 class _Context:
@@ -95,11 +89,6 @@ def _report(kind: str, reader: Reader, key: str) -> Iterator[Item]:
         return
     for message in _messages(reader, kind, value):
         yield Event(kind, key, "Warning", REASON, message)
-    before = getattr(getattr(value, "status", None), "conditions", None)
-    if kind in _WITHOUT_STATUS_UNIT and before is not None and (before or _messages(reader, kind, value)):
-        # Keep all other status fields as Kube-OVN wrote them.
-        status = replace(value.status, conditions=with_condition(reader, value, before))
-        yield Status(kind, key, status, after_commit=False)
 
 
 def _indexed(kind: str, value: Any) -> tuple[str, ...]:
@@ -112,7 +101,6 @@ def _any_indexed(kind: str) -> Callable[[Reader], bool]:
 
 FEATURE = Feature(
     name="unsupported",
-    kinds=tuple(Kind(KINDS[k].resource, KINDS[k].type, optional=True) for k in _UNBUILT),
     units=tuple(
         Unit(
             f"unsupported-{kind.lower()}",

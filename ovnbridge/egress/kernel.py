@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Any
 
-from ovnbridge.egress import rules
+from ovnbridge.egress import rules, vpn
 from ovnbridge.egress.rules import Links
 from ovnbridge.model.egress_plan import Plan, Side
 from ovnbridge.node.linux import packets
@@ -27,7 +27,8 @@ async def _run(*command: str, lines: Iterable[str] = ()) -> bytes:
 async def _interface(side: Side) -> dict[str, Any]:
     """Return the output of `ip address` for the interface that has the pod's address on a network."""
     for found in json.loads(await _run("ip", "-json", "address")):
-        if any(entry.get("local") in side.addresses for entry in found.get("addr_info", ())):
+        has_address = any(entry.get("local") in side.addresses for entry in found.get("addr_info", ()))
+        if has_address and found.get("ifname") != vpn.VRF:
             return dict(found)
     raise OSError(f"no interface has the address {side.addresses[0]}: check that Multus runs on this node")
 
@@ -40,16 +41,27 @@ async def find_links(plan: Plan) -> Links:
 async def configure(plan: Plan, links: Links) -> None:
     """Load the nftables table, and then the routes that lead packets through it. Raises OSError."""
     await _run("nft", "-f", "-", lines=[rules.table(plan, links)])
+    await _configure_vpn(plan, links)
     for version in (4, 6):
-        wanted = rules.routing_rules(plan, links, version)
-        if not wanted:
+        if not rules.of_family((*plan.internal.addresses, *plan.external.addresses), version):
             continue
+        wanted = rules.routing_rules(plan, links, version)
         present = {rule["priority"] for rule in json.loads(await _run("ip", f"-{version}", "-json", "rule"))}
-        # The rules for BGP neighbours can change. The others depend only on the pod's addresses.
+        # Only the rules for BGP neighbours and for EVPN can change. The others depend on the pod's addresses.
         stale = {priority for priority in present if 1010 <= priority < 32766}
+        stale |= present.intersection(rules.VPN_RULES) - wanted.keys()
         lines = [*rules.routes(plan, links, version), *(f"rule del priority {priority}" for priority in stale)]
         lines += [f"rule add priority {at} {rule}" for at, rule in wanted.items() if at not in present - stale]
         await _run("ip", f"-{version}", "-batch", "-", lines=lines)
+
+
+async def _configure_vpn(plan: Plan, links: Links) -> None:
+    present = {link["ifname"]: link for link in json.loads(await _run("ip", "-json", "-details", "link"))}
+    if lines := list(vpn.link_commands(plan, present, present[links.external]["mtu"])):
+        try:
+            await _run("ip", "-batch", "-", lines=lines)
+        except OSError as error:
+            raise OSError(f"{error}. EVPN needs the kernel modules vrf, bridge and vxlan on the node") from None
 
 
 def enable_forwarding(plan: Plan, links: Links) -> None:

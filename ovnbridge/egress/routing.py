@@ -1,4 +1,4 @@
-"""Announces a gateway's sources with FRR's bgpd, with the pod's external address as their next hop."""
+"""Announces a gateway's sources with FRR's bgpd, with the pod's external address as their next hop or VTEP."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.bgp.configuration import NextHop, Settings
+from ovnbridge.bgp.configuration import NextHop, Settings, Vpn
 from ovnbridge.bgp.frr import Engine, VtyError
+from ovnbridge.egress.vpn import VRF
 from ovnbridge.model.address import split
-from ovnbridge.model.egress_plan import Bgp, Plan
+from ovnbridge.model.egress_plan import Bgp, Evpn, Plan
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
@@ -19,6 +20,11 @@ log = logger(__name__)
 _RETRY_SECONDS: Final = 5.0
 _RESTART_SECONDS: Final = 120
 """FRR's default for graceful restart."""
+
+
+def _vpn(evpn: Evpn) -> Vpn:
+    """Give each replica its own route distinguisher, so that a route reflector keeps the routes of all."""
+    return Vpn(VRF, evpn.vni, f"{evpn.endpoint}:{evpn.vni & 0xFFFF}", evpn.route_targets)
 
 
 def _settings(bgp: Bgp) -> Settings:
@@ -33,6 +39,7 @@ def _settings(bgp: Bgp) -> Settings:
         connect_time=bgp.connect_time,
         restart_time=_RESTART_SECONDS if bgp.graceful_restart else 0,
         multihop=255 if bgp.multihop else 1,
+        vpn=_vpn(bgp.evpn) if bgp.evpn else None,
     )
 
 

@@ -6,6 +6,7 @@ therefore restarts nothing, and the pod needs no access to the API server.
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Final
 
 import msgspec
@@ -20,7 +21,10 @@ FILE: Final = "plan.json"
 READY_PORT: Final = 10669
 """The pod listens on this loopback port while it is ready."""
 
+LARGEST_VNI: Final = 2**24 - 1
+
 _Positive = Annotated[int, msgspec.Meta(ge=1)]
+_ROUTE_TARGET: Final = re.compile(r"([0-9.]{1,15}):([0-9]{1,10})")
 
 
 class _Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="camel"):
@@ -52,6 +56,14 @@ class Failover(_Part, frozen=True, kw_only=True):
     multiplier: Annotated[int, msgspec.Meta(ge=1, le=255)]
 
 
+class Evpn(_Part, frozen=True, kw_only=True):
+    """The VPN that carries the sources' packets. `endpoint` is the pod's IPv4 address for VXLAN."""
+
+    vni: Annotated[int, msgspec.Meta(ge=1, le=LARGEST_VNI)]
+    route_targets: tuple[str, ...]
+    endpoint: str
+
+
 class Bgp(_Part, frozen=True, kw_only=True):
     """The BGP sessions and the prefixes to announce. Times are in seconds."""
 
@@ -66,6 +78,7 @@ class Bgp(_Part, frozen=True, kw_only=True):
     connect_time: int = 3
     multihop: bool = False
     graceful_restart: bool = False
+    evpn: Evpn | None = None
 
 
 class Plan(_Part, frozen=True, kw_only=True):
@@ -82,10 +95,26 @@ class Plan(_Part, frozen=True, kw_only=True):
     failover: Failover | None = None
     bgp: Bgp | None = None
 
+    @property
+    def evpn(self) -> Evpn | None:
+        """The VPN, if the pod sends into one instead of the external network."""
+        return self.bgp.evpn if self.bgp else None
+
 
 def is_password(text: str) -> bool:
     """Return whether FRR reads this text as one word, and TCP MD5 accepts its length."""
     return len(text) <= 80 and all("!" <= character <= "~" and character != "?" for character in text)
+
+
+def is_route_target(text: str) -> bool:
+    """Return whether the text is `AS:NUMBER` or `IPV4:NUMBER`, and fits the six bytes of RFC 4360 and RFC 5668."""
+    found = _ROUTE_TARGET.fullmatch(text)
+    if found is None:
+        return False
+    if "." in found[1]:
+        return address.host_family(found[1]) == 4 and int(found[2]) < 2**16
+    smaller, larger = sorted(map(int, found.groups()))
+    return smaller < 2**16 and larger < 2**32
 
 
 def encode(plan: Plan) -> str:
@@ -104,6 +133,11 @@ def decode(text: bytes) -> Plan:
     if plan.bgp is not None:
         hosts += (plan.bgp.router_id, *plan.bgp.neighbours)
         cidrs += plan.bgp.prefixes
+    if plan.evpn is not None:
+        if address.host_family(plan.evpn.endpoint) != 4:
+            raise ValueError(f"{plan.evpn.endpoint!r} is not an IPv4 address")
+        if not all(map(is_route_target, plan.evpn.route_targets)):
+            raise ValueError("a route target is not valid")
     wrong = [host for host in hosts if not address.host_family(host)]
     wrong += [cidr for cidr in cidrs if not address.family(cidr)]
     wrong += [one for one in (*hosts, *cidrs) if one.strip("0123456789abcdef.:/")]

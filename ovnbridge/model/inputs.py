@@ -472,11 +472,11 @@ FIELDS: Final = (
         ("spec.internalSubnet spec.externalSubnet", _IN, "The networks of the gateway pods", _SUBNET),
         ("spec.internalIPs spec.externalIPs", _IN, "The addresses of the gateway pods", _STATIC),
         ("spec.internalIPPool spec.externalIPPool", _IN, "The IPPools of the gateway pods", _POOL),
-        ("spec.image spec.bgpConf", _IN, "The program and the BGP sessions of the gateway pods", _ADMIN),
+        ("spec.image spec.bgpConf spec.evpnConf", _IN, "The program and the routing of the gateway pods", _ADMIN),
         ("spec.replicas spec.prefix spec.trafficPolicy spec.podAntiAffinity spec.bfd spec.nodeSelector"
          " spec.tolerations spec.resources spec.bandwidth", _IN, "The number, placement and limits of the gateway pods",
          _ANYONE),
-        ("spec.evpnConf spec.observability", _IN, "[Not supported](unsupported.md)", "anyone: they create nothing"),
+        ("spec.observability", _IN, "[Not supported](unsupported.md)", "anyone: they create nothing"),
         ("status", _OUT, "The pods that are next hops, and the conditions", _RBAC),
     ),
 )

@@ -100,4 +100,5 @@ SWITCH_LB_RULE = Resource("kubeovn.io", "v1", "switch-lb-rules", "SwitchLBRule",
 ROUTER_LB_RULE = Resource("kubeovn.io", "v1", "router-lb-rules", "RouterLBRule", False)
 VPC_EGRESS_GATEWAY = Resource("kubeovn.io", "v1", "vpc-egress-gateways", "VpcEgressGateway", True)
 BGP_CONF = Resource("kubeovn.io", "v1", "bgp-confs", "BgpConf", False)
+EVPN_CONF = Resource("kubeovn.io", "v1", "evpn-confs", "EvpnConf", False)
 VPC_DNS = Resource("kubeovn.io", "v1", "vpc-dnses", "VpcDns", False)

@@ -83,7 +83,6 @@ class FlagSetting(NamedTuple):
 
 NUMEROUS: Final = frozenset({"Pod", "IP", "Node"})
 """Kinds whose entries are evaluated in an index, so that a cluster without such settings runs no unit for them."""
-WHOLE_KIND: Final = "the whole kind"
 
 _KEEP: Final = "Keep Kube-OVN if you need this"
 _ROUTE_TO_GATEWAY: Final = "Name lanIp as the next hop in spec.staticRoutes or spec.policyRoutes of the Vpc"
@@ -166,14 +165,6 @@ SETTINGS: Final = (
         lambda subnet, c: subnet.spec.enable_ecmp and c.lacks_bfd(subnet.spec.vpc),
     ),
     # Egress gateways
-    Setting("EvpnConf", WHOLE_KIND, "no egress gateway reads it", _KEEP),
-    Setting(
-        "VpcEgressGateway",
-        "spec.evpnConf",
-        "the controller creates and updates no gateway pod, and only Kube-OVN's existing Deployment forwards",
-        _KEEP,
-        lambda gateway, _: gateway.spec.evpn_conf,
-    ),
     Setting(
         "VpcEgressGateway",
         "spec.observability",

@@ -2,7 +2,7 @@
 - operations: [CREATE, UPDATE]
   apiGroups: [kubeovn.io]
   apiVersions: [v1]
-  resources: [bgp-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
+  resources: [bgp-confs, evpn-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
 - operations: [CREATE, UPDATE]
   apiGroups: [policy.networking.k8s.io]
   apiVersions: [v1alpha1]

@@ -1,4 +1,4 @@
-"""Validates the BgpConf of a VpcEgressGateway, and turns it into the BGP part of a pod's plan."""
+"""Validates the BgpConf and the EvpnConf of a VpcEgressGateway, and turns them into the BGP part of a pod's plan."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from ovnbridge.engine.items import Fault, Item, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
-from ovnbridge.model.crd.bgp import BgpConf, BgpConfSpec
-from ovnbridge.model.egress_plan import Bgp, is_password
+from ovnbridge.model.crd.bgp import BgpConf, BgpConfSpec, EvpnConf, EvpnConfSpec
+from ovnbridge.model.crd.egress_gateway import VpcEgressGatewaySpec
+from ovnbridge.model.egress_plan import LARGEST_VNI, Bgp, Evpn, is_password, is_route_target
 
 _DURATION: Final = re.compile(r"(?:([0-9]{1,5})h)?(?:([0-9]{1,5})m)?(?:([0-9]{1,5})s)?")
 _LONGEST_SECONDS: Final = 65535
@@ -50,8 +51,41 @@ def report(reader: Reader, name: str) -> Iterator[Item]:
         yield warning("BgpConf", name, "ValidateBgpConfFailed", *faults)
 
 
-def sessions(reader: Reader, name: str) -> Bgp | Fault:
-    """Return the settings of a BgpConf, without the parts that depend on the gateway or the pod."""
+def _evpn_faults(spec: EvpnConfSpec) -> Iterator[Fault]:
+    if not 0 < spec.vni <= LARGEST_VNI:
+        yield Fault("spec.vni", f"vni {spec.vni} is not valid: write 1 to {LARGEST_VNI}")
+    if not spec.route_targets:
+        yield Fault("spec.routeTargets", "routeTargets is empty: list those of the VPN, such as 65000:100")
+    for text in spec.route_targets:
+        if not is_route_target(text):
+            advice = "write AS:NUMBER or IPV4:NUMBER, with at most one part above 65535"
+            yield Fault("spec.routeTargets", f"{text!r} is not a route target: {advice}")
+
+
+def report_evpn(reader: Reader, name: str) -> Iterator[Item]:
+    """Yield the event of an invalid EvpnConf. The kind has no status."""
+    found = reader.get(EvpnConf, name)
+    if found is not None and (faults := list(_evpn_faults(found.spec))):
+        yield warning("EvpnConf", name, "ValidateEvpnConfFailed", *faults)
+
+
+def settings(reader: Reader, gateway: VpcEgressGatewaySpec) -> Bgp | Fault | None:
+    """Return a gateway's BGP settings, without the parts that depend on its sources or on the pod."""
+    bgp, name = _sessions(reader, gateway.bgp_conf) if gateway.bgp_conf else None, gateway.evpn_conf
+    if not name or isinstance(bgp, Fault):
+        return bgp
+    if bgp is None:
+        return Fault("spec.evpnConf", "evpnConf needs BGP sessions: set bgpConf, or remove evpnConf")
+    found = reader.get(EvpnConf, name)
+    if found is None:
+        return Fault("spec.evpnConf", f"EvpnConf {name} does not exist: create it, or name another one", waits=True)
+    if fault := next(_evpn_faults(found.spec), None):
+        return Fault("spec.evpnConf", f"EvpnConf {name}: {fault.message}", waits=True)
+    targets = tuple(sorted(set(found.spec.route_targets)))
+    return replace(bgp, evpn=Evpn(vni=found.spec.vni, route_targets=targets, endpoint=""))
+
+
+def _sessions(reader: Reader, name: str) -> Bgp | Fault:
     found = reader.get(BgpConf, name)
     if found is None:
         return Fault("spec.bgpConf", f"BgpConf {name} does not exist: create it, or name another one", waits=True)
@@ -77,4 +111,5 @@ def sessions(reader: Reader, name: str) -> Bgp | Fault:
 def for_pod(bgp: Bgp, external: Lease, prefixes: tuple[str, ...]) -> Bgp:
     """Complete the settings. Without an IPv4 address, the pod's router ID is derived from its IPv6 address."""
     derived = ".".join(str(1 + byte % 223) for byte in hashlib.sha256(external.v6.encode()).digest()[:4])
-    return replace(bgp, router_id=bgp.router_id or external.v4 or derived, prefixes=prefixes)
+    evpn = bgp.evpn and replace(bgp.evpn, endpoint=external.v4)
+    return replace(bgp, router_id=bgp.router_id or external.v4 or derived, prefixes=prefixes, evpn=evpn)

@@ -26,12 +26,12 @@ from ovnbridge.engine.feature import Fact, Feature, Kind, Write
 from ovnbridge.engine.items import Fault, Finalizer, Hold, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Lease, Mode
-from ovnbridge.model.crd.bgp import BgpConf
+from ovnbridge.model.crd.bgp import BgpConf, EvpnConf
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.kube import Pod, ReplicaSet
 from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.ovn import Key, Ref
-from ovnbridge.model.resource import BGP_CONF, POD, REPLICA_SET, VPC_EGRESS_GATEWAY
+from ovnbridge.model.resource import BGP_CONF, EVPN_CONF, POD, REPLICA_SET, VPC_EGRESS_GATEWAY
 
 _ALL: Final = "egress-gateways"
 """The hold scope of the rows of all gateways."""
@@ -65,7 +65,7 @@ def _gateway(reader: Reader, key: str) -> list[Item]:
     outcome.families = egress_rows.families(reader, gateway, vpc, found)
     items += egress_rows.policies(reader, gateway, vpc, found, hops)
     nets = egress_workload.networks(reader, gateway, vpc)
-    bgp = egress_bgp.sessions(reader, gateway.spec.bgp_conf) if gateway.spec.bgp_conf else None
+    bgp = egress_bgp.settings(reader, gateway.spec)
     if not isinstance(nets, Fault) and not isinstance(bgp, Fault):
         items += egress_workload.deployment(reader, gateway, nets)
     # The plan has the BGP password, which a restricted namespace must not read.
@@ -131,6 +131,7 @@ FEATURE: Final = Feature(
     kinds=(
         Kind(VPC_EGRESS_GATEWAY, VpcEgressGateway, optional=True),
         Kind(BGP_CONF, BgpConf, optional=True),
+        Kind(EVPN_CONF, EvpnConf, optional=True),
         Kind(REPLICA_SET, ReplicaSet, optional=True, labels=f"app={egress_workload.APP}"),
         Kind(POD, Pod),
         DEPLOYMENTS,
@@ -141,6 +142,7 @@ FEATURE: Final = Feature(
         Unit("vpc-egress-gateway-input", "Options", _incomplete_input),
         Unit("vpc-egress-gateway-set", _NAMED_SETS, _keep_named_set),
         Unit("bgp-conf", "BgpConf", egress_bgp.report),
+        Unit("evpn-conf", "EvpnConf", egress_bgp.report_evpn),
     ),
     indexes=(*egress_sources.INDEXES, *egress_replicas.INDEXES),
     facts=(Fact("Logical_Router_Policy", _NAMED_SETS, _named_set),),

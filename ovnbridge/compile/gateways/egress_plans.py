@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from ovnbridge.compile.gateways import egress_bgp
 from ovnbridge.compile.gateways.egress_replicas import Replica
+from ovnbridge.compile.gateways.egress_rows import forwards_family
 from ovnbridge.compile.gateways.egress_sources import Sources
 from ovnbridge.compile.options import router_mac
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
@@ -32,8 +33,9 @@ def plans(
             continue
         inside = _side(replica.internal, internal)
         announced = tuple(sorted({*inside.cidrs, *found.cidrs}))
-        usable = {family(host) for host in _hosts(replica.external)}
-        prefixes = tuple(cidr for cidr in announced if family(cidr) in usable)
+        prefixes = tuple(cidr for cidr in announced if forwards_family(gateway, replica, family(cidr) or 4))
+        if bgp and bgp.evpn:  # The replies to translated packets must return to this replica.
+            prefixes += tuple(f"{host}/{128 if ':' in host else 32}" for host in inside.addresses)
         plan = Plan(
             internal=inside,
             external=_side(replica.external, external),

@@ -34,6 +34,12 @@ def address_of(lease: Lease, version: int) -> str:
     return lease.v4 if version == 4 else lease.v6
 
 
+def forwards_family(gateway: VpcEgressGateway, replica: Replica, version: int) -> bool:
+    """Return whether a replica has the addresses to forward one family. EVPN carries both over IPv4."""
+    outer = 4 if gateway.spec.evpn_conf else version
+    return bool(address_of(replica.internal, version) and address_of(replica.external, outer))
+
+
 def _vpc_families(reader: Reader, vpc: str) -> frozenset[int]:
     """Return the address families of a VPC's subnets. Memoised query."""
     views = filter(None, (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc)))
@@ -60,7 +66,7 @@ def policies(
         yield address_set(f"{group}.ipv{version}", ids, (cidr for cidr in found.cidrs if family(cidr) == version))
         by_node: dict[str, list[str]] = {}
         for replica, lease in hops:
-            if address_of(lease, version) and address_of(replica.external, version):
+            if address_of(lease, version) and forwards_family(gateway, replica, version):
                 by_node.setdefault(replica.node, []).append(address_of(lease, version))
         for name in (f"{group}.ipv{version}", *((f"{group}_ip{version}",) if spec.selectors else ())):
             match = f"{source} == ${name}"

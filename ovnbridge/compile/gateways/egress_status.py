@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from ovnbridge.compile.gateways.egress_replicas import Replica, deployment_key
-from ovnbridge.compile.gateways.egress_rows import address_of
+from ovnbridge.compile.gateways.egress_rows import forwards_family
 from ovnbridge.compile.gateways.egress_sources import KIND
 from ovnbridge.compile.gateways.egress_workload import labels
 from ovnbridge.compile.options import options
@@ -87,7 +87,8 @@ def _readiness(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> t
 
 def _remarks(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> Iterator[str]:
     for version in outcome.families:
-        if not any(address_of(r.internal, version) and address_of(r.external, version) for r in outcome.serving):
-            yield f"the router drops the sources' IPv{version} packets: add IPv{version} to both subnets of the gateway"
+        if not any(forwards_family(gateway, replica, version) for replica in outcome.serving):
+            subnets = "the internal subnet" if gateway.spec.evpn_conf else "both subnets"
+            yield f"the router drops the sources' IPv{version} packets: add IPv{version} to {subnets} of the gateway"
     if gateway.spec.traffic_policy == "Local" and gateway.spec.vpc not in ("", options(reader).cluster_router):
         yield "trafficPolicy Local applies only in the default VPC, so all replicas are used"

@@ -71,7 +71,11 @@ def networks(reader: Reader, gateway: VpcEgressGateway, vpc: str) -> Networks | 
     if external.provider in (OVN_PROVIDER, internal.provider):
         message = f"subnet {external.name} needs a provider of its own: set it to NAME.NAMESPACE of an attachment"
         return Fault("spec.externalSubnet", message)
-    if not {address.family(c) for c, _ in internal.pairs()} & {address.family(c) for c, _ in external.pairs()}:
+    inner, outer = ({address.family(cidr) for cidr, _ in view.pairs()} for view in (internal, external))
+    if spec.evpn_conf and 4 not in outer:
+        message = f"the tunnels of EVPN need IPv4: add an IPv4 CIDR to subnet {external.name}, or name another subnet"
+        return Fault("spec.externalSubnet", message)
+    if not spec.evpn_conf and not inner & outer:
         message = f"subnets {name} and {external.name} have no address family in common: add one to either"
         return Fault("spec.externalSubnet", message)
     return next(_pod_faults(reader, gateway), None) or Networks(internal, external)
@@ -127,9 +131,6 @@ def _pod_faults(reader: Reader, gateway: VpcEgressGateway) -> Iterator[Fault]:
         and present.metadata.annotation(_ADOPTED) in ("", _hash(spec))
     ):
         return
-    if spec.evpn_conf:
-        message = "EVPN is not supported, and the packets would leave without a tunnel: remove evpnConf"
-        yield Fault("spec.evpnConf", message, waits=True)
     if not (spec.image or options(reader).image):
         yield Fault("spec.image", "no image is known: set image, or the controller's flag --image", waits=True)
 

@@ -20,7 +20,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model import unsupported
 from ovnbridge.model.crd.core import Affinity, LabelSelector, Toleration
 from ovnbridge.model.crd.kinds import KINDS
-from ovnbridge.model.unsupported import SETTINGS, WHOLE_KIND, Setting
+from ovnbridge.model.unsupported import SETTINGS, Setting
 from tests.support import egress, fields
 from tests.support.cluster import Cluster, Json, ip, key_of, merged, node, pod, settled, subnet, vpc
 from tests.support.fields import BASE, BFD, S2, U2O, VIP, made
@@ -29,7 +29,6 @@ from tests.support.scenarios.services import service
 ROOT = Path(__file__).parents[3]
 OVN = "ovn.kubernetes.io"
 OPTIONS = Options(vpc_source_routes=False, service_topology=TOPOLOGY_OFF, enable_anp=True)
-UNBUILT = [setting.kind for setting in SETTINGS if setting.name == WHOLE_KIND]
 EXTERNAL = merged(vpc("v1", enableExternal=True), {"metadata": {"labels": {f"{OVN}/vpc_external": "true"}}})
 
 
@@ -51,7 +50,6 @@ GOING = {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers":
 RESERVED = merged(fields.RESERVED, {"spec": {"v4IpAddress": "10.18.0.7"}})
 NETWORK = obj("ProviderNetwork", spec={"defaultInterface": "eth1"})
 EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
-    **{(kind, WHOLE_KIND): (obj(kind),) for kind in UNBUILT},
     ("ConfigMap", "ovn-vpc-nat-config"): (
         obj("ConfigMap", "ovn-vpc-nat-config", metadata={"namespace": "kube-system"}, data={"image": "a"}),
     ),
@@ -80,7 +78,6 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ),
     ("Vpc", "spec.enableExternal"): (vpc("ovn-cluster", enableExternal=True),),
     ("Vpc", "spec.enableBfd"): (vpc("ovn-cluster", enableBfd=True),),
-    ("VpcEgressGateway", "spec.evpnConf"): (egress.gateway(evpnConf="e"),),
     ("VpcEgressGateway", "spec.observability"): (egress.gateway(observability={}),),
     ("VpcEgressGateway", "spec.resources.claims"): (egress.gateway(resources={"claims": [{"name": "c"}]}),),
     # The gateway is the object after the Deployment, and the test API numbers the UIDs.
@@ -158,7 +155,7 @@ def test_the_condition_is_removed_with_the_setting(value: Json, field: str, wron
 
 def report(where: Path, capsys: pytest.CaptureFixture[str], *arguments: str) -> str:
     underlay = subnet("u", cidrBlock="10.19.0.0/24", vlan="v10")
-    objects = [*BASE, ip("n-3", "join", "100.64.0.4"), underlay, obj("EvpnConf", "a"), obj("EvpnConf", "b")]
+    objects = [*BASE, ip("n-3", "join", "100.64.0.4"), underlay, vpc("a", bfdPort=BFD), vpc("b", bfdPort=BFD)]
     (where / "objects.json").write_text(json.dumps({"kind": "List", "items": objects}))
     (where / "nb").write_text(json.dumps({"NB_Global": [{"options": {"bcast_arp_req_flood": "false"}}]}))
     cli.main([*arguments, "--from-dir", str(where), "--nb", str(where / "nb")])
@@ -170,7 +167,7 @@ def test_plan_lists_obstacles(tmp_path: Path, capsys: pytest.CaptureFixture[str]
     found = json.loads(report(tmp_path, capsys, "plan", "--output", "json", *flags))["summary"]["obstacles"]
     assert {(one["kind"], one["setting"], *one["objects"]) for one in found} == {
         ("flag", "--enable-ovn-lb-prefer-local"),
-        ("EvpnConf", WHOLE_KIND, "a", "b"),
+        ("Vpc", "spec.bfdPort", "a", "b"),
         ("Subnet", "spec.vlan", "u"),
         ("NB_Global", "options:bcast_arp_req_flood"),
     }
@@ -180,8 +177,8 @@ def test_plan_lists_obstacles(tmp_path: Path, capsys: pytest.CaptureFixture[str]
 
 def test_doctor_lists_them_as_notes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     findings = json.loads(report(tmp_path, capsys, "doctor", "--output", "json"))["findings"]
-    about = [(one["check"], one["severity"]) for one in findings if "EvpnConf b" in one["objects"]]
-    assert about == [("not-supported", "note")]
+    about = [(one["check"], one["severity"]) for one in findings if "Vpc b" in one["objects"]]
+    assert ("not-supported", "note") in about
 
 
 # -- flags
@@ -262,7 +259,7 @@ def test_every_field_of_a_crd_is_read_or_listed() -> None:
     listed = {(setting.kind, setting.name) for setting in SETTINGS} | copied
     unread = [
         (kind, path)
-        for kind in KINDS.keys() - UNBUILT
+        for kind in KINDS
         for path, attribute in attributes(fields.part(kind, "spec"), "spec").items()
         if attribute not in read and not any(k == kind and f"{path}.".startswith(f"{name}.") for k, name in listed)
     ]
@@ -271,6 +268,6 @@ def test_every_field_of_a_crd_is_read_or_listed() -> None:
 
 def test_the_documentation_names_every_entry() -> None:
     text = (ROOT / "docs/reference/unsupported.md").read_text().replace("`", "")
-    names = [s.kind if s.name == WHOLE_KIND else s.name for s in SETTINGS]
+    names = [s.name for s in SETTINGS]
     names += [f"--{name}" for entry in unsupported.FLAGS for name in entry.names]
     assert [name for name in names if name not in text] == []

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from ovnbridge.egress.election import Peer, duty
-from ovnbridge.model.egress_plan import Bgp, Failover, Member, Plan, Side, decode, encode
+from ovnbridge.model.egress_plan import Bgp, Evpn, Failover, Member, Plan, Side, decode, encode
 
 MEMBERS = [Member(address=f"10.0.0.{number}", next_hops=(f"10.0.1.{number}",)) for number in range(1, 6)]
 SIDE = Side(addresses=("10.0.0.1",), cidrs=("10.0.0.0/24",), gateways=("10.0.0.254",))
@@ -55,6 +55,8 @@ def test_without_an_uplink_a_replica_hands_over_unless_no_other_has_one():
         {"external": replace(SIDE, addresses=())},
         {"bgp": replace(BGP, password="a\nno router bgp")},
         {"bgp": replace(BGP, neighbours=("eth0 interface",))},
+        {"bgp": replace(BGP, evpn=Evpn(vni=1, route_targets=("1:1\nno router bgp",), endpoint="10.0.0.1"))},
+        {"bgp": replace(BGP, evpn=Evpn(vni=1, route_targets=("1:1",), endpoint="10.0.0.1\nlink del eth0"))},
     ],
     ids=str,
 )

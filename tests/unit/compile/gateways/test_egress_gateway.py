@@ -24,6 +24,7 @@ BGP = {
     "metadata": {"name": "up"},
     "spec": {"localASN": 65002, "peerASN": 65001, "neighbours": ["172.31.0.1"], "holdTime": "1m30s"},
 }
+EVPN = {"kind": "EvpnConf", "metadata": {"name": "red"}, "spec": {"vni": 70000, "routeTargets": ["65000:100"]}}
 BASE = (
     *(node(f"n{number}", f"192.168.0.{number + 1}") for number in range(3)),
     namespace("app"),
@@ -342,3 +343,52 @@ def test_with_bgp_nothing_announced_is_translated_and_an_invalid_conf_keeps_the_
     assert plan(cluster) == before
     assert "BgpConf up: password must have" in condition(cluster, "Validated")[1]
     assert [item.reason for item in cluster.state.reactor.items("BgpConf", "up")] == ["ValidateBgpConfFailed"]
+
+
+def test_evpn_carries_both_families_over_ipv4_and_an_edit_restarts_no_pod():
+    dual = subnet("inner", vpc="v1", cidrBlock="10.70.0.0/24,fd70::/112", namespaces=["app"])
+    addresses = {"internalIPs": ["10.70.0.9,fd70::9"], "externalIPs": ["172.31.0.9"]}
+    cluster = cluster_with(dual, BGP, EVPN, gateway(bgpConf="up", evpnConf="red", **addresses))
+    assert plan(cluster).evpn == egress_plan.Evpn(vni=70000, route_targets=("65000:100",), endpoint="172.31.0.9")
+    assert set(plan(cluster).bgp.prefixes) == {"10.70.0.0/24", "fd70::/112", "10.70.0.9/32", "fd70::9/128"}
+    assert policies(cluster)[29100, f"ip6.src == ${GROUP}.ipv6"] == ("reroute", {"fd70::9"})
+    assert condition(cluster, "Ready") == ("True", "")
+    before = template(cluster)
+    cluster.apply(merged(EVPN, {"spec": {"vni": 5}})).run()
+    assert (plan(cluster).evpn.vni, template(cluster)) == (5, before)
+
+
+@pytest.mark.parametrize(
+    ("edit", "message"),
+    [
+        ({"vni": 0}, "vni 0 is not valid"),
+        ({"vni": 2**24}, "write 1 to 16777215"),
+        ({"routeTargets": []}, "routeTargets is empty"),
+        *(
+            ({"routeTargets": [text]}, "is not a route target")
+            for text in ("65000", "65536:65536", "1:4294967296", "10.0.0.1:65536", "10.0.1:1", "1:1\nno router bgp")
+        ),
+    ],
+    ids=str,
+)
+def test_an_invalid_evpn_conf_is_reported_and_keeps_the_plan(edit, message):
+    cluster = cluster_with(BGP, EVPN, gateway(bgpConf="up", evpnConf="red"))
+    before = plan(cluster)
+    cluster.apply(merged(EVPN, {"spec": edit})).run()
+    assert plan(cluster) == before
+    assert message in condition(cluster, "Validated")[1]
+    assert [item.reason for item in cluster.state.reactor.items("EvpnConf", "red")] == ["ValidateEvpnConfFailed"]
+
+
+@pytest.mark.parametrize(
+    ("objects", "message"),
+    [
+        ((), "EvpnConf red does not exist"),
+        ((EVPN, merged(NETWORKS[1], {"spec": {"cidrBlock": "fd31::/112"}})), "the tunnels of EVPN need IPv4"),
+    ],
+)
+def test_a_gateway_that_cannot_build_its_tunnel_gets_no_pods_and_drops(objects, message):
+    cluster = settled(*BASE, BGP, *objects, gateway(bgpConf="up", evpnConf="red"), options=Options(**OPTIONS))
+    assert message in condition(cluster, "Validated")[1]
+    assert ("Deployment", KEY) not in cluster.api.objects
+    assert policies(cluster) == {(29090, BY_CIDR): ("drop", set())}
