@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from cluster_harness import ROOT, running
+from cluster_harness import ROOT, join_underlays, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 
@@ -34,24 +34,6 @@ async def run(*command: str) -> str:
     output, _ = await process.communicate()
     assert process.returncode == 0, command
     return output.decode()
-
-
-async def join_underlays(labs: dict[str, Lab]) -> None:
-    """A link between the clusters' routers, and routes over it."""
-    ends = {name: f"ic-{name}" for name in labs}
-    await run("ip", "link", "add", ends["east"], "type", "veth", "peer", "name", ends["west"])
-    for number, (name, lab) in enumerate(labs.items(), 1):
-        inside = await lab.remote.in_machine("fabric")
-        target = inside[1].removeprefix("--target=")
-        await run("ip", "link", "set", ends[name], "netns", target)
-        await run(*inside, "ip", "address", "add", f"192.0.2.{number}/30", "dev", ends[name])
-        await run(*inside, "ip", "link", "set", ends[name], "up")
-    for number, lab in enumerate(labs.values(), 1):
-        (other,) = (found for found in labs.values() if found is not lab)
-        inside = await lab.remote.in_machine("fabric")
-        await run(*inside, "ip", "route", "add", other.options.network.underlay, "via", f"192.0.2.{3 - number}")
-        inside = await lab.remote.in_machine("central")  # nodes have a default route to the router, this one has none
-        await run(*inside, "ip", "route", "add", "default", "via", lab.options.router_addresses[0])
 
 
 async def rename_chassis(lab: Lab) -> None:

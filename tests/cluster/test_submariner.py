@@ -1,151 +1,146 @@
-"""Source addresses between this cluster and another, over the routes, VXLAN links and NAT rules of Submariner.
+"""Source addresses between two dual-stack labs, over the routes, VXLAN links and NAT rules of Submariner.
 
-Submariner does not run. The test builds its generic datapath, and the lab's outside host is the other cluster.
+Submariner does not run. The test builds its generic datapath, and writes its Endpoint objects.
 """
 
 from __future__ import annotations
 
 import asyncio
-import socket
+import contextlib
+import itertools
 from collections.abc import AsyncIterator
-from pathlib import Path
+from dataclasses import dataclass
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Lab
+from cluster_harness import join_underlays
+from ovnbridge_lab import Lab, Network
 from ovnbridge_lab.kubevirt.launcher import netns_of
+from submariner_datapath import FIREWALLS, addresses_of, exemptions, expect, machine, prepare, rebuild, routes, tunnel
 
-from ovnbridge.node.linux import netns
-from tests.support.manifests import apply, pod
-from tests.support.waiting import until
+from tests.support.manifests import apply
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
-EXAMPLES = Path(__file__).parents[2] / "examples"
-NODES = {"node1": "172.30.0.101", "node2": "172.30.0.102"}
-OUTSIDE, REMOTE, REMOTE_POD, PORT = "203.0.113.10", "10.170.0.0/16", "10.170.0.9", 7070
-OWN = ("100.64.0.0/16", "10.16.0.0/16", "10.96.0.0/12")
-# Submariner exempts its traffic from SNAT, and gives the host's connections the address of ovn0.
-FIREWALLS = {
-    "iptables": f"""
-        iptables -t nat -A POSTROUTING -s 240.0.0.0/8 -d {REMOTE} -j SNAT --to-source $1
-        iptables -t nat -A POSTROUTING -d {REMOTE} -j ACCEPT""",
-    "nftables": f"""
-        nft add table ip submariner
-        nft add chain ip submariner out '{{ type nat hook postrouting priority 100; }}'
-        nft add rule ip submariner out ip saddr 240.0.0.0/8 ip daddr {REMOTE} snat to $1
-        nft add rule ip submariner out ip daddr {REMOTE} snat to ip saddr""",
-}
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
+NAMESPACE = "submariner-operator"
+NODES = ("node1", "node2")
+
+
+@dataclass
+class Cluster:
+    """A lab, and the node that is Submariner's active gateway. `number` tells its addresses from the other lab's."""
+
+    number: int
+    lab: Lab
+    gateway: str = "node1"
+
+    def cidrs(self, family: int) -> list[str]:
+        network = self.lab.options.network
+        return [both.split(",")[family] for both in (network.join, network.pods, network.services)]
+
+    def address(self, node: str) -> str:
+        return self.lab.options.node_addresses(NODES.index(node) + 1)[0]
+
+    @property
+    def cable(self) -> tuple[str, str]:
+        return f"241.0.0.{self.number}", f"fd00:241::{self.number}"
+
+    @property
+    def service(self) -> tuple[str, str]:
+        return f"10.9{self.number}.0.77", f"fd00:10:9{self.number}::77"
+
+    @property
+    def endpoint(self) -> dict[str, object]:
+        meta = {"name": f"cluster{self.number}-{self.gateway}", "namespace": NAMESPACE}
+        spec = {
+            "cluster_id": f"cluster{self.number}",
+            "hostname": self.gateway,
+            "private_ip": self.address(self.gateway),
+            "subnets": [*self.cidrs(0), *self.cidrs(1)],
+        }
+        return {"apiVersion": "submariner.io/v1", "kind": "Endpoint", "metadata": meta, "spec": spec}
+
+
+def network(number: int) -> Network:
+    return Network(
+        underlay=f"172.{number + 1}0.0.0/24",
+        underlay_ipv6=f"fd00:172:{number + 1}0::/64",
+        pods=f"10.1{number}.0.0/16,fd00:10:1{number}::/112",
+        join=f"100.6{number + 3}.0.0/16,fd00:100:6{number + 3}::/112",
+        services=f"10.9{number}.0.0/16,fd00:10:9{number}::/112",
+    )
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2) as lab:
-        await lab.apply(EXAMPLES / "submariner-lab-crd.yaml")
-        await lab.kubectl("wait", "--for=condition=Established", "crd", "endpoints.submariner.io")
-        await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
-        await lab.outside_exec("ip", "address", "add", f"{REMOTE_POD}/32", "dev", "lo")
-        ports = {"ports": [{"containerPort": 80}]}
-        await apply(lab, *(pod(f"on-{node}", node, labels={"on": node}, container=ports) for node in NODES))
-        spec = {"selector": {"on": "node2"}, "clusterIP": "10.96.0.77", "ports": [{"port": PORT}]}
-        await apply(lab, {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec})
-        await lab.wait_pods(timeout=120)
-        yield lab
+async def clusters() -> AsyncIterator[list[Cluster]]:
+    async with contextlib.AsyncExitStack() as stack:
+        both = [Cluster(n, await stack.enter_async_context(Lab(nodes=2, network=network(n)))) for n in (1, 2)]
+        await join_underlays({"east": both[0].lab, "west": both[1].lab})
+        await asyncio.gather(*(prepare(one.lab, *one.service) for one in both))
+        yield both
 
 
-def tunnel(name: str, port: int, peer: str, own: str, hop: str, cidrs: tuple[str, ...]) -> str:
-    routes = "".join(f"ip route add {cidr} via {hop}\n" for cidr in cidrs)
-    return f"""
-        ip link add {name} up mtu 1450 type vxlan id {port} dstport {port} remote {peer} nolearning
-        ethtool -K {name} tx off
-        sysctl -qw net.ipv4.conf.{name}.rp_filter=2
-        ip address add {own}/8 dev {name}
-        {routes}"""
+async def connect(clusters: list[Cluster], firewall: str) -> None:
+    """Build the cable between the gateways, and the link from each cluster's other node to its gateway."""
+    hub, spoke = ("240.0.0.1", "fd00:240::1"), ("240.0.0.2", "fd00:240::2")
+    for own, remote in itertools.permutations(clusters):
+        for node, other in itertools.permutations(NODES):
+            active = node == own.gateway
+            script = tunnel("vx-submariner", 4800, own.address(other), *(hub if active else spoke))
+            if active:
+                script += tunnel("vxlan-tunnel", 4500, remote.address(remote.gateway), *own.cable)
+            for family, join in enumerate(await addresses_of(own.lab, f"node-{node}")):
+                cidrs = remote.cidrs(family)
+                script += routes(cidrs, remote.cable[family], join) if active else routes(cidrs, hub[family])
+                script += exemptions(firewall, cidrs, join)
+            await rebuild(own.lab, node, script)
 
 
-async def connect(lab: Lab, gateway: str, firewall: str) -> None:
-    (other,) = NODES.keys() - {gateway}
-    scripts = {
-        "outside": tunnel("vxlan-tunnel", 4500, NODES[gateway], "241.0.0.2", "241.0.0.1", OWN),
-        gateway: tunnel("vxlan-tunnel", 4500, OUTSIDE, "241.0.0.1", "241.0.0.2", ())
-        + tunnel("vx-submariner", 4800, NODES[other], "240.0.0.1", "", ())
-        + f"ip route add {REMOTE} via 241.0.0.2 src $1",
-        other: tunnel("vx-submariner", 4800, NODES[gateway], "240.0.0.2", "240.0.0.1", (REMOTE,)),
-    }
-    clean = "ip link del vxlan-tunnel; ip link del vx-submariner; nft delete table ip submariner; iptables -t nat -F"
-    for machine, script in scripts.items():
-        await lab.node_exec(machine, "sh", "-c", clean, check=False, timeout=60)
-        more = (FIREWALLS[firewall], await address_of(lab, f"node-{machine}")) if machine in NODES else ("", "")
-        await lab.node_exec(machine, "sh", "-ec", f"{script}\n{more[0]}", "sh", more[1], timeout=60)
+async def publish(clusters: list[Cluster]) -> None:
+    """Give each cluster the Endpoints of both gateways. Those of former gateways go afterwards."""
+    endpoints = [one.endpoint for one in clusters]
+    for one in clusters:
+        await apply(one.lab, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}, *endpoints)
+        former = [f"cluster{c.number}-{node}" for c in clusters for node in NODES if node != c.gateway]
+        await one.lab.kubectl("-n", NAMESPACE, "delete", "--ignore-not-found", "endpoints.submariner.io", *former)
 
 
-async def address_of(lab: Lab, name: str) -> str:
-    return await lab.kubectl("get", "ip", name, "-o", "jsonpath={.spec.ipAddress}")
+async def pod_on(cluster: Cluster, node: str) -> tuple[str, list[str]]:
+    return await netns_of(cluster.lab, "default", f"on-{node}"), await addresses_of(cluster.lab, f"on-{node}.default")
 
 
-async def machine(lab: Lab, name: str) -> str:
-    return f"/proc/{lab.remote.outer_pid((await lab.status())['holders'][name])}/ns/net"
+async def host(cluster: Cluster, node: str) -> tuple[str, list[str]]:
+    return await machine(cluster.lab, node), await addresses_of(cluster.lab, f"node-{node}")
 
 
-async def source_seen(client: str, server: str, address: str) -> str:
-    """Echo 20 kB between two network namespaces. Return the client's address at the server, or "" on a timeout."""
-    with netns.entered(server):
-        listening = socket.create_server(("", PORT))
-    with netns.entered(client):
-        connection = socket.socket()
-    data, loop = bytes(20_000), asyncio.get_running_loop()
-    with listening, connection:
-        listening.setblocking(False)
-        connection.setblocking(False)
-        try:
-            async with asyncio.timeout(5):
-                await loop.sock_connect(connection, (address, PORT))
-                accepted, (source, _) = await loop.sock_accept(listening)
-                with accepted:
-                    for sender, receiver in ((connection, accepted), (accepted, connection)):
-                        await loop.sock_sendall(sender, data)
-                        left = len(data)
-                        while left:
-                            left -= len(await loop.sock_recv(receiver, left))
-        except (TimeoutError, OSError):
-            return ""
-    return str(source)
+async def sources_are_preserved(clusters: list[Cluster]) -> None:
+    """Connect from each pod and node to each pod of the other cluster and to its Service, in both families."""
+    for own, remote in itertools.permutations(clusters):
+        servers = [await pod_on(remote, node) for node in NODES]
+        servers.append((servers[1][0], list(remote.service)))
+        clients = [await find(own, node) for find in (pod_on, host) for node in NODES]
+        for (client, sources), (server, addresses), family in itertools.product(clients, servers, (0, 1)):
+            await expect(client, server, addresses[family], sources[family])
 
 
-async def expect(client: str, server: str, address: str, source: str) -> None:
-    async def seen() -> bool:
-        answers.append(await source_seen(client, server, address))
-        return answers[-1] == source
-
-    answers: list[str] = []
-    try:
-        await until(seen, timeout=40)
-    except TimeoutError:
-        pytest.fail(f"{address} saw {answers[-1]!r}, not {source}")
-
-
-async def test_without_endpoints_the_node_translates_despite_submariners_rules(lab: Lab) -> None:
-    await connect(lab, "node1", "iptables")
-    await expect(await netns_of(lab, "default", "on-node1"), await machine(lab, "outside"), REMOTE_POD, "241.0.0.1")
+async def test_without_endpoints_the_node_translates_despite_submariners_rules(clusters: list[Cluster]) -> None:
+    east, west = clusters
+    await connect(clusters, "iptables")
+    client, (server, (address, _)) = (await pod_on(east, "node1"))[0], await host(west, "node1")
+    await expect(client, server, address, east.cable[0])
 
 
 @pytest.mark.parametrize("firewall", FIREWALLS)
-async def test_source_addresses_are_preserved_before_and_after_a_failover(lab: Lab, firewall: str) -> None:
-    await lab.apply(EXAMPLES / "submariner-lab-endpoints.yaml")
-    outside = await machine(lab, "outside")
-    await lab.outside_exec(
-        "nft", "add table ip remote; add chain ip remote out { type nat hook postrouting priority 0; }"
-    )
-    await lab.outside_exec("nft", f"add rule ip remote out oifname vxlan-tunnel snat to {REMOTE_POD}")
-    for gateway in NODES:
-        await connect(lab, gateway, firewall)
-        patch = f'{{"spec": {{"hostname": "{gateway}"}}}}'
-        await lab.kubectl(
-            "-n", "submariner-operator", "patch", "endpoints.submariner.io", "west-node1", "--type=merge", "-p", patch
-        )
-        for node in NODES:
-            inside, own = await netns_of(lab, "default", f"on-{node}"), await address_of(lab, f"on-{node}.default")
-            await expect(inside, outside, REMOTE_POD, own)
-            await expect(outside, inside, own, REMOTE_POD)
-            await expect(await machine(lab, node), outside, REMOTE_POD, await address_of(lab, f"node-{node}"))
-        await expect(outside, await netns_of(lab, "default", "on-node2"), "10.96.0.77", REMOTE_POD)
-    await expect(await netns_of(lab, "default", "on-node1"), outside, OUTSIDE, NODES["node1"])
+async def test_source_addresses_are_preserved_before_and_after_a_failover(
+    clusters: list[Cluster], firewall: str
+) -> None:
+    east, west = clusters
+    for east.gateway, west.gateway in (("node1", "node1"), ("node2", "node1"), ("node2", "node2")):
+        await connect(clusters, firewall)
+        await publish(clusters)
+        await sources_are_preserved(clusters)
+
+
+async def test_other_traffic_is_still_translated(clusters: list[Cluster]) -> None:
+    east = clusters[0]
+    client, _ = await pod_on(east, "node1")
+    await expect(client, await machine(east.lab, "outside"), "203.0.113.10", east.address("node1"))
