@@ -603,11 +603,11 @@ spec:
                   description: Annotations of the gateway pods, set when they are created.
                   type: object
                 bfd:
-                  description: BFD between the gateway pods and the VPC's router.
+                  description: Timers of the heartbeats between two replicas.
                   properties:
                     enabled:
                       default: false
-                      description: Use BFD to bypass failed gateway pods. Requires the VPC's bfdPort.
+                      description: Use these timers in place of 250 ms and 3 heartbeats.
                       type: boolean
                     minRX:
                       default: 1000
@@ -679,12 +679,12 @@ spec:
                     type: string
                   type: array
                 internalSubnets:
-                  description: Subnets whose outgoing traffic is routed to the gateway pods; with several replicas.
+                  description: Subnets whose outgoing traffic is routed to the gateway pods.
                   items:
                     type: string
                   type: array
                 lanIp:
-                  description: Address of the gateway pod in the subnet; only with one replica.
+                  description: Address of the gateway in the subnet; the active replica holds it.
                   type: string
                 namespace:
                   description: Namespace of the gateway pods; the controller's when empty. Must not change.
@@ -697,7 +697,7 @@ spec:
                   type: string
                 replicas:
                   default: 1
-                  description: Number of gateway pods; more than one share the traffic (and the workload is a Deployment).
+                  description: 'Number of gateway pods: 1, or 2 for an active and a standby pod.'
                   format: int32
                   minimum: 1
                   type: integer
@@ -1309,7 +1309,7 @@ spec:
                     type: string
                   type: array
                 lanIp:
-                  description: Addresses of the gateway pods in the subnet, separated by commas.
+                  description: Addresses of the gateway in the subnet, separated by commas.
                   type: string
                 qosPolicy:
                   description: QoSPolicy in effect.

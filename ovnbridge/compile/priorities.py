@@ -30,6 +30,8 @@ POD_EGRESS: Final = 29250
 """Egress of a pod with the annotation `eip`, `snat` or `north_gateway`."""
 NAT_EGRESS: Final = 29210
 """The lowest of 24 priorities that send the packets of NAT rules in the default VPC to the external gateway."""
+NAT_GATEWAY: Final = 29200
+"""Egress of the `internalSubnets` and `internalCIDRs` of a VpcNatGateway."""
 LOCAL_GATEWAY_EGRESS: Final = 29150
 """Egress through a VpcEgressGateway's pods on the sender's node. The next priority chooses among several."""
 GATEWAY_EGRESS: Final = 29100

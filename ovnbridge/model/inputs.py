@@ -501,7 +501,8 @@ STATUS_RECORDS: Final = (
         for kind in _NAT_RULES
         for entry in _of(kind, ("vpc v4Eip v6Eip", _RECORD, "The rule keeps its address while its pod is recreated"))
     ),
-    *_of("VpcNatGateway", ("externalSubnets selector replicas lanIp tolerations affinity workload qosPolicy", _RECORD,
+    *_of("VpcNatGateway", ("externalSubnets selector replicas lanIp tolerations affinity workload qosPolicy"
+                           " internalSubnets internalCIDRs", _RECORD,
                            "They describe what still runs while the gateway is invalid")),
     *_of("IptablesEIP", ("ip ready qosPolicy", _RECORD, "The allocated address, and what is in force")),
     *_of("IptablesFIPRule", ("ready v4ip v6ip natGwDp internalIp", _RECORD, "The translation in force")),

@@ -3,6 +3,8 @@
 The controller writes a `Plan` on the VpcNatGateway and a `Binding` on each IptablesEIP. It records each accepted rule
 in the rule's status, as Kube-OVN does. EIPs and rules carry the label `GATEWAY`, so that an agent watches only those of
 its own gateways. The agent answers with a `Report` on its Node.
+
+A gateway with two replicas has a program in its pods. The agent sends it an `Order`, and gets a `Standing`.
 """
 
 from __future__ import annotations
@@ -31,6 +33,10 @@ FIP: Final = "fip"
 DNAT: Final = "dnat"
 SNAT: Final = "snat"
 PROTOCOLS: Final = ("tcp", "udp")
+SOCKET: Final = "\0ovnbridge-nat-gateway"
+"""The abstract Unix socket of the program in a gateway pod."""
+SYNC_PORT: Final = 3780
+"""The UDP port of conntrackd."""
 
 # The agent puts these texts into commands. Decoding rejects every other character.
 _Address: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f:.]+\Z")]
@@ -62,19 +68,56 @@ class Route(_Message, frozen=True, kw_only=True):
     inner: bool = True
 
 
+class Replica(_Message, frozen=True, kw_only=True):
+    """One of two pods: its UID, and its own addresses in the VPC. `preferred`: the other pod's node is not ready."""
+
+    pod: str = ""
+    lan: tuple[_Address, ...] = ()
+    mac: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f:]*\Z")] = ""
+    preferred: bool = False
+
+
+class Failover(_Message, frozen=True, kw_only=True):
+    """The replicas by ordinal, and their heartbeats. `key` signs those, and `interval` is in ms."""
+
+    key: str
+    interval: Annotated[int, msgspec.Meta(ge=1)]
+    multiplier: Annotated[int, msgspec.Meta(ge=1)]
+    replicas: tuple[Replica, ...]
+
+
 class Plan(_Message, frozen=True, kw_only=True):
-    """What a gateway pod needs apart from its EIPs and rules. `pod` is the pod's UID, or "" while there is none."""
+    """What a gateway pod needs apart from its EIPs and rules. `pod` is the pod's UID, or "" while there is none.
+
+    With `failover`, the controller leaves `pod` empty, and each agent fills in the replica on its node.
+    """
 
     workload: str
     pod: str = ""
     lan: tuple[_Address, ...] = ()
-    """The pod's addresses in the VPC. `connected` and `routers` are the CIDRs and gateways of their subnet."""
+    """The gateway's addresses in the VPC. `connected` and `routers` are the CIDRs and gateways of their subnet."""
     connected: tuple[_Prefix, ...] = ()
     routers: tuple[_Address, ...] = ()
     attachment: str = ""
     """The NetworkAttachmentDefinition of the external interface, as `namespace/name`."""
     routes: tuple[Route, ...] = ()
     limits: tuple[Limit, ...] = ()
+    failover: Failover | None = None
+
+    @property
+    def replicas(self) -> tuple[Replica, ...]:
+        """The pods by ordinal."""
+        return self.failover.replicas if self.failover else (Replica(pod=self.pod, lan=self.lan),)
+
+    @property
+    def own(self) -> Replica:
+        """The replica that `pod` names."""
+        return next((one for one in self.replicas if one.pod == self.pod), Replica())
+
+    @property
+    def peer(self) -> Replica | None:
+        """The other replica."""
+        return next((one for one in self.replicas if one.pod != self.pod), None)
 
 
 class Binding(_Message, frozen=True, kw_only=True):
@@ -102,6 +145,25 @@ class Translation(msgspec.Struct, frozen=True, order=True, gc=False):
     internal_port: int = 0
 
 
+class Order(_Message, frozen=True, kw_only=True):
+    """What the program in a pod must do. `inner` and `outer` are interfaces, and `addresses` are the EIPs."""
+
+    plan: Plan
+    inner: str
+    outer: str
+    addresses: tuple[_Prefix, ...] = ()
+
+
+class Standing(_Message, frozen=True, kw_only=True):
+    """The state of the program in a pod. With a `problem` it did not carry out the order, with a `warning` it did."""
+
+    active: bool = False
+    term: int = 0
+    """Increases with each takeover. The report of a lost node can still say `active`, with a lower term."""
+    problem: str = ""
+    warning: str = ""
+
+
 class Report(_Message, frozen=True, kw_only=True):
     """The digests of what an agent has applied in one pod, or why it failed."""
 
@@ -109,6 +171,7 @@ class Report(_Message, frozen=True, kw_only=True):
     plan: str = ""
     entries: str = ""
     problem: str = ""
+    standing: Standing | None = None
 
 
 def encode(value: object) -> str:

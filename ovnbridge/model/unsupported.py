@@ -85,7 +85,6 @@ NUMEROUS: Final = frozenset({"Pod", "IP", "Node"})
 """Kinds whose entries are evaluated in an index, so that a cluster without such settings runs no unit for them."""
 
 _KEEP: Final = "Keep Kube-OVN if you need this"
-_ROUTE_TO_GATEWAY: Final = "Name lanIp as the next hop in spec.staticRoutes or spec.policyRoutes of the Vpc"
 _PATCHED: Final = "only Kube-OVN's patched OVN reads this option"
 _VLAN_INTERFACES: Final = "the host's VLAN interfaces stay as they are and do not become ports of the bridge"
 _UNUSED: Final = "nothing reads this field"
@@ -98,7 +97,7 @@ def _has_activation_strategy(pod: Any, _: None) -> bool:
 
 
 def has_replicas_of_kube_ovn(gateway: Any) -> bool:
-    """Return whether a VpcNatGateway still runs in Kube-OVN's Deployment, which the controller leaves unchanged."""
+    """Return whether a VpcNatGateway has the status of Kube-OVN's Deployment, which runs several replicas."""
     return bool(gateway.spec.replicas > 1 and gateway.status.workload.kind == "Deployment")
 
 
@@ -117,23 +116,23 @@ SETTINGS: Final = (
     Setting(
         "VpcNatGateway",
         "spec.replicas",
-        "a gateway has one pod, and the replicas of an existing Deployment get no rule changes",
-        "Set it to 1, delete any Deployment, and route the VPC to lanIp",
-        lambda gateway, _: gateway.spec.replicas > 1,
+        "a gateway has at most two pods, one of them active",
+        "Set it to 2, and create several gateways for more throughput",
+        lambda gateway, _: gateway.spec.replicas > 2,
     ),
-    *(
-        Setting("VpcNatGateway", f"spec.{name}", "no route leads to the gateway", _ROUTE_TO_GATEWAY, applies)
-        for name, applies in (
-            ("internalSubnets", lambda gateway, _: gateway.spec.internal_subnets),
-            ("internalCIDRs", lambda gateway, _: gateway.spec.internal_cidrs),
-        )
+    Setting(
+        "VpcNatGateway",
+        "status.workload",
+        "the replicas of Kube-OVN's Deployment keep running, without failover and without rule changes",
+        "Delete the Deployment at a quiet time, so that the controller creates its own pods",
+        lambda gateway, _: has_replicas_of_kube_ovn(gateway),
     ),
     Setting(
         "VpcNatGateway",
         "spec.bfd",
-        "the gateway pod runs no BFD session",
-        "Remove the field",
-        lambda gateway, _: gateway.spec.bfd.enabled,
+        "a single pod has no other replica to exchange heartbeats with",
+        "Set replicas to 2, or remove the field",
+        lambda gateway, _: gateway.spec.bfd.enabled and gateway.spec.replicas == 1,
     ),
     Setting(
         "VpcNatGateway",

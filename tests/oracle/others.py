@@ -102,8 +102,6 @@ def nat(site: Site) -> None:
 def nat_gateways(site: Site) -> None:
     router = site.rng.choice(site.labels("Logical_Router"))
     ids = {"vpc-nat-gateway": "gw-1", "af": "4"}
-    site.policy(router, 29200, "ip4.src == 10.77.0.0/24", ["10.77.0.4", "10.77.0.5"], **ids)
-    site.policy(router, 29190, "ip4.src == 10.77.0.0/24", [], "drop", **ids)
     site.bfd(f"bfd@{router}", "10.77.0.4", "10.77.0.5", **ids)
 
 

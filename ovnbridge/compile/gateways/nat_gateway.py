@@ -1,4 +1,4 @@
-"""Compiles a VpcNatGateway into a StatefulSet, a plan for the node agent, and a status."""
+"""Compiles a VpcNatGateway into a StatefulSet, a plan for the node agents, OVN rows and a status."""
 
 from __future__ import annotations
 
@@ -7,22 +7,34 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile.gateways import nat_progress, nat_setup, nat_workload
+from ovnbridge.compile.gateways import nat_progress, nat_replicas, nat_routes, nat_setup, nat_workload
 from ovnbridge.compile.gateways.nat_setup import Setup
 from ovnbridge.compile.options import options, service_cidrs, unknown
+from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.qos import policy
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.engine.feature import Feature, Kind, Write
-from ovnbridge.engine.items import Absent, Annotations, Event, Fault, Finalizer, Item, Labels, Spec, Status, warning
+from ovnbridge.engine.items import (
+    Absent,
+    Annotations,
+    Event,
+    Fault,
+    Finalizer,
+    Item,
+    Labels,
+    Spec,
+    Status,
+    presentable,
+    warning,
+)
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
 from ovnbridge.model.crd.core import Workload
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway, VpcNatGatewayStatus
-from ovnbridge.model.kube import Pod, StatefulSet
+from ovnbridge.model.kube import Deployment, StatefulSet
 from ovnbridge.model.names import FINALIZER, annotation, label_value
-from ovnbridge.model.nat_gateway import PLAN, Plan, Route, digest, encode, fingerprint
-from ovnbridge.model.resource import STATEFUL_SET, VPC_NAT_GATEWAY
-from ovnbridge.model.unsupported import has_replicas_of_kube_ovn
+from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, Plan, Route, digest, encode, fingerprint
+from ovnbridge.model.resource import DEPLOYMENT, STATEFUL_SET, VPC_NAT_GATEWAY
 
 _KIND: Final = "VpcNatGateway"
 _DEFAULT_ROUTES: Final = ("0.0.0.0/0", "::/0")
@@ -30,44 +42,54 @@ _DEFAULT_ROUTES: Final = ("0.0.0.0/0", "::/0")
 
 def _gateway(reader: Reader, name: str) -> Iterator[Item]:
     gateway = reader.get(VpcNatGateway, name)
-    if gateway is None or unknown(reader, "StatefulSet"):
+    if gateway is None:
         return
     if gateway.metadata.deleting:  # only Kube-OVN adds the finalizer
         yield Finalizer(_KIND, name, FINALIZER, present=False)
         return
-    if has_replicas_of_kube_ovn(gateway):
+    if unknown(reader, "StatefulSet") or nat_workload.is_left_to_kube_ovn(reader, gateway):
+        yield from _unchanged(reader, gateway)
         return
-    found = _accepted(reader, gateway)
-    pod, qos = nat_workload.pod_of(reader, gateway), policy.bound(reader, gateway)
+    found, qos = _accepted(reader, gateway), policy.bound(reader, gateway)
     status, plan = gateway.status, nat_workload.previous_plan(gateway)
     if isinstance(found, Setup):
-        lan = nat_workload.lan_addresses(reader, found)
-        yield from nat_workload.items(reader, gateway, found)
+        held = nat_replicas.floating(reader, gateway, found) if found.replicas > 1 else None
+        lan = nat_workload.hosts(held.lease if held else nat_workload.inner_lease(reader, found, 0))
+        sources, wrong_source = nat_routes.sources(reader, gateway.spec)
+        yield from held.items if held else ()
+        yield from nat_workload.items(reader, gateway, found, lan)
+        yield from nat_routes.policies(reader, gateway, sources, lan)
         if lan and not gateway.spec.lan_ip:  # routes name this address, so it must survive a new StatefulSet
             yield Spec(_KIND, name, {"lanIp": ",".join(lan)})
-        plan = _plan(reader, found, lan)
+        plan = _plan(reader, gateway, found, lan)
         status = _described(gateway, found, lan)
-        fault = qos.fault or nat_setup.attachment_fault(reader, gateway.spec, found)
+        fault = qos.fault or wrong_source or nat_setup.attachment_fault(reader, gateway.spec, found)
     else:
         fault = found
+        yield from _unchanged(reader, gateway)
         yield from _switched_off(reader, gateway)
     if plan is not None:
-        plan = msgspec.structs.replace(plan, pod=pod.metadata.uid if pod else "", limits=qos.limits)
+        plan = nat_replicas.with_pods(reader, plan, nat_workload.pods_of(reader, gateway))
+        plan = msgspec.structs.replace(plan, limits=qos.limits)
         yield Annotations(_KIND, name, {PLAN: encode(plan)})
     yield Labels(_KIND, name, {annotation("qos"): label_value(qos.name) or None})
     if fault is not None:
         yield warning(_KIND, name, nat_progress.reason(_KIND, fault), fault)
-    waiting = _waiting(reader, name, plan, pod)
+    waiting, failed = _waiting(reader, name, plan)
     if waiting and fault is None:  # Kube-OVN's schema of this kind has no conditions
-        report = reader.query(nat_progress.report, name)
-        yield Event(_KIND, name, "Warning" if report and report.problem else "Normal", "NotApplied", waiting)
+        yield Event(_KIND, name, "Warning" if failed else "Normal", "NotApplied", presentable(waiting))
+    nodes = tuple(one.node for one in reader.query(nat_progress.placed, name) if one.node)
     status = msgspec.structs.replace(
-        status,
-        ready=not waiting,
-        qos_policy=qos.name,
-        workload=msgspec.structs.replace(status.workload, nodes=_nodes(pod)),
+        status, ready=not waiting, qos_policy=qos.name, workload=msgspec.structs.replace(status.workload, nodes=nodes)
     )
     yield Status(_KIND, name, status, after_commit=False)
+
+
+def _unchanged(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
+    """Keep the rows and the floating addresses of a gateway that the controller cannot compile."""
+    yield nat_routes.held(gateway.metadata.name)
+    if (plan := nat_workload.previous_plan(gateway)) is not None and plan.failover is not None and plan.lan:
+        yield from nat_replicas.kept(reader, gateway.metadata.name, plan)
 
 
 def _accepted(reader: Reader, gateway: VpcNatGateway) -> Setup | Fault:
@@ -91,7 +113,7 @@ def _switched_off(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
         yield Absent("StatefulSet", present.metadata.key)
 
 
-def _plan(reader: Reader, found: Setup, lan: tuple[str, ...]) -> Plan:
+def _plan(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Plan:
     return Plan(
         workload=found.workload,
         lan=lan,
@@ -99,6 +121,7 @@ def _plan(reader: Reader, found: Setup, lan: tuple[str, ...]) -> Plan:
         routers=tuple(address.canonical(via) for _, via in found.inner.pairs() if via),
         attachment=found.attachment,
         routes=_routes(reader, found),
+        failover=nat_replicas.failover(reader, gateway, found) if found.replicas > 1 else None,
     )
 
 
@@ -127,26 +150,33 @@ def _described(gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Vp
     return VpcNatGatewayStatus(
         external_subnets=spec.external_subnets,
         selector=spec.selector,
-        replicas=1,
+        replicas=found.replicas,
         lan_ip=",".join(lan),
         tolerations=spec.tolerations,
         affinity=spec.affinity,
+        internal_subnets=spec.internal_subnets,
+        internal_cidrs=spec.internal_cidrs,
         workload=Workload(api_version="apps/v1", kind="StatefulSet", name=found.workload.partition("/")[2]),
     )
 
 
-def _nodes(pod: Pod | None) -> tuple[str, ...]:
-    return (pod.spec.node_name,) if pod is not None and pod.spec.node_name else ()
-
-
-def _waiting(reader: Reader, name: str, plan: Plan | None, pod: Pod | None) -> str:
-    """Return why the pod does not have the plan, or ""."""
+def _waiting(reader: Reader, name: str, plan: Plan | None) -> tuple[str, bool]:
+    """Return why a pod does not have the plan or cannot take over, or "". Also return whether that is a failure."""
+    pods = reader.query(nat_progress.placed, name)
+    failed = any(one.report and one.report.problem for one in pods)
     if outage := reader.query(nat_progress.outage, name):
-        return outage.message
-    report = reader.query(nat_progress.report, name)
-    if report is not None and report.plan == digest([fingerprint(plan)]):
-        return ""
-    return f"the agent of node {''.join(_nodes(pod))} has not configured the pod yet: if this lasts, see its log"
+        return outage.message, failed
+    if pods[-1].outage:
+        return pods[-1].outage, failed
+    for one in pods:
+        if one.report is None or one.report.plan != digest([fingerprint(plan)]):
+            return f"the agent of node {one.node} has not configured the pod yet: if this lasts, see its log", False
+    if not pods[0].active:
+        return "no replica is active yet: if this lasts, see the logs of the pods", False
+    for one in pods:
+        if one.report and one.report.standing and one.report.standing.warning:
+            return f"pod {one.key}: {one.report.standing.warning}", True
+    return "", False
 
 
 FEATURE: Final = Feature(
@@ -154,9 +184,16 @@ FEATURE: Final = Feature(
     kinds=(
         Kind(VPC_NAT_GATEWAY, VpcNatGateway, optional=True),
         Kind(STATEFUL_SET, StatefulSet),
+        Kind(DEPLOYMENT, Deployment, labels=f"{GATEWAY_POD}=true"),
         *nat_setup.CONFIG_MAPS,
     ),
-    units=(Unit("nat-gateway", _KIND, _gateway), Unit("nat-gateway-workload", "StatefulSet", nat_workload.orphan)),
+    units=(
+        Unit("nat-gateway", _KIND, _gateway),
+        Unit("nat-gateway-workload", "StatefulSet", nat_workload.orphan),
+        Unit("nat-gateway-input", "Options", nat_routes.incomplete_input),
+    ),
     indexes=nat_progress.INDEXES,
+    owns=dict.fromkeys(nat_routes.TABLES, marked_with(nat_routes.MARK)),
+    scopes=dict.fromkeys(nat_routes.TABLES, nat_routes.scopes),
     writes=(Write(STATEFUL_SET, ("create", "patch", "delete")),),
 )

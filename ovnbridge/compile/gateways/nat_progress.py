@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.gateways import nat_setup
-from ovnbridge.compile.gateways.nat_workload import pod_of, workload_key
+from ovnbridge.compile.gateways.nat_workload import is_left_to_kube_ovn, pods_of, workload_key
 from ovnbridge.engine.items import Fault, presentable
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
@@ -16,7 +16,6 @@ from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.nat_gateway import IptablesEIP, VpcNatGateway
 from ovnbridge.model.kube import Node
 from ovnbridge.model.nat_gateway import GATEWAY, REPORTS, Report, Rule, decode, digest, entries, fingerprint
-from ovnbridge.model.unsupported import has_replicas_of_kube_ovn
 
 _ENTRIES: Final = "nat-gateway-entries"
 KINDS: Final = ("IptablesEIP", "IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
@@ -29,15 +28,53 @@ class Outage(msgspec.Struct, frozen=True):
     empty: bool = False
 
 
-def report(reader: Reader, name: str) -> Report | None:
-    """Return the node agent's report about a gateway's present pod. Memoised query."""
-    gateway = reader.get(VpcNatGateway, name)
-    pod = pod_of(reader, gateway) if gateway is not None else None
-    node = reader.get(Node, pod.spec.node_name) if pod is not None else None
-    if pod is None or node is None:
-        return None
-    found = (decode(node.metadata.annotation(REPORTS), dict[str, Report]) or {}).get(name)
-    return found if found is not None and found.pod == pod.metadata.uid else None
+class Placed(msgspec.Struct, frozen=True):
+    """One pod of a gateway, and its node agent's report. `node` is "" if the pod does not exist or has no node."""
+
+    key: str
+    exists: bool = False
+    node: str = ""
+    running: bool = False
+    report: Report | None = None
+
+    @property
+    def active(self) -> bool:
+        """Whether the pod has reported that it holds the addresses. A single pod always holds them."""
+        found = self.report
+        return found is not None and not found.problem and (found.standing is None or found.standing.active)
+
+    @property
+    def outage(self) -> str:
+        """Why the pod cannot apply anything, or ""."""
+        if not self.running:
+            return f"pod {self.key} is not running: see the events of the pod and of its StatefulSet"
+        if self.report is not None and self.report.problem:
+            return f"the agent of node {self.node} cannot configure pod {self.key}: {self.report.problem}"
+        return ""
+
+
+def placed(reader: Reader, name: str) -> tuple[Placed, ...]:
+    """Return a gateway's pods, the active one first. Memoised query."""
+    gateway, found = reader.get(VpcNatGateway, name), []
+    if gateway is None:
+        return ()
+    for number, pod in enumerate(pods_of(reader, gateway)):
+        key = f"{workload_key(reader, gateway)}-{number}"
+        if pod is None:
+            found.append(Placed(key))
+            continue
+        node = reader.get(Node, pod.spec.node_name)
+        own = (decode(node.metadata.annotation(REPORTS), dict[str, Report]) or {}).get(name) if node else None
+        running = pod.status.phase == "Running" and not pod.metadata.deleting
+        found.append(
+            Placed(key, True, pod.spec.node_name, running, own if own and own.pod == pod.metadata.uid else None)
+        )
+    return tuple(sorted(found, key=_precedence, reverse=True))
+
+
+def _precedence(one: Placed) -> tuple[bool, int, bool]:
+    standing = one.report.standing if one.report else None
+    return not one.outage, standing.term if standing else -1, one.active
 
 
 def outage(reader: Reader, name: str) -> Outage | None:
@@ -45,26 +82,21 @@ def outage(reader: Reader, name: str) -> Outage | None:
     gateway = reader.get(VpcNatGateway, name)
     if gateway is None or gateway.metadata.deleting:
         return Outage(f"VpcNatGateway {name} does not exist: create it", empty=True)
-    if has_replicas_of_kube_ovn(gateway):
+    if is_left_to_kube_ovn(reader, gateway):
         return None
-    pod, key = pod_of(reader, gateway), workload_key(reader, gateway)
+    pods = reader.query(placed, name)
     if not nat_setup.enabled(reader):
-        return Outage(nat_setup.DISABLED, empty=pod is None)
-    if not key:
+        return Outage(nat_setup.DISABLED, empty=not any(one.exists for one in pods))
+    if not workload_key(reader, gateway):
         return Outage(f"VpcNatGateway {name} is not valid: see its events", empty=True)
-    if pod is None or pod.metadata.deleting or pod.status.phase != "Running":
-        message = f"pod {key}-0 is not running: see the events of the pod and of its StatefulSet"
-        return Outage(message, empty=pod is None or not pod.spec.node_name)
-    found = reader.query(report, name)
-    if found is not None and found.problem:
-        return Outage(f"the agent of node {pod.spec.node_name} cannot configure pod {key}-0: {found.problem}")
-    return None
+    return Outage(pods[0].outage, empty=not any(one.node for one in pods)) if pods[0].outage else None
 
 
 def is_current(reader: Reader, name: str) -> bool:
-    """Return whether a gateway's pod has exactly the EIPs and rules that carry its label. Memoised query."""
-    found = reader.query(report, name)
-    return found is not None and not found.problem and found.entries == digest(reader.by(_ENTRIES, name))
+    """Return whether a gateway's active pod has exactly the EIPs and rules that carry its label. Memoised query."""
+    pods = reader.query(placed, name)
+    found = pods[0].report if pods and pods[0].active else None
+    return found is not None and found.entries == digest(reader.by(_ENTRIES, name))
 
 
 def pending(reader: Reader, gateway: str, *, recorded: bool, was_ready: bool) -> str:

@@ -35,6 +35,7 @@ class Setup(msgspec.Struct, frozen=True, kw_only=True):
     """A valid gateway. `workload` is `namespace/name`, and `routes` are those of the spec."""
 
     workload: str
+    replicas: int
     inner: SubnetView
     outer: SubnetView
     attachment: str
@@ -85,6 +86,7 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
         return routes
     return Setup(
         workload=f"{spec.namespace or options(reader).namespace}/{own}",
+        replicas=2 if spec.replicas > 1 else 1,
         inner=inner,
         outer=outer,
         attachment=attachment_of(outer),

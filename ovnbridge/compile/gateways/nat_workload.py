@@ -1,7 +1,7 @@
 """Builds, adopts and recognises the StatefulSet and the pod of a VpcNatGateway.
 
-The pod only holds a network namespace, which the node agent configures. Replacing the pod ends its connections. The
-controller therefore replaces it only when its networks, its placement or its annotations change, and not for a new
+A single pod only holds a network namespace, which the node agent configures. Replacing the pod ends its connections.
+The controller therefore replaces it only when its networks, its placement or its annotations change, and not for a new
 image.
 """
 
@@ -14,23 +14,26 @@ import msgspec
 
 from ovnbridge.compile.deployment import is_owned, owner_reference, workload
 from ovnbridge.compile.gateways.nat_setup import Setup, attachment_of, setup
-from ovnbridge.compile.lease import own_lease
+from ovnbridge.compile.lease import lease_value, own_lease
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.workloads.networks import DEFAULT_NETWORK, NETWORKS
 from ovnbridge.engine.items import Absent, Annotations, Item
 from ovnbridge.engine.reader import Reader
+from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway
-from ovnbridge.model.kube import Pod, StatefulSet
+from ovnbridge.model.kube import Deployment, Pod, StatefulSet
 from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
 from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, Plan, decode, digest, fingerprint, internals
 from ovnbridge.model.resource import VPC_NAT_GATEWAY
+from ovnbridge.model.unsupported import has_replicas_of_kube_ovn
 
 _NAME: Final = annotation("vpc_nat_gw")
 _PLACEMENT: Final = "ovnbridge.io/placement"
 """Hash of the fields whose change replaces the pod: a label of our pods, and an annotation of Kube-OVN's workload."""
 _NODE_LOSS: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 _EVICTION_SECONDS: Final = 10
+_REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
 def previous_plan(gateway: VpcNatGateway) -> Plan | None:
@@ -56,51 +59,74 @@ def belongs_to(reader: Reader, found: StatefulSet, gateway: VpcNatGateway) -> bo
     return named and meta.namespace == options(reader).namespace
 
 
-def pod_of(reader: Reader, gateway: VpcNatGateway) -> Pod | None:
-    """Return the pod of a gateway's StatefulSet. Both owners are compared by UID."""
-    key = workload_key(reader, gateway)
-    found, pod = reader.get(StatefulSet, key), reader.get(Pod, f"{key}-0")
-    if found is None or pod is None or not belongs_to(reader, found, gateway):
-        return None
-    return pod if any(owner.uid == found.metadata.uid for owner in pod.metadata.owner_references or ()) else None
+def pods_of(reader: Reader, gateway: VpcNatGateway) -> tuple[Pod | None, ...]:
+    """Return the pods of a gateway's StatefulSet by ordinal. Both owners are compared by UID."""
+    key, valid = workload_key(reader, gateway), reader.query(setup, gateway.metadata.name)
+    plan = None if isinstance(valid, Setup) else previous_plan(gateway)
+    count = valid.replicas if isinstance(valid, Setup) else max(len(plan.replicas) if plan else 1, 1)
+    found = reader.get(StatefulSet, key)
+    if found is None or not belongs_to(reader, found, gateway):
+        return (None,) * count
+    pods = (reader.get(Pod, f"{key}-{number}") for number in range(count))
+    return tuple(
+        pod if pod and any(owner.uid == found.metadata.uid for owner in pod.metadata.owner_references or ()) else None
+        for pod in pods
+    )
+
+
+def is_left_to_kube_ovn(reader: Reader, gateway: VpcNatGateway) -> bool:
+    """Return whether a gateway's replicas still run in Kube-OVN's Deployment, which the controller leaves unchanged."""
+    key = f"{gateway.spec.namespace or options(reader).namespace}/{gateway.status.workload.name}"
+    return has_replicas_of_kube_ovn(gateway) and (unknown(reader, "Deployment") or bool(reader.get(Deployment, key)))
 
 
 def is_gateway_pod(reader: Reader, pod: Pod) -> bool:
     """Return whether a pod is a NAT gateway's, and so is exempt from port security and tenancy."""
     name = pod.metadata.annotation(_NAME)
-    return bool(name) and reader.query(_pod_identity, name) == (pod.metadata.key, pod.metadata.uid)
+    return bool(name) and (pod.metadata.key, pod.metadata.uid) in reader.query(_pod_identities, name)
 
 
-def _pod_identity(reader: Reader, name: str) -> tuple[str, str] | None:
+def _pod_identities(reader: Reader, name: str) -> tuple[tuple[str, str], ...]:
     gateway = reader.get(VpcNatGateway, name)
-    pod = pod_of(reader, gateway) if gateway is not None else None
-    return (pod.metadata.key, pod.metadata.uid) if pod is not None else None
+    return tuple((pod.metadata.key, pod.metadata.uid) for pod in (pods_of(reader, gateway) if gateway else ()) if pod)
 
 
-def lan_addresses(reader: Reader, found: Setup) -> tuple[str, ...]:
-    """Return the addresses that the gateway pod holds in its subnet."""
-    namespace, _, name = f"{found.workload}-0".partition("/")
-    lease = own_lease(reader, port_name(name, namespace, _provider(found)), namespace, name)
-    if lease is None or lease.spec.subnet != found.inner.name:
-        return ()
-    texts = (lease.spec.v4_ip_address, lease.spec.v6_ip_address)
-    return tuple(address.canonical(text) for text in texts if address.host_family(text))
+def inner_port(found: Setup, number: int) -> str:
+    """Return the name of a gateway pod's port in the VPC."""
+    namespace, _, name = f"{found.workload}-{number}".partition("/")
+    return port_name(name, namespace, _provider(found))
+
+
+def inner_lease(reader: Reader, found: Setup, number: int) -> Lease | None:
+    """Return the lease that a gateway pod holds in its subnet."""
+    namespace, _, name = f"{found.workload}-{number}".partition("/")
+    ip = own_lease(reader, inner_port(found, number), namespace, name)
+    return lease_value(ip) if ip is not None and ip.spec.subnet == found.inner.name else None
+
+
+def hosts(lease: Lease | None) -> tuple[str, ...]:
+    """Return the addresses of a lease."""
+    return tuple(address.canonical(text) for text in (lease.v4, lease.v6) if address.host_family(text)) if lease else ()
 
 
 def _provider(found: Setup) -> str:
     return found.inner.provider or OVN_PROVIDER
 
 
-def items(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Iterator[Item]:
+def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Iterator[Item]:
     """Yield the gateway's StatefulSet. One that Kube-OVN created stays unchanged until its pod must be replaced."""
     key, template = found.workload, _template(reader, gateway, found)
     placement = digest([fingerprint(msgspec.json.encode(template, order="sorted"))])
     present, asked = reader.get(StatefulSet, key), annotation("ip_address", _provider(found))
-    if present is not None:
+    if found.replicas > 1 and not lan:  # A single pod must first release lanIp, and no replica may get it.
+        if present is not None and present.spec.replicas == 1:
+            yield Absent("StatefulSet", key)
+        return
+    if present is not None and found.replicas == 1:
         wanted = set(internals(gateway.spec.lan_ip, ranges=False).values())
         edited = present.spec.template.metadata.annotation(asked) != gateway.spec.lan_ip
         pod = reader.get(Pod, f"{key}-0")
-        held = {*lan_addresses(reader, found), *(one.ip for one in (pod.status.pod_ips if pod else None) or ())}
+        held = {*lan, *(one.ip for one in (pod.status.pod_ips if pod else None) or ())}
         if edited and not wanted <= held:
             yield Absent("StatefulSet", key)
             return
@@ -109,15 +135,16 @@ def items(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Iterator[Item
             return
     labels = {"app": key.partition("/")[2], GATEWAY_POD: "true"}
     template["metadata"]["labels"] = selector = {**labels, _PLACEMENT: placement}
-    if gateway.spec.lan_ip:
+    if gateway.spec.lan_ip and found.replicas == 1:
         template["metadata"]["annotations"][asked] = gateway.spec.lan_ip
-    template["spec"]["containers"] = [_container(reader)]
+    template["spec"]["containers"] = [_program(reader) if found.replicas > 1 else _container(reader)]
     spec = {
-        "replicas": 1,
+        "replicas": found.replicas,
         "serviceName": labels["app"],
         "selector": {"matchLabels": selector},  # immutable, so a new placement recreates the StatefulSet
         "template": template,
         "updateStrategy": {"type": "OnDelete"},
+        **({"podManagementPolicy": "Parallel"} if found.replicas > 1 else {}),
     }
     owner = owner_reference(VPC_NAT_GATEWAY, gateway.metadata)
     yield from workload(reader, StatefulSet, key, spec, owner=owner, labels=labels)
@@ -142,7 +169,7 @@ def _template(reader: Reader, gateway: VpcNatGateway, found: Setup) -> dict[str,
         for key in _NODE_LOSS
         if not any(one.key in ("", key) and one.effect in ("", "NoExecute") for one in spec.tolerations)
     ]
-    pod = {
+    pod: dict[str, Any] = {
         "automountServiceAccountToken": False,
         # Without a grace period, an eviction removes the pod even if its node is dead, so its successor can start.
         "terminationGracePeriodSeconds": 0,
@@ -150,7 +177,27 @@ def _template(reader: Reader, gateway: VpcNatGateway, found: Setup) -> dict[str,
         "tolerations": [*msgspec.to_builtins(spec.tolerations), *evictions],
         "affinity": msgspec.to_builtins(spec.affinity) or {},
     }
+    if found.replicas > 1:
+        own = {"app": found.workload.partition("/")[2], GATEWAY_POD: "true"}
+        apart = pod["affinity"].setdefault("podAntiAffinity", {})
+        term = {"labelSelector": {"matchLabels": own}, "topologyKey": "kubernetes.io/hostname"}
+        apart[_REQUIRED] = [*apart.get(_REQUIRED, ()), term]
     return {"metadata": {"annotations": annotations}, "spec": pod}
+
+
+def _program(reader: Reader) -> dict[str, Any]:
+    return {
+        "name": "vpc-nat-gw",
+        "image": options(reader).image,
+        "command": ["ovnbridge", "--role=nat-gateway"],
+        "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
+        "securityContext": {
+            "runAsUser": 0,
+            "allowPrivilegeEscalation": False,
+            "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW"]},
+            "seccompProfile": {"type": "RuntimeDefault"},
+        },
+    }
 
 
 def _container(reader: Reader) -> dict[str, Any]:

@@ -34,11 +34,9 @@ class BgpSpeaker(Value, frozen=True, kw_only=True):
 
 
 class GatewayBfd(Value, frozen=True, kw_only=True, rename=names(min_rx="minRX", min_tx="minTX")):
-    """BFD between the gateway pods and the VPC's router."""
+    """The timers of the heartbeats between two replicas."""
 
-    enabled: Annotated[
-        bool, doc("Use BFD to bypass failed gateway pods. Requires the VPC's bfdPort.", defaulted=True)
-    ] = False
+    enabled: Annotated[bool, doc("Use these timers in place of 250 ms and 3 heartbeats.", defaulted=True)] = False
     min_rx: Annotated[
         Int32,
         doc("Minimum receive interval, in ms.", defaulted=True, minimum=1, maximum=3600000),
@@ -66,11 +64,11 @@ class VpcNatGatewaySpec(Value, frozen=True, kw_only=True, rename=_GATEWAY_NAMES)
         tuple[str, ...],
         doc("External subnets that the gateway pods are attached to; ovn-vpc-external-network when empty."),
     ] = ()
-    lan_ip: Annotated[str, doc("Address of the gateway pod in the subnet; only with one replica.")] = ""
+    lan_ip: Annotated[str, doc("Address of the gateway in the subnet; the active replica holds it.")] = ""
     replicas: Annotated[
         Int32,
         doc(
-            "Number of gateway pods; more than one share the traffic (and the workload is a Deployment).",
+            "Number of gateway pods: 1, or 2 for an active and a standby pod.",
             defaulted=True,
             minimum=1,
         ),
@@ -80,9 +78,9 @@ class VpcNatGatewaySpec(Value, frozen=True, kw_only=True, rename=_GATEWAY_NAMES)
     affinity: Annotated[Affinity | None, doc("Scheduling constraints of the gateway pods.")] = None
     qos_policy: Annotated[str, doc("QoSPolicy (shared, for NATGW) that limits the gateway.")] = ""
     bgp_speaker: Annotated[BgpSpeaker, doc("BGP speaker that announces the external addresses.")] = BgpSpeaker()
-    bfd: Annotated[GatewayBfd, doc("BFD between the gateway pods and the VPC's router.")] = GatewayBfd()
+    bfd: Annotated[GatewayBfd, doc("Timers of the heartbeats between two replicas.")] = GatewayBfd()
     internal_subnets: Annotated[
-        tuple[str, ...], doc("Subnets whose outgoing traffic is routed to the gateway pods; with several replicas.")
+        tuple[str, ...], doc("Subnets whose outgoing traffic is routed to the gateway pods.")
     ] = ()
     internal_cidrs: Annotated[
         tuple[str, ...], doc("CIDRs whose outgoing traffic is routed to the gateway pods, besides internalSubnets.")
@@ -102,7 +100,7 @@ class VpcNatGatewayStatus(Status, frozen=True, kw_only=True, rename=_GATEWAY_NAM
     selector: Annotated[tuple[str, ...], doc("Labels of the nodes that the gateway pods may run on.")] = ()
     replicas: Annotated[Int32, doc("Number of gateway pods.")] = 0
     ready: Annotated[bool, doc("Whether all gateway pods work.")] = False
-    lan_ip: Annotated[str, doc("Addresses of the gateway pods in the subnet, separated by commas.")] = ""
+    lan_ip: Annotated[str, doc("Addresses of the gateway in the subnet, separated by commas.")] = ""
     tolerations: Annotated[tuple[Toleration, ...], doc("Node taints that the gateway pods tolerate.")] = ()
     affinity: Annotated[Affinity | None, doc("Scheduling constraints of the gateway pods.")] = None
     workload: Annotated[Workload, doc("Workload that runs the gateway pods.")] = Workload()

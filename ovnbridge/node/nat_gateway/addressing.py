@@ -18,6 +18,8 @@ from ovnbridge.programs import ToolError
 
 _METRIC: Final = 1033
 _PROTOCOL: Final = "133"
+_IPV6: Final = " nodad preferred_lft 0"
+"""Linux does not choose a deprecated address as the source of the pod's own connections."""
 _NAME: Final = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 
 
@@ -36,7 +38,7 @@ def interfaces(present: dict[str, Any], lan: tuple[str, ...], outer: str) -> Int
     return Interfaces(inner[0], outer)
 
 
-def set_sysctls(names: Interfaces) -> None:
+def set_sysctls(names: Interfaces, *, failover: bool) -> None:
     """Turn forwarding on. Call this after the table is written. Raises OSError."""
     values = {"ipv4/ip_forward": "1", "ipv4/ip_forward_update_priority": "0", "ipv6/conf/all/forwarding": "1"}
     for scope in ("all", names.inner, names.outer):
@@ -44,6 +46,9 @@ def set_sysctls(names: Interfaces) -> None:
     # With strict filtering, a neighbour whose address is also in a subnet of the VPC could not reach an EIP.
     values[f"ipv4/conf/{names.outer}/rp_filter"] = "2"
     values[f"ipv6/conf/{names.outer}/disable_ipv6"] = "0"
+    if failover:
+        # A TCP connection that conntrackd has not delivered yet must wait for it, and not get another source port.
+        values |= {"netfilter/nf_conntrack_tcp_loose": "0", "netfilter/nf_conntrack_events": "1"}
     for name, value in values.items():
         path = Path("/proc/sys/net", name)
         with suppress(FileNotFoundError):  # a kernel without IPv6
@@ -51,16 +56,22 @@ def set_sysctls(names: Interfaces) -> None:
                 path.write_text(value, encoding="ascii")
 
 
-def set_addresses(wanted: Wanted, link: dict[str, Any]) -> None:
-    """Make the EIPs the only marked addresses of the outer link, and announce the new ones. Raises ToolError."""
-    name, addresses = link["ifname"], wanted.addresses()
+def own_addresses(link: dict[str, Any]) -> tuple[str, ...]:
+    """Return the global addresses that a CNI plug-in gave to a link."""
+    found = (one for one in link["addr_info"] if one.get("scope") == "global" and one.get("metric") != _METRIC)
+    return tuple(one["local"] for one in found)
+
+
+def set_addresses(addresses: set[str], link: dict[str, Any], *, again: bool = False) -> None:
+    """Make these the only marked addresses of a link. Announce the new ones, or with `again` all. Raises ToolError."""
+    name = link["ifname"]
     marked = {f"{one['local']}/{one['prefixlen']}" for one in link["addr_info"] if one.get("metric") == _METRIC}
     new = sorted(addresses - marked)
     lines = [f"address delete {text} dev {name}" for text in sorted(marked - addresses)]
-    lines += [f"address replace {text} dev {name} metric {_METRIC}{' nodad' * (':' in text)}" for text in new]
+    lines += [f"address replace {text} dev {name} metric {_METRIC}{_IPV6 * (':' in text)}" for text in new]
     batch("ip", lines)
-    if new and link.get("link_type") == "ether":
-        packets.announce("", name, link["address"], [text.partition("/")[0] for text in new])
+    if (announced := sorted(addresses) if again else new) and link.get("link_type") == "ether":
+        packets.announce("", name, link["address"], [text.partition("/")[0] for text in announced])
 
 
 def set_routes(wanted: Wanted, names: Interfaces) -> None:

@@ -106,23 +106,39 @@ class NatGateways:
                 if loop.time() >= repair:
                     self._dirty.update(self._local)
                     repair = loop.time() + _REPAIR_SECONDS
+                polls = await self._poll()
                 dirty, self._dirty = self._dirty & self._local.keys(), set()
                 failed = {name for name in sorted(dirty) if not await self._reconcile(name)}
                 self._dirty |= failed
                 reported = await self._report()
                 with suppress(TimeoutError):
                     rest = max(repair - loop.time(), 0) if self._local else None
-                    async with asyncio.timeout(_RETRY_SECONDS if failed or not reported else rest):
+                    async with asyncio.timeout(_RETRY_SECONDS if failed or polls or not reported else rest):
                         await self._wake.wait()
+
+    async def _poll(self) -> bool:
+        """Ask the programs in the pods for their state. Return whether there is one."""
+        names = [name for name, sandbox in self._sandboxes.items() if sandbox.standing is not None]
+        for name in (name for name in names if name not in self._dirty):
+            try:
+                changed = await self._kernel.run(self._sandboxes[name].has_changed)
+            except (*_FAILURES, netns.NamespaceGone):
+                changed = True
+            if changed:
+                self._dirty.add(name)
+        return bool(names)
 
     def _find_local(self) -> None:
         world, before, self._local = self._cluster.world, self._local, {}
         for name in world.keys(VpcNatGateway.__name__):
             gateway = world.get(VpcNatGateway.__name__, name)
             plan = decode(gateway.metadata.annotation(PLAN), Plan) if gateway is not None else None
-            pod = self._cluster.pods.get(f"{plan.workload}-0") if plan is not None else None
-            if plan is not None and pod is not None and plan.lan and pod.metadata.uid == plan.pod:
-                self._local[name] = plan, pod
+            if plan is None or not plan.lan:
+                continue
+            for number, replica in enumerate(plan.replicas):
+                pod = self._cluster.pods.get(f"{plan.workload}-{number}")
+                if pod is not None and replica.lan and pod.metadata.uid == replica.pod:
+                    self._local[name] = plan, pod
         self._dirty.update(name for name, found in self._local.items() if before.get(name) != found)
         for name in before.keys() - self._local.keys():
             self._sandboxes.pop(name, None)
@@ -135,7 +151,8 @@ class NatGateways:
     async def _reconcile(self, name: str) -> bool:
         """Configure one pod. Return False if that must be tried again soon."""
         plan, pod = self._local[name]
-        found, paths = self._objects.wanted(name, plan), self._namespaces(pod)
+        uid, paths = pod.metadata.uid, self._namespaces(pod)
+        found = self._objects.wanted(name, msgspec.structs.replace(plan, pod=uid))
         if found is None:
             return True
         if not paths:
@@ -146,12 +163,13 @@ class NatGateways:
             await self._kernel.run(self._sandboxes[name].apply, found[0], outer_interface(pod, plan))
         except (*_FAILURES, netns.NamespaceGone) as error:
             if pod.status.phase == "Running" and not pod.metadata.deleting:  # else Multus may still be at work
-                report = Report(pod=plan.pod, problem=str(error))
+                report = Report(pod=uid, problem=str(error))
                 if self._reports.get(name) != report:
                     log.warning("cannot configure a NAT gateway pod", gateway=name, error=error)
                 self._reports[name] = report
             return False
-        self._reports[name] = Report(pod=plan.pod, plan=digest([fingerprint(plan)]), entries=found[1])
+        standing = self._sandboxes[name].standing
+        self._reports[name] = Report(pod=uid, plan=digest([fingerprint(plan)]), entries=found[1], standing=standing)
         return True
 
     async def _report(self) -> bool:

@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Translation
+from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, SYNC_PORT, Plan, Translation
 from ovnbridge.node.nat_gateway.wanted import Class, Interfaces, Wanted
 
 TABLE: Final = "inet ovnbridge-nat"
@@ -22,6 +22,7 @@ _FAMILIES: Final = {"ip": "ipv4_addr", "ip6": "ipv6_addr"}
 _CHAINS: Final = {
     "arriving": "type filter hook prerouting priority -150;",
     "destination": "type nat hook prerouting priority -100;",
+    "local": "type filter hook input priority 0;",
     "forwarding": "type filter hook forward priority 0; policy drop;",
     "source": "type nat hook postrouting priority 100;",
     "leaving": "type filter hook postrouting priority 110;",
@@ -82,6 +83,7 @@ def build(wanted: Wanted, interfaces: Interfaces) -> Ruleset:
             ),
             *shared,
         ],
+        "local": list(_local(wanted.plan, inner)),
         "forwarding": [
             "ct state invalid drop",
             "ct state { established, related } accept",
@@ -96,6 +98,8 @@ def build(wanted: Wanted, interfaces: Interfaces) -> Ruleset:
                 for ip in _FAMILIES
             ),
             f"oifname != {outer} return",
+            # The pod's own packets keep their address, because a standby replica has no EIP.
+            *(["ct mark 0 ct status & dnat == 0 return"] if wanted.plan.failover else ()),
             *(f"snat {ip} to {ip} saddr map @floating_out_{ip}" for ip in _FAMILIES),
             *_source_ranges(wanted.translations),
         ],
@@ -107,6 +111,17 @@ def build(wanted: Wanted, interfaces: Interfaces) -> Ruleset:
         ],
     }
     return Ruleset(chains, elements)
+
+
+def _local(plan: Plan, inner: str) -> Iterator[str]:
+    """Yield the rules for packets to a replica itself. Only the other replica may reach conntrackd."""
+    if (peer := plan.peer) is None:
+        return
+    # The kernel would answer with a reset, although conntrackd may be about to deliver the connection.
+    yield "meta l4proto tcp ct state invalid drop"
+    for host in peer.lan if peer.mac else ():
+        yield f"iifname {inner} ether saddr {peer.mac} {_ip(host)} saddr {host} udp dport {SYNC_PORT} accept"
+    yield f"udp dport {SYNC_PORT} drop"
 
 
 def _forwarded_ports(translations: tuple[Translation, ...], elements: dict[str, dict[str, str]]) -> Iterator[str]:

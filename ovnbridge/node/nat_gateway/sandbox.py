@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ovnbridge.model.nat_gateway import Translation
+from ovnbridge.model.nat_gateway import Order, Standing, Translation
 from ovnbridge.node.linux import netns
-from ovnbridge.node.nat_gateway import addressing, connections, ruleset, table
+from ovnbridge.node.nat_gateway import addressing, connections, orders, ruleset, table
 from ovnbridge.node.nat_gateway.queues import Queues
 from ovnbridge.node.nat_gateway.wanted import Interfaces, Wanted
 
@@ -19,6 +19,9 @@ class Sandbox:
         self._built: tuple[Wanted, Interfaces, ruleset.Ruleset] | None = None
         self._translated: set[Translation] | None = None
         """What conntrack entries can stem from, or None if that is unknown."""
+        self._order: Order | None = None
+        self.standing: Standing | None = None
+        """The last answer of the program in the pod, or None if the pod has no program."""
 
     def close(self) -> None:
         """Stop forwarding until `apply` has written the rules."""
@@ -29,19 +32,39 @@ class Sandbox:
         """Repair whatever differs. The rules come first, so that no packet meets an EIP without its rules."""
         with netns.entered(self.path):
             links = addressing.links()
-            names = addressing.interfaces(links, wanted.plan.lan, outer)
+            names = addressing.interfaces(links, wanted.plan.own.lan, outer)
             if self._built is None or self._built[:2] != (wanted, names):
                 self._built = wanted, names, ruleset.build(wanted, names)
             before, self._translated = self._translated, None
             replaced = self._table.write(self._built[2])
-            addressing.set_sysctls(names)
-            addressing.set_addresses(wanted, links[names.outer])
+            addressing.set_sysctls(names, failover=wanted.plan.failover is not None)
+            if wanted.plan.failover is None:
+                addressing.set_addresses(wanted.addresses(), links[names.outer])
             addressing.set_routes(wanted, names)
             now = set(wanted.translations)
             if replaced or before is None or not before <= now:
                 connections.end_stale(wanted.translations)
             self._translated = now
             self._queues.write(wanted.classes(), names, links)
+            if wanted.plan.failover is not None:
+                self._instruct(wanted, names)
+
+    def _instruct(self, wanted: Wanted, names: Interfaces) -> None:
+        addresses = tuple(sorted(wanted.addresses()))
+        self._order = Order(plan=wanted.plan, inner=names.inner, outer=names.outer, addresses=addresses)
+        try:
+            self.standing = orders.send(self._order)
+        except orders.NotRunning:  # a killed program leaves its addresses, although the other replica has them now
+            for link in addressing.links().values():
+                addressing.set_addresses(set(), link)
+            raise
+
+    def has_changed(self) -> bool:
+        """Repeat the last order, which a restarted program lacks. Return whether the answer differs."""
+        if self._order is None:
+            return False
+        with netns.entered(self.path):
+            return orders.send(self._order) != self.standing
 
     def counters(self) -> ruleset.Counters:
         """Return the packets and bytes of each EIP."""

@@ -56,12 +56,12 @@ def owner(obj: Json) -> Json:
     }
 
 
-def start_pod(cluster: Cluster, key: str = SET[1]) -> Cluster:
-    """Create the pod of a StatefulSet on node n-1."""
+def start_pod(cluster: Cluster, key: str = SET[1], number: int = 0) -> Cluster:
+    """Create a pod of a StatefulSet. Pod 0 is on node n-1."""
     found = cluster.get("StatefulSet", key)
     space, _, name = key.partition("/")
-    meta = {"name": f"{name}-0", "namespace": space, "ownerReferences": [owner(found)]}
-    pod = {"kind": "Pod", "metadata": meta, "spec": {"nodeName": "n-1"}, "status": {"phase": "Running"}}
+    meta = {"name": f"{name}-{number}", "namespace": space, "ownerReferences": [owner(found)]}
+    pod = {"kind": "Pod", "metadata": meta, "spec": {"nodeName": f"n-{number + 1}"}, "status": {"phase": "Running"}}
     cluster.apply(merged({"metadata": found["spec"]["template"]["metadata"]}, pod)).run()
     return cluster
 

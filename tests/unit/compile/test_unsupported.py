@@ -56,13 +56,14 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     **{
         ("VpcNatGateway", f"spec.{name}"): (obj("VpcNatGateway", spec={name: value}),)
         for name, value in {
-            "replicas": 2,
-            "internalSubnets": ["s2"],
-            "internalCIDRs": ["10.18.0.0/24"],
+            "replicas": 3,
             "bfd": {"enabled": True},
             "bgpSpeaker": {"enabled": True},
         }.items()
     },
+    ("VpcNatGateway", "status.workload"): (
+        {**obj("VpcNatGateway", spec={"replicas": 2}), "status": {"workload": {"kind": "Deployment"}}},
+    ),
     ("OvnEip", "an empty spec.v4Ip"): (S2, made(EIP, v4Ip="")),
     ("OvnEip", "spec.type lsp"): (S2, made(EIP, type="lsp")),
     ("OvnEip", "metadata.finalizers"): (S2, merged(EIP, GOING)),

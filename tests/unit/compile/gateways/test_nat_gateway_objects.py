@@ -254,8 +254,12 @@ def test_the_agent_waits_until_the_controller_has_read_the_objects_of_kube_ovn()
     assert seen(cluster) is None
 
 
-def test_the_replicas_of_kube_ovn_are_left_running() -> None:
+def test_the_replicas_of_kube_ovn_run_until_their_deployment_is_deleted() -> None:
     status = {"workload": {"kind": "Deployment", "name": "vpc-nat-gw-g"}, "replicas": 2}
-    cluster = created(of_kube_ovn(gateway(replicas=2), status))
+    running_pods = merged(made("Deployment", SET[1]), {"metadata": {"labels": {f"{OVN}/vpc-nat-gw": "true"}}})
+    cluster = created(running_pods, of_kube_ovn(gateway(replicas=2), status))
     assert SET not in cluster.api.objects
-    assert cluster.get(*GATEWAY)["status"]["replicas"] == 2
+    assert cluster.get(*GATEWAY)["status"]["workload"]["kind"] == "Deployment"
+    cluster.delete("Deployment", SET[1]).run()
+    assert cluster.get(*SET)["spec"]["replicas"] == 2
+    assert cluster.get(*GATEWAY)["status"]["workload"]["kind"] == "StatefulSet"

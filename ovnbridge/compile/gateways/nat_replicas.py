@@ -1,0 +1,88 @@
+"""Compiles what two replicas of a VpcNatGateway need: a floating `lanIp`, its virtual ports, and the failover plan."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from ovnbridge.compile.addresses.claim import Claimed, claimed
+from ovnbridge.compile.gateways import nat_workload
+from ovnbridge.compile.gateways.nat_routes import MARK
+from ovnbridge.compile.gateways.nat_setup import Setup
+from ovnbridge.compile.lease import lease_of
+from ovnbridge.compile.rows import switch_port
+from ovnbridge.compile.subnets.view import node_ready
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader
+from ovnbridge.ipam import AddressRequest, Lease, Mode
+from ovnbridge.model import address
+from ovnbridge.model.crd.nat_gateway import VpcNatGateway
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import port_name
+from ovnbridge.model.nat_gateway import Failover, Plan, Replica, internals
+
+_KIND: Final = "VpcNatGateway"
+_INTERVAL, _MULTIPLIER = 250, 3
+"""The timers without `spec.bfd`. The interval is in ms."""
+_SHORTEST_INTERVAL: Final = 10
+
+
+def _owner(workload: str) -> str:
+    """Return the name of the IP object of a floating address."""
+    namespace, _, own = workload.partition("/")
+    return port_name(f"{own}-lan", namespace)
+
+
+def _claim(reader: Reader, name: str, workload: str, request: AddressRequest) -> Claimed:
+    owner, namespace = _owner(workload), workload.partition("/")[0]
+    return claimed(reader, (_KIND, name), owner, replace(request, pod=owner, namespace=namespace), part="lanIp")
+
+
+def floating(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Claimed:
+    """Claim `lanIp`. Its items include a virtual port for each family, which OVN binds to the active replica."""
+    name, hosts = gateway.metadata.name, internals(gateway.spec.lan_ip, ranges=False)
+    static = (address.join(hosts.get(4, ""), hosts.get(6, "")),) if hosts else ()
+    held = _claim(reader, name, found.workload, AddressRequest(subnets=(found.inner.name,), addresses=static))
+    return replace(held, items=(*held.items, *_virtual_ports(name, found, held.lease)))
+
+
+def kept(reader: Reader, name: str, plan: Plan) -> tuple[Item, ...]:
+    """Return the claim of an invalid gateway whose replicas keep running."""
+    ip = lease_of(reader, _owner(plan.workload))
+    if ip is None:
+        return ()
+    return _claim(reader, name, plan.workload, AddressRequest(subnets=(ip.spec.subnet,), mode=Mode.KEEP)).items
+
+
+def _virtual_ports(name: str, found: Setup, lease: Lease | None) -> Iterator[Item]:
+    parents = ",".join(nat_workload.inner_port(found, number) for number in range(found.replicas))
+    for host in nat_workload.hosts(lease):
+        port = f"nat-gateway.{name}:ipv{address.family(host)}"  # No pod's port has a colon in its name.
+        settings = {"virtual-ip": host, "virtual-parents": parents}
+        yield switch_port(port, found.inner.name, {"type": "virtual", "options": settings}, {MARK: name})
+
+
+def failover(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Failover:
+    """Return the timers, and the addresses of the replicas. These outlast a pod, as a StatefulSet's do."""
+    bfd, leases = gateway.spec.bfd, (nat_workload.inner_lease(reader, found, n) for n in range(found.replicas))
+    return Failover(
+        key=gateway.metadata.uid,
+        interval=max(bfd.min_tx, bfd.min_rx, _SHORTEST_INTERVAL) if bfd.enabled else _INTERVAL,
+        multiplier=max(bfd.multiplier, 1) if bfd.enabled else _MULTIPLIER,
+        replicas=tuple(Replica(lan=nat_workload.hosts(one), mac=one.mac.lower() if one else "") for one in leases),
+    )
+
+
+def with_pods(reader: Reader, plan: Plan, pods: tuple[Pod | None, ...]) -> Plan:
+    """Return a plan that names the present pods."""
+    uids = [pod.metadata.uid if pod else "" for pod in pods]
+    if plan.failover is None:
+        return replace(plan, pod=uids[0])
+    lost = [bool(pod and pod.spec.node_name and not reader.query(node_ready, pod.spec.node_name)) for pod in pods]
+    replicas = tuple(
+        replace(one, pod=uid, preferred=any(lost) and not own)
+        for one, uid, own in zip(plan.failover.replicas, uids, lost, strict=False)
+    )
+    return replace(plan, failover=replace(plan.failover, replicas=replicas))

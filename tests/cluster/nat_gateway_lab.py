@@ -1,0 +1,69 @@
+"""The example's NAT gateway with both families, for the tests that run it in a lab."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import yaml
+from cluster_harness import ROOT
+from ovnbridge_lab import Lab
+
+from tests.support.waiting import until
+
+INNER = {"web": "10.70.0.10,fd70::10", "db": "10.71.0.10,fd71::10"}
+SHARED, FLOATING = ("172.31.0.210", "fd00:172:31::210"), ("172.31.0.211", "fd00:172:31::211")
+RULES = "iptables-eips,iptables-snat-rules,iptables-dnat-rules,iptables-fip-rules"
+
+
+def made(kind: str, name: str, **spec: Any) -> dict[str, Any]:
+    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+def dual_stack_example(external: str) -> list[dict[str, Any]]:
+    routes = [{"cidr": "0.0.0.0/0", "nextHopIP": "10.70.0.254"}, {"cidr": "::/0", "nextHopIP": "fd70::254"}]
+    changes: dict[tuple[str, str], dict[str, Any]] = {
+        ("Subnet", "uplink"): {"cidrBlock": "172.31.0.0/24,fd00:172:31::/64", "gateway": "172.31.0.1,fd00:172:31::1"},
+        ("Subnet", "shop-lan"): {"cidrBlock": "10.70.0.0/24,fd70::/64"},
+        ("Vpc", "shop"): {"staticRoutes": routes},
+        ("VpcNatGateway", "shop"): {"lanIp": "10.70.0.254,fd70::254"},
+        ("IptablesEIP", "shop"): {"v6ip": SHARED[1]},
+        ("IptablesSnatRule", "shop"): {"internalCIDR": "10.70.0.0/24,fd70::/64"},
+        ("IptablesDnatRule", "shop-web"): {"internalIp": INNER["web"], "externalPort": "81", "internalPort": "8080"},
+    }
+    underlay = []
+    if external == "underlay":
+        provider = "uplink.kube-system.ovn"
+        changes["Subnet", "uplink"] |= {"provider": provider, "vlan": "uplink"}
+        config = {"cniVersion": "0.3.1", "type": "kube-ovn", "provider": provider}
+        changes["NetworkAttachmentDefinition", "uplink"] = {"config": json.dumps(config)}
+        underlay = [
+            made("ProviderNetwork", "uplink", defaultInterface="eth1"),
+            made("Vlan", "uplink", provider="uplink"),
+        ]
+    objects = [
+        one for one in yaml.safe_load_all((ROOT / "examples/nat-gateway.yaml").read_text()) if one["kind"] != "Pod"
+    ]
+    for one in objects:
+        one.get("spec", {}).update(changes.get((one["kind"], one["metadata"]["name"]), {}))
+    return [*underlay, *objects]
+
+
+async def ready(lab: Lab) -> None:
+    async def all_ready() -> bool:
+        found = json.loads(await lab.kubectl("get", f"vpc-nat-gateways,{RULES}", "-o", "json"))["items"]
+        return all(one.get("status", {}).get("ready") for one in found)
+
+    await until(all_ready, "the gateway and its rules are ready", timeout=120)
+
+
+async def source_of(lab: Lab, pod: str, family: int) -> str:
+    host = lab.options.outside_addresses[family]
+    url = f"http://[{host}]/" if family else f"http://{host}/"
+    return (await lab.exec(pod, "curl", "-s", "-m", "8", url, check=False)).stdout.strip()
+
+
+async def install_multus(lab: Lab) -> None:
+    await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
+    await lab.kubectl("wait", "--for=condition=Established", "crd", "network-attachment-definitions.k8s.cni.cncf.io")
+    await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s

@@ -1,0 +1,229 @@
+"""Two replicas of a NAT gateway in a lab with port security: open TCP connections survive each kind of failure."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+
+import pytest
+import pytest_asyncio
+from nat_gateway_lab import INNER, SHARED, dual_stack_example, install_multus, ready, source_of
+from ovnbridge_lab import Lab
+
+from tests.support import manifests
+from tests.support.manifests import apply
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+
+REPLICAS = ("vpc-nat-gw-shop-0", "vpc-nat-gw-shop-1")
+_SERVER = """
+import socket, sys, threading
+server = socket.create_server(("", 8080), family=socket.AF_INET6, dualstack_ipv6=True)
+def echo(client):
+    while data := client.recv(100):
+        client.sendall(data)
+def serve():
+    while True:
+        threading.Thread(target=echo, args=(server.accept()[0],), daemon=True).start()
+threading.Thread(target=serve, daemon=True).start()
+print("listening", flush=True)
+sys.stdin.read()
+"""
+_CLIENT = """
+import socket, sys
+servers = [socket.create_connection((host, sys.argv[1]), timeout=60) for host in sys.argv[2:]]
+while True:
+    for server in servers:
+        server.sendall(b"x")
+    print(*(server.recv(1).decode() for server in servers), flush=True)
+    if not sys.stdin.readline():
+        break
+"""
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=["macvlan", "underlay"])
+async def lab(request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
+    async with Lab(nodes=3, controller_args=("--port-security=true",)) as lab:
+        await install_multus(lab)
+        await lab.kubectl("label", "node", "node1", "node2", "gateway=true")
+        objects = dual_stack_example(request.param)
+        (spec,) = (one["spec"] for one in objects if one["kind"] == "VpcNatGateway")
+        spec |= {"replicas": 2, "selector": ["gateway: true"]}
+        if request.param == "underlay":  # these routes lead nowhere, so only the gateway's policies can work
+            spec["internalSubnets"] = ["shop-lan"]
+            (vpc,) = (one["spec"] for one in objects if one["kind"] == "Vpc")
+            for route in vpc["staticRoutes"]:
+                route["nextHopIP"] = route["nextHopIP"].replace("254", "253")
+        web = manifests.pod("web", "node3", manifests.ovn(ip_address=INNER["web"]), subnet="shop-lan")
+        await apply(lab, *objects, web)
+        await lab.wait_pods("default")
+        await ready(lab)
+        yield lab
+
+
+@asynccontextmanager
+async def python(lab: Lab, place: str, *arguments: str) -> AsyncIterator[asyncio.subprocess.Process]:
+    prefix = await (lab.remote.in_machine(place) if place == "outside" else lab.pod_prefix(place))
+    pipe = asyncio.subprocess.PIPE
+    child = await asyncio.create_subprocess_exec(*prefix, "/usr/bin/python3", "-c", *arguments, stdin=pipe, stdout=pipe)
+    assert child.stdin is not None
+    assert child.stdout is not None
+    try:
+        assert await child.stdout.readline()
+        yield child
+    finally:
+        child.stdin.close()
+        await child.wait()
+
+
+@asynccontextmanager
+async def connections(lab: Lab) -> AsyncIterator[Callable[[], Awaitable[None]]]:
+    """Open connections through SNAT and DNAT in both families. Yield a check that all of them carry data."""
+    await ready(lab)
+    async with AsyncExitStack() as stack:
+        for place in ("web", "outside"):
+            await stack.enter_async_context(python(lab, place, _SERVER))
+        clients = [
+            await stack.enter_async_context(python(lab, "web", _CLIENT, "8080", *lab.options.outside_addresses)),
+            await stack.enter_async_context(python(lab, "outside", _CLIENT, "81", *SHARED)),
+        ]
+
+        async def carry() -> None:
+            for client in clients:
+                assert client.stdin is not None
+                assert client.stdout is not None
+                client.stdin.write(b"\n")
+                assert await client.stdout.readline() == b"x x\n"
+
+        await asyncio.sleep(1)  # conntrackd sends the entries asynchronously
+        yield carry
+
+
+async def nodes(lab: Lab) -> list[str]:
+    """Return the nodes of the replicas, the active one first."""
+    found = json.loads(await lab.kubectl("get", "vpc-nat-gateway", "shop", "-o", "json"))
+    return list(found["status"]["workload"]["nodes"])
+
+
+async def pod_on(lab: Lab, node: str) -> str:
+    pods = json.loads(await lab.kubectl("get", "pod", "-n", "kube-system", *REPLICAS, "-o", "json"))["items"]
+    return next(str(pod["metadata"]["name"]) for pod in pods if pod["spec"]["nodeName"] == node)
+
+
+async def holders(lab: Lab) -> list[str]:
+    shown = [await lab.exec(pod, "ip", "address", namespace="kube-system") for pod in REPLICAS]
+    return [pod for pod, one in zip(REPLICAS, shown, strict=True) if f"{SHARED[0]}/" in one.stdout]
+
+
+async def held_by(lab: Lab, pod: str) -> None:
+    async def alone() -> bool:
+        return await holders(lab) == [pod]
+
+    await until(alone, f"only {pod} has the EIP", timeout=30)
+
+
+@asynccontextmanager
+async def cut_off(lab: Lab, node: str, *links: str) -> AsyncIterator[None]:
+    """Drop what a node sends and what it receives."""
+    chains = "".join(
+        f'chain {hook}-{link} {{ type filter hook {hook} device "{link}" priority 0; policy drop; }};'
+        for link in links
+        for hook in ("ingress", "egress")
+    )
+    await lab.node_exec(node, "nft", f"table netdev cut {{ {chains} }}")
+    try:
+        yield
+    finally:
+        await lab.node_exec(node, "nft", "delete table netdev cut")
+
+
+async def test_connections_survive_a_lost_node_without_the_controller_and_the_agents(lab: Lab) -> None:
+    async with connections(lab) as carry:
+        active, standby = await nodes(lab)
+        old, new = await pod_on(lab, active), await pod_on(lab, standby)
+        stopped = [lab.component(name) for name in ("controller", f"cni-{active}", f"cni-{standby}")]
+        for one in stopped:
+            await one.stop()
+        try:
+            assert await holders(lab) == [old]
+            async with cut_off(lab, active, "eth0", "eth1"):
+                await carry()
+                assert new in await holders(lab)
+                assert [await source_of(lab, "web", family) for family in (0, 1)] == list(SHARED)
+            await held_by(lab, new)
+            await carry()
+        finally:
+            for one in stopped:
+                await one.start()
+
+        async def reported() -> bool:
+            return await nodes(lab) == [standby, active]
+
+        await until(reported, "the status names the new active node first", timeout=60)
+
+
+async def test_one_replica_stays_active_while_only_the_tunnel_is_cut(lab: Lab) -> None:
+    async with connections(lab) as carry:
+        active, standby = await nodes(lab)
+        holder = await pod_on(lab, active)
+
+        async def warned() -> bool:
+            found = json.loads(await lab.kubectl("get", "vpc-nat-gateway", "shop", "-o", "json"))
+            events = await lab.kubectl("get", "events", "-A")
+            return not found["status"].get("ready") and "does not hear the other replica" in events
+
+        async with cut_off(lab, standby, "eth0"):
+            await until(warned, timeout=60)
+            assert await holders(lab) == [holder]
+            await carry()
+
+
+async def test_connections_survive_a_lost_uplink(lab: Lab) -> None:
+    async with connections(lab) as carry:
+        active, standby = await nodes(lab)
+        successor = await pod_on(lab, standby)
+        async with cut_off(lab, active, "eth1"):
+            await held_by(lab, successor)
+            await carry()
+
+
+async def test_connections_survive_the_replacement_of_both_pods(lab: Lab) -> None:
+    async with connections(lab) as carry:
+        for _ in range(2):
+            active, standby = await nodes(lab)
+            await lab.kubectl("delete", "pod", "-n", "kube-system", await pod_on(lab, active))
+            await carry()
+
+            async def replaced(wanted: list[str] = [standby, active]) -> bool:  # noqa: B006
+                return await nodes(lab) == wanted
+
+            await until(replaced, timeout=60)
+            await ready(lab)
+            await asyncio.sleep(1)
+
+
+async def test_connections_survive_a_killed_container(lab: Lab) -> None:
+    async with connections(lab) as carry:
+        active, standby = await nodes(lab)
+        old, new = await pod_on(lab, active), await pod_on(lab, standby)
+        listening = (
+            await lab.exec(old, "ss", "-Hxlp", "src", "@ovnbridge-nat-gateway", namespace="kube-system")
+        ).stdout
+        await lab.exec(old, "kill", "-KILL", listening.partition("pid=")[2].partition(",")[0], namespace="kube-system")
+        await held_by(lab, new)
+        await carry()
+
+
+async def test_the_number_of_replicas_can_change(lab: Lab) -> None:
+    for count in (1, 2):
+        await lab.kubectl("patch", "vpc-nat-gateway", "shop", "--type=merge", f'-p={{"spec":{{"replicas":{count}}}}}')
+
+        async def translated(count: int = count) -> bool:
+            return len(await nodes(lab)) == count and await source_of(lab, "web", 0) == SHARED[0]
+
+        await until(translated, timeout=90)
+        await ready(lab)
+        assert await source_of(lab, "web", 1) == SHARED[1]
