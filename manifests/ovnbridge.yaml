@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (7bbddea63397d58a) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (40b7c313fe4b970d) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

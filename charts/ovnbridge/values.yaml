@@ -130,6 +130,7 @@ ovnbridge:
   consoleSecret: ""  # A TLS Secret with the console's certificate. Without one, the certificate is self-signed.
   monitor: true  # Export metrics of OVN's databases and of ovn-northd, on port 10661.
   pinger: true  # Check connectivity from each node, and export the results on port 8080.
+  connectionChecks: false  # Each agent answers probes on TCP 8100 and UDP 8101. See docs/guide/monitoring.md
   # Flags of the BGP speaker, such as `[--cluster-as=65000, --neighbor-as=65001, --neighbor-address=192.0.2.1]`. With
   # flags, the speaker runs on the nodes with the label `ovn.kubernetes.io/bgp=true`.
   speaker: []

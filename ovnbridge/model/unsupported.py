@@ -362,11 +362,6 @@ FLAGS: Final = (
         "the controller configures the gateway nodes, and its flag of this name applies",
     ),
     FlagSetting("cni", ("cert-manager-ipsec-cert", "cert-manager-issuer-name"), _SIGNED),
-    FlagSetting(
-        "cni",
-        ("enable-verbose-conn-check", "tcp-conn-check-port", "udp-conn-check-port"),
-        "the node agent does not answer connection checks",
-    ),
     FlagSetting("speaker", ("grpc-host", "grpc-port"), "the speaker has no gRPC API", "Use vtysh instead of gobgp"),
     FlagSetting("pinger", ("ovs.poll-interval",), "the pinger queries the daemons at each scrape"),
     FlagSetting(

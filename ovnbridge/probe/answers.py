@@ -9,6 +9,7 @@ import asyncio
 import socket
 import sys
 from collections.abc import Awaitable
+from contextlib import closing
 from typing import Any, Final
 
 GREETING: Final = b"health check"
@@ -69,8 +70,9 @@ class EchoServer(asyncio.DatagramProtocol):
         self._transport: Any = transport
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        """Send the datagram back."""
-        self._transport.sendto(data, addr)
+        """Send the datagram back, unless it may be another server's echo, which would go back and forth forever."""
+        if addr[1] != self._transport.get_extra_info("sockname")[1]:
+            self._transport.sendto(data, addr)
 
 
 async def answer(host: str | None, tcp_port: int, udp_port: int) -> None:
@@ -78,6 +80,19 @@ async def answer(host: str | None, tcp_port: int, udp_port: int) -> None:
     await asyncio.start_server(lambda _, writer: writer.close(), host, tcp_port)
     where = (host or "0.0.0.0", udp_port)
     await asyncio.get_running_loop().create_datagram_endpoint(EchoServer, local_addr=where)
+
+
+async def keep_answering(host: str, tcp_port: int, udp_port: int) -> None:
+    """Run the TCP and UDP servers on one address until cancelled. Raises OSError."""
+    loop = asyncio.get_running_loop()
+    async with await asyncio.start_server(lambda _, writer: writer.close(), host, tcp_port):
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as bound:
+            if ":" in host:  # IPv4 has its own socket
+                bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            bound.bind((host, udp_port))
+            transport, _ = await loop.create_datagram_endpoint(EchoServer, sock=bound)
+            with closing(transport):
+                await loop.create_future()
 
 
 async def _main(tcp_port: str, udp_port: str) -> None:

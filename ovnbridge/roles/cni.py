@@ -36,9 +36,10 @@ from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.ovsdb import exchange_observer
 from ovnbridge.ovsdb.client import Database
+from ovnbridge.probe.answers import keep_answering
 from ovnbridge.roles.cni_flags import FLAGS
 from ovnbridge.roles.requirements import check_kernel, check_kubernetes
-from ovnbridge.roles.serving import problems, serve
+from ovnbridge.roles.serving import local_addresses, problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import comma_list
 
@@ -46,6 +47,7 @@ log = logger(__name__)
 
 PROBE_RELAY: Final = 8102
 """The loopback port of the relay for kubelet probes."""
+_LISTEN_RETRY_SECONDS: Final = 30.0
 _DEFAULT_OVS: Final = "unix:/run/openvswitch/db.sock"
 
 
@@ -62,6 +64,9 @@ class CniRole:
             yield f"--flow-ring-size {settings.flow_ring_size} must be 1 to {wire.MOST_RECORDS // 2}"
         if settings.flow_sample_limit < 1:
             yield f"--flow-sample-limit {settings.flow_sample_limit} must be at least 1"
+        for flag, port in (("tcp", settings.tcp_conn_check_port), ("udp", settings.udp_conn_check_port)):
+            if settings.enable_verbose_conn_check and not 1 <= port <= 65535:
+                yield f"--{flag}-conn-check-port {port} must be 1 to 65535"
         if settings.cni_chaining and settings.non_primary_cni_mode:
             yield "--cni-chaining needs ovnbridge as the primary CNI: remove it, or --non-primary-cni-mode"
 
@@ -99,6 +104,9 @@ class CniRole:
             tasks.create_task(check_kubernetes(connection), name="kubernetes version")
             tasks.create_task(database.run(), name="local open vswitch")
             tasks.create_task(agent.run(), name="node agent")
+            if settings.enable_verbose_conn_check:
+                for address in local_addresses(options.pod_ips) or _wildcards(options.pod_ips):
+                    tasks.create_task(_answer_checks(address, settings), name=f"connection checks on {address}")
 
     async def _listen(
         self, settings: argparse.Namespace, shared: Shared, agent: Agent, pod_ips: tuple[str, ...]
@@ -120,6 +128,21 @@ class CniRole:
         shared.health.action("cni", agent.configuration, refusal="run this on the node itself: ovnbridge doctor --node")
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port, pod_ips)
+
+
+def _wildcards(pod_ips: tuple[str, ...]) -> tuple[str, ...]:
+    return ("0.0.0.0", "::") if any(":" in ip for ip in pod_ips) else ("0.0.0.0",)
+
+
+async def _answer_checks(address: str, settings: argparse.Namespace) -> None:
+    """Answer connection checks until cancelled. A port that is in use must not keep the node's pods from starting."""
+    while True:
+        try:
+            await keep_answering(address, settings.tcp_conn_check_port, settings.udp_conn_check_port)
+        except OSError as error:
+            advice = "free the port, or change --tcp-conn-check-port or --udp-conn-check-port"
+            log.warning("cannot answer connection checks", address=address, error=error, advice=advice)
+        await asyncio.sleep(_LISTEN_RETRY_SECONDS)
 
 
 def ovs_remote(text: str) -> str:

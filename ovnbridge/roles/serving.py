@@ -32,13 +32,19 @@ _VERSION: Final = re.compile(r"(?:version)?(?:tls)?v?1[._]?([0-3])", re.IGNORECA
 async def serve(settings: argparse.Namespace, shared: Shared, port: int, pod_ips: Iterable[str] = ()) -> None:
     """Serve the health endpoints and, unless --enable-metrics=false, the metrics. Raises Unusable."""
     metrics = getattr(settings, "enable_metrics", True)
-    pod_ips = tuple(pod_ips) or comma_list(os.environ.get("POD_IPS") or os.environ.get("POD_IP", ""))
-    local = os.environ.get("ENABLE_BIND_LOCAL_IP", "").lower() == "true"
+    local = local_addresses(pod_ips)
     if settings.secure_serving:
         shared.health.secure(await _context(settings), Guard(await shared.connection()))
     # Also listen on loopback, because actions (`plan --node`, `doctor --fix`) accept only local callers.
-    for address in dict.fromkeys((*pod_ips, "127.0.0.1")) if local and pod_ips else ("0.0.0.0",):
+    for address in dict.fromkeys((*local, "127.0.0.1")) if local else ("0.0.0.0",):
         await shared.health.listen(address, port, metrics=metrics)
+
+
+def local_addresses(pod_ips: Iterable[str] = ()) -> tuple[str, ...]:
+    """Return the pod's addresses if ENABLE_BIND_LOCAL_IP restricts servers to them, otherwise none."""
+    if os.environ.get("ENABLE_BIND_LOCAL_IP", "").lower() != "true":
+        return ()
+    return tuple(pod_ips) or tuple(comma_list(os.environ.get("POD_IPS") or os.environ.get("POD_IP", "")))
 
 
 def problems(settings: argparse.Namespace) -> Iterator[str]:

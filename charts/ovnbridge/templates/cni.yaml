@@ -58,6 +58,9 @@ spec:
             - --enable-ovn-ipsec={{ .Values.func.ENABLE_OVN_IPSEC }}
             - --kube-proxy-replacement={{ .Values.ovnbridge.kubeProxyReplacement }}
             - --non-primary-cni-mode={{ .Values.cni_conf.NON_PRIMARY_CNI }}
+            {{- if .Values.ovnbridge.connectionChecks }}
+            - --enable-verbose-conn-check
+            {{- end }}
             {{- with .Values.ovnbridge.cniChaining }}
             - --cni-chaining={{ . }}
             {{- end }}
