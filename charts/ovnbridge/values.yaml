@@ -131,6 +131,9 @@ ovnbridge:
   monitor: true  # Export metrics of OVN's databases and of ovn-northd, on port 10661.
   pinger: true  # Check connectivity from each node, and export the results on port 8080.
   connectionChecks: false  # Each agent answers probes on TCP 8100 and UDP 8101. See docs/guide/monitoring.md
+  # Run the databases that interconnected clusters share, in one of them. See docs/guide/interconnection.md
+  icServer: false
+  icTransitSwitches: 3  # The transit switches that `icServer` maintains, which share the load. 0 leaves them to you.
   # Flags of the BGP speaker, such as `[--cluster-as=65000, --neighbor-as=65001, --neighbor-address=192.0.2.1]`. With
   # flags, the speaker runs on the nodes with the label `ovn.kubernetes.io/bgp=true`.
   speaker: []

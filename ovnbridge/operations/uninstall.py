@@ -52,7 +52,7 @@ _PINGER: Final = (DAEMON_SET, "kube-ovn-pinger")
 _AGENTS: Final = tuple((DAEMON_SET, name) for name in ("kube-ovn-cni", "kube-ovn-speaker", "ovs-ipsec"))
 _SWITCH: Final = (DAEMON_SET, "ovs-ovn")
 _OVN_CONTROLLER: Final = (DAEMON_SET, "ovn-controller")
-_CENTRAL: Final = ((DEPLOYMENT, "ovn-central"), (DAEMON_SET, "ovn-central"))
+_CENTRAL: Final = ((DEPLOYMENT, "ovn-central"), (DAEMON_SET, "ovn-central"), (DAEMON_SET, "ovn-ic-server"))
 _MOUNTS: Final = {
     "/etc/openvswitch": "configuration",
     "/etc/ovn": "databases",

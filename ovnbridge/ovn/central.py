@@ -57,12 +57,12 @@ class DatabaseServer:
         self._members = latest(self._members) if self._members else members_at_start(self._own)
         self._outside_since = None
         store.prepare(database, self._members, self._own)
-        listening = store.listeners(f"ovn{database.kind}", database.port, listen_addresses())
+        listening = store.listeners(database.stem, database.port, listen_addresses())
         return [
             "ovsdb-server",
             *QUIET,
             *tls.options(),
-            f"--pidfile={run_directory() / f'ovn{database.kind}_db.pid'}",
+            f"--pidfile={run_directory() / f'{database.stem}_db.pid'}",
             f"--unixctl={database.control}",
             f"--remote=punix:{database.socket}",
             "--remote=db:Local_Config,Config,connections",

@@ -14,7 +14,8 @@ from typing import Any
 
 from ovnbridge import output
 from ovnbridge.ovn import central, node, operate
-from ovnbridge.ovn.databases import DATABASES
+from ovnbridge.ovn.databases import DATABASES, IC_DATABASES
+from ovnbridge.ovn.ic_server import SharedDatabaseServer
 from ovnbridge.ovn.supervise import Supervisor
 from ovnbridge.ovn.tools import ToolError
 
@@ -54,6 +55,8 @@ def _fill(parser: argparse.ArgumentParser) -> None:
         )
 
     add_database(add("db", "run a database's server", lambda v: central.DatabaseServer(DATABASES[v.database]).run()))
+    text = "run the server of a database that interconnected clusters share"
+    add_database(add("ic-db", text, lambda v: SharedDatabaseServer(IC_DATABASES[v.database]).run()))
     add("relay", "run the southbound relay for nodes", lambda _: central.Relay().run())
     add("northd", "run northd", lambda _: central.Northd().run())
     add("switch-db", "run Open vSwitch's database", lambda _: Supervisor(node.database_command).run())

@@ -1,4 +1,4 @@
-"""The names, ports and files of the two OVN databases. OVN_DBDIR and OVN_RUNDIR override the directories."""
+"""The names, ports and files of the OVN databases. OVN_DBDIR and OVN_RUNDIR override the directories."""
 
 from __future__ import annotations
 
@@ -15,20 +15,25 @@ class Database(NamedTuple):
     port: int
 
     @property
+    def stem(self) -> str:
+        """The beginning of its file names: `ovnnb`, or for an interconnection database, `ovn_ic_nb`."""
+        return f"ovn_{self.kind.replace('-', '_')}" if "-" in self.kind else f"ovn{self.kind}"
+
+    @property
     def raft_port(self) -> int:
         return self.port + 2
 
     @property
     def file(self) -> Path:
-        return directory() / f"ovn{self.kind}_db.db"
+        return directory() / f"{self.stem}_db.db"
 
     @property
     def socket(self) -> Path:
-        return run_directory() / f"ovn{self.kind}_db.sock"
+        return run_directory() / f"{self.stem}_db.sock"
 
     @property
     def control(self) -> Path:
-        return run_directory() / f"ovn{self.kind}_db.ctl"
+        return run_directory() / f"{self.stem}_db.ctl"
 
     @property
     def schema(self) -> Path:
@@ -40,6 +45,8 @@ NODES_PORT: Final = 16642
 NORTHBOUND: Final = Database("nb", "OVN_Northbound", 6641)
 SOUTHBOUND: Final = Database("sb", "OVN_Southbound", 6642)
 DATABASES: Final = {one.kind: one for one in (NORTHBOUND, SOUTHBOUND)}
+IC_NORTHBOUND: Final = Database("ic-nb", "OVN_IC_Northbound", 6645)
+IC_DATABASES: Final = {"nb": IC_NORTHBOUND, "sb": Database("ic-sb", "OVN_IC_Southbound", 6646)}
 
 
 def directory() -> Path:

@@ -40,7 +40,7 @@ _NODES_CA: Final = "ovnbridge-node-ca"
 _NODES: Final = "nodes"
 _MADE: Final = "ovnbridge.io/made"
 _VERSION: Final = "ovnbridge.io/certificate"
-_READERS: Final = "app in (ovn-central,ovn-ic-controller)"
+_READERS: Final = "app in (ovn-central,ovn-ic-controller,ovn-ic-server)"
 _NODE_DAYS: Final = "365"
 _CHECK_SECONDS: Final = 60.0
 

@@ -19,7 +19,6 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 
-SCHEMAS = Path("/usr/share/ovn")
 SECOND = Network(
     underlay="172.40.0.0/24",
     external="172.41.0.0/24",
@@ -50,10 +49,10 @@ async def rename_chassis(lab: Lab) -> None:
 async def shared_databases(lab: Lab, directory: Path) -> AsyncIterator[None]:
     """The databases that both clusters read and write, on one's central machine."""
     async with contextlib.AsyncExitStack() as stack:
-        for kind, port in (("nb", 6645), ("sb", 6646)):
-            file = directory / f"ic-{kind}.db"
-            await run("ovsdb-tool", "create", str(file), str(SCHEMAS / f"ovn-ic-{kind}.ovsschema"))
-            server = ("ovsdb-server", str(file), f"--remote=ptcp:{port}:0.0.0.0", f"--unixctl={directory}/{kind}.ctl")
+        address = lab.options.central_addresses[0]
+        settings = (f"OVN_DBDIR={directory}", f"OVN_RUNDIR={directory}", f"POD_IP={address}", f"NODE_IPS={address}")
+        for kind in ("nb", "sb"):
+            server = ("env", *settings, "TS_NUM=3", sys.executable, "-m", "ovnbridge.ovn", "ic-db", kind)
             await stack.enter_async_context(running(lab, "central", *server))
         yield
 
@@ -79,10 +78,7 @@ async def test_pods_of_two_clusters(tmp_path: Path) -> None:
         await rename_chassis(west)
         await stack.enter_async_context(shared_databases(east, tmp_path))
         host = east.options.central_addresses[0]
-        subnet = "external_ids:subnet=169.254.100.0/24"
-        database = f"--db=tcp:{host}:6645"
         inside = await east.remote.in_machine("central")
-        await run(*inside, "ovn-ic-nbctl", database, "ts-add", "ts", "--", "set", "Transit_Switch", "ts", subnet)
         pods = {}
         for name, lab in labs.items():
             await configure(lab, name, host, "node1,node2")

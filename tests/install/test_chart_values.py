@@ -198,3 +198,12 @@ def test_one_value_sets_up_cilium_chaining(chart: Chart) -> None:
     assert {"--enable-np=false", "--enable-lb=false"} <= set(rendered.arguments("kube-ovn-controller"))
     userspace = {"cniChaining": "cilium", "datapath": "netdev", "tunnelInterface": "eth1"}
     assert "bypasses Cilium's egress policies" in chart.render({"ovnbridge": userspace}).error
+
+
+@pytest.mark.parametrize(("databases", "switches", "expected"), [("cluster", 3, "3"), ("single", 0, "")])
+def test_the_shared_databases_are_a_raft_cluster(chart: Chart, databases: str, switches: int, expected: str) -> None:
+    rendered = chart.render({"ovnbridge": {"icServer": True, "icTransitSwitches": switches, "databases": databases}})
+    pod, environment = rendered.pods["ovn-ic-server"], rendered.environment("ovn-ic-server")
+    assert [container["command"][-2:] for container in pod["containers"]] == [["ic-db", "nb"], ["ic-db", "sb"]]
+    assert (environment["TS_NUM"], environment["OVN_DB_NODES"]) == (expected, "node-role.kubernetes.io/control-plane")
+    assert pod["affinity"] == rendered.pods["ovn-central"]["affinity"]

@@ -17,8 +17,8 @@ from ovnbridge.node.compile.rows import chain
 from ovnbridge.node.compile.subnets import FAMILIES
 from ovnbridge.node.names import NODE_INTERFACE
 
-_PORTS: Final = f'iifname "{NODE_INTERFACE}" tcp dport {{ 6641-6644, 16642 }}'
-"""The NB and SB client ports, their Raft ports, and the SB port for nodes with certificates (`ovn/databases.py`)."""
+_PORTS: Final = f'iifname "{NODE_INTERFACE}" tcp dport {{ 6641-6648, 16642 }}'
+"""The client and Raft ports of OVN and OVN-IC, and the SB port for nodes with certificates (`ovn/databases.py`)."""
 _DROP: Final = 'counter drop comment "databases of OVN are not for pods"'
 
 
