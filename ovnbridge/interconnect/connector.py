@@ -15,7 +15,16 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.engine.world import World
-from ovnbridge.interconnect.state import CONFIG, NORTHBOUND, SOUTHBOUND, Configuration, configuration, leave, wanted
+from ovnbridge.interconnect.state import (
+    CONFIG,
+    NORTHBOUND,
+    SOUTHBOUND,
+    Configuration,
+    configuration,
+    leave,
+    twins,
+    wanted,
+)
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.interconnection import ANNOTATION, Interconnection, parse
 from ovnbridge.model.resource import VPC
@@ -41,6 +50,7 @@ class Interconnector:
         self._world = world
         self._changed = changed
         self._last_problem = ""
+        self._twins: list[str] = []
 
     def _configuration(self) -> Configuration | None:
         found = self._world.get("ConfigMap", f"{self._settings.namespace}/{CONFIG}")
@@ -85,6 +95,7 @@ class Interconnector:
                     self._changed.clear()
                     if north.connected and south.connected:
                         await self._publish(wanted(now, north.rows, south.rows, self._published()))
+                        self._report_twins(twins(now.zone, south.rows))
                     await self._changed.wait()
                     now = self._configuration()
             if now is None or now.zone != config.zone:
@@ -96,6 +107,12 @@ class Interconnector:
                         await south.transact(list(leave(config.zone, south.rows)), timeout=_LEAVE_SECONDS)
                 except (OvsdbError, TimeoutError) as error:
                     log.warning("cannot remove this cluster from the shared database", zone=config.zone, error=error)
+
+    def _report_twins(self, zones: list[str]) -> None:
+        if zones and zones != self._twins:
+            advice = f"run `kubectl ko nbctl lr-del {self._settings.cluster_router}`, and the controller recreates it"
+            log.warning("no routes from zones whose router has the same UUID", zones=zones, advice=advice)
+        self._twins = zones
 
     async def _publish(self, found: Interconnection) -> None:
         """Write the state to the annotation if it differs."""

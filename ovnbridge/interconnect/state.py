@@ -22,7 +22,7 @@ SOUTHBOUND: Final = {
     "Availability_Zone": ("name",),
     "Port_Binding": ("logical_port", "transit_switch", "availability_zone", "address"),
     "Gateway": ("availability_zone",),
-    "Route": ("availability_zone", "ip_prefix"),
+    "Route": ("availability_zone", "ip_prefix", "external_ids"),
 }
 """The monitored columns of the shared southbound database."""
 _OF_ZONE: Final = ("Route", "Port_Binding", "Gateway")
@@ -70,6 +70,13 @@ def wanted(asked: Configuration, north: Rows, south: Rows, before: Interconnecti
             switches[name] = addresses
     remote = {row["ip_prefix"] for row in south["Route"].values() if _zone(row, zones) != asked.zone}
     return Interconnection(asked.zone, asked.gateways, switches, asked.routes, tuple(sorted(remote)))
+
+
+def twins(zone: str, south: Rows) -> list[str]:
+    """Return the other zones whose router has the UUID of this zone's. ovn-ic ignores their routes."""
+    zones = {uuid: row["name"] for uuid, row in south["Availability_Zone"].items()}
+    routers = {(_zone(row, zones), (row["external_ids"] or {}).get("lr-id")) for row in south["Route"].values()}
+    return sorted({other for other, router in routers if router and other != zone and (zone, router) in routers})
 
 
 def _taken(south: Rows, zones: Mapping[str, str], switch: str, own: str) -> Iterator[tuple[str, str]]:

@@ -112,6 +112,8 @@ class Replica:
         A row that replaces another in one transaction needs a salt, because OVSDB rejects a UUID that the transaction
         deletes.
         """
+        if table == "Logical_Router":  # ovn-ic learns no route from another cluster's router that has the same UUID.
+            salt += self._index.get("NB_Global", {}).get((), "")
         return derive(self._database.name, table, key, salt)
 
     def key_of(self, table: str, uuid: str) -> Key | None:

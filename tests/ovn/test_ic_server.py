@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from ovn_harness import Member, until
 
+from ovnbridge.interconnect.state import twins
 from ovnbridge.ovn.ic_server import transit_switches
 from ovnbridge.pki.openssl import make_authority, make_certificate
 
@@ -76,3 +77,12 @@ def test_three_members_with_tls_keep_the_transit_switches(tmp_path: Path) -> Non
     finally:
         for member in members:
             member.cut_power()
+
+
+def test_zones_with_the_same_router_uuid_are_found() -> None:
+    routers = {"east": "1", "west": "1", "north": "2", "old": None, "older": None}
+    south = {
+        "Availability_Zone": {zone: {"name": zone} for zone in routers},
+        "Route": {z: {"availability_zone": z, "external_ids": {"lr-id": r} if r else {}} for z, r in routers.items()},
+    }
+    assert [twins(zone, south) for zone in ("east", "north", "old")] == [["west"], [], []]
