@@ -21,6 +21,7 @@ import orjson
 from ovnbridge.controller import SB_COLUMNS, ControllerState
 from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.engine.items import Event
+from ovnbridge.engine.reader import Reader
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.names import abridged
@@ -34,6 +35,7 @@ from ovnbridge.operations.checks.matches import switches_of_ports
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
 from ovnbridge.operations.formatting import as_text, change_text, key_text, not_examined, write_text
+from ovnbridge.operations.gateways import gateways
 from ovnbridge.operations.plans import corrections
 from ovnbridge.operations.plans.foreign import foreign_entries
 from ovnbridge.operations.plans.node import AGENT_PORT
@@ -179,6 +181,7 @@ async def gather(
         obstacles=tuple(obstacles.of_objects(state)),
         switches=switches_of_ports(state.replica),
         conflicts=tuple(conflicts(desired)),
+        gateways=tuple(gateways(Reader(state.engine))),
     )
 
 

@@ -13,6 +13,7 @@ from ovnbridge.engine.conflicts import Conflict
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model.ovn import Key
 from ovnbridge.observe.http import Observation
+from ovnbridge.operations.gateways import Gateway
 from ovnbridge.operations.obstacles import Obstacle
 
 Severity = Literal["error", "warning", "note"]
@@ -36,6 +37,7 @@ Check = Literal[
     "failing-condition",
     "foreign-entries",
     "foreign-rows",
+    "gateway-not-ready",
     "held-rows",
     "kernel-differs",
     "lease-without-owner",
@@ -192,6 +194,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     pod_warnings: Mapping[str, str] = {}
     """For each pod, the latest event about its missing network."""
     conflicts: tuple[Conflict, ...] = ()
+    gateways: tuple[Gateway, ...] = ()
 
     def all(self, kind: str) -> Mapping[str, Any]:
         """Return the objects of one kind, by key."""

@@ -20,6 +20,7 @@ from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import EVENT, POD
 from ovnbridge.operations.checks.pods import connected, lease_name
 from ovnbridge.operations.findings import Binding, Facts, Finding
+from ovnbridge.operations.gateways import Gateway
 from ovnbridge.operations.sources.files import InputError
 
 PARTS: Final = {
@@ -89,6 +90,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     notes: tuple[Finding, ...]
     warnings: tuple[Happened, ...]
     southbound: bool
+    gateways: tuple[Gateway, ...] = ()
 
 
 def daemon(pod: Mapping[str, Any]) -> Daemon:
@@ -156,6 +158,7 @@ def summary(
         notes=tuple(finding for finding in findings if finding.check in _SHOWN_NOTES and finding.severity == "note"),
         warnings=tuple(happened),
         southbound=facts.southbound is not None,
+        gateways=facts.gateways,
     )  # fmt: skip
 
 
@@ -178,6 +181,8 @@ def lines(status: Status) -> Iterator[str]:
             others = f": not {abridged(found.bad)}" if found.bad else ""
             yield f"{name:<14} {found.good} of {found.total} {what}{others}"
     yield from [f"{'subnet':<14} {name}: {_free(usage)}" for name, usage in status.subnets.items()][:_LINES]
+    worst_first = sorted(status.gateways, key=lambda one: one.ready)
+    yield from (f"{'gateway':<14} {one.text()}" for one in worst_first[:_LINES])
     if not status.well:
         yield from ("", "needs attention")
         yield from (f"  {d.part} {d.pod or 'has no pod'} on {d.node or 'no node'}: {d.problem}" for d in status.daemons)

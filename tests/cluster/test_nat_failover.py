@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 
@@ -11,6 +12,7 @@ import pytest
 import pytest_asyncio
 from nat_gateway_lab import INNER, SHARED, dual_stack_example, install_multus, ready, source_of
 from ovnbridge_lab import Lab
+from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
 from tests.support.manifests import apply
@@ -52,11 +54,10 @@ async def lab(request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
         objects = dual_stack_example(request.param)
         (spec,) = (one["spec"] for one in objects if one["kind"] == "VpcNatGateway")
         spec |= {"replicas": 2, "selector": ["gateway: true"]}
-        if request.param == "underlay":  # these routes lead nowhere, so only the gateway's policies can work
+        if request.param == "underlay":  # the gateway's policies replace the Vpc's routes
             spec["internalSubnets"] = ["shop-lan"]
             (vpc,) = (one["spec"] for one in objects if one["kind"] == "Vpc")
-            for route in vpc["staticRoutes"]:
-                route["nextHopIP"] = route["nextHopIP"].replace("254", "253")
+            del vpc["staticRoutes"]
         web = manifests.pod("web", "node3", manifests.ovn(ip_address=INNER["web"]), subnet="shop-lan")
         await apply(lab, *objects, web)
         await lab.wait_pods("default")
@@ -138,6 +139,26 @@ async def cut_off(lab: Lab, node: str, *links: str) -> AsyncIterator[None]:
         yield
     finally:
         await lab.node_exec(node, "nft", "delete table netdev cut")
+
+
+async def ovnbridge(lab: Lab, *arguments: str) -> str:
+    program = (sys.executable, "-m", "ovnbridge")
+    done = await complete(
+        (*program, "lab", "node", "--name", lab.name, "central", "--", *program, *arguments), timeout=90
+    )
+    return done.stdout + done.stderr
+
+
+async def test_trace_and_status_name_the_active_replica(lab: Lab) -> None:
+    active, standby = await nodes(lab)
+    for family, host in enumerate(lab.options.outside_addresses):
+        seen = await source_of(lab, "web", family)
+        said = await ovnbridge(lab, "trace", "web", host)
+        assert f"pod kube-system/{await pod_on(lab, active)} on node {active}" in said
+        assert f"SNAT by IptablesSnatRule shop: the source becomes {seen}\n" in said
+    said = await ovnbridge(lab, "status")
+    assert said.startswith("all is well"), said
+    assert f"VpcNatGateway shop: ready, active on {active}, standby on {standby}" in said
 
 
 async def test_connections_survive_a_lost_node_without_the_controller_and_the_agents(lab: Lab) -> None:

@@ -120,7 +120,7 @@ export interface Table {
 }
 
 export interface Hop {
-  kind: "subnet" | "vpc" | "node" | "physical network";
+  kind: "subnet" | "vpc" | "node" | "physical network" | "VpcNatGateway" | "VpcEgressGateway";
   name: string;
   notes: string[];
 }

@@ -75,7 +75,7 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
     yield Labels(_KIND, name, {annotation("qos"): label_value(qos.name) or None})
     if fault is not None:
         yield warning(_KIND, name, nat_progress.reason(_KIND, fault), fault)
-    waiting, failed = _waiting(reader, name, plan)
+    waiting, failed = unready(reader, name, plan)
     if waiting and fault is None:  # Kube-OVN's schema of this kind has no conditions
         yield Event(_KIND, name, "Warning" if failed else "Normal", "NotApplied", presentable(waiting))
     nodes = tuple(one.node for one in reader.query(nat_progress.placed, name) if one.node)
@@ -160,7 +160,7 @@ def _described(gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Vp
     )
 
 
-def _waiting(reader: Reader, name: str, plan: Plan | None) -> tuple[str, bool]:
+def unready(reader: Reader, name: str, plan: Plan | None) -> tuple[str, bool]:
     """Return why a pod does not have the plan or cannot take over, or "". Also return whether that is a failure."""
     pods = reader.query(nat_progress.placed, name)
     failed = any(one.report and one.report.problem for one in pods)

@@ -184,11 +184,19 @@ def failing_conditions(facts: Facts) -> Iterator[Finding]:
                 yield Finding("failing-condition", "warning", (f"{kind} {key}",), message, action)
 
 
+def gateways_not_ready(facts: Facts) -> Iterator[Finding]:
+    """Report NAT gateways that do not forward, or have no working standby. The kind has no conditions."""
+    for one in (one for one in facts.gateways if one.problem):
+        action = f"see `kubectl describe vpc-nat-gateway {one.name}`"
+        yield Finding("gateway-not-ready", "warning", (f"{one.kind} {one.name}",), one.problem, action)
+
+
 def refusals(facts: Facts) -> Iterator[Finding]:
     """Report objects for which the controller currently emits a Warning event that no condition repeats."""
     for (kind, key), warnings in sorted(facts.warnings.items()):
         known = complaints(facts.all(kind).get(key))
-        for text in (text for text in warnings if text not in known and not text.startswith(doctor_limits.REASONS)):
+        elsewhere = (*doctor_limits.REASONS, "NotApplied:")  # other checks report these
+        for text in (text for text in warnings if text not in known and not text.startswith(elsewhere)):
             yield Finding("refused", "error", (f"{kind} {key}",), text, CORRECT)
 
 
@@ -297,6 +305,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     doctor_limits.unsupported_settings,
     doctor_matches.unresolved_matches,
     failing_conditions,
+    gateways_not_ready,
     stuck_deletions,
     conflicts,
     databases,
@@ -322,4 +331,4 @@ def examine(facts: Facts) -> list[Finding]:
 def examine_objects(facts: Facts) -> list[Finding]:
     """Run the checks that need only Kubernetes objects and no database."""
     checks = (double_addresses, subnets_nearly_full, doctor_limits.unsupported_settings, failing_conditions, refusals)
-    return [finding for check in (*checks, stuck_deletions, conflicts) for finding in check(facts)]
+    return [finding for check in (*checks, gateways_not_ready, stuck_deletions, conflicts) for finding in check(facts)]

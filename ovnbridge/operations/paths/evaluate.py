@@ -84,6 +84,8 @@ def _compile(node: match.Expression) -> Test:
             return _compare_port(name, relation == "==", constants)
         case match.Comparison(match.Symbol(name, None), relation, constants):
             return _compare_number(name, relation, constants)
+        case match.Comparison(match.Symbol("ip4.src" | "ip6.src" as name, (0, int(high))), "==", constants):
+            return _compare_low_bits(name, (2 << high) - 1, constants)
     raise Unreadable(node)
 
 
@@ -128,6 +130,16 @@ def _compare_number(name: str, relation: str, constants: Sequence[match.Constant
         return found == (relation == "==")
 
     return test
+
+
+def _compare_low_bits(name: str, bits: int, constants: Sequence[match.Constant]) -> Test:
+    """Compare the end of the source address, by which a router policy chooses one of several next hops."""
+    if any(constant.kind != "number" for constant in constants):
+        raise Unreadable(name)
+    field = _field(name)
+    return lambda packet, sets: (
+        (value := field(packet)) is not None and any(value & bits & one.mask == one.value for one in constants)
+    )
 
 
 def _field(name: str) -> Callable[[Packet], int | None]:

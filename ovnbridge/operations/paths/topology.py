@@ -10,6 +10,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from ovnbridge.compile.gateways import egress_replicas, egress_rows, nat_progress, nat_routes
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.services.permissions import permitted_service
@@ -112,7 +113,7 @@ class Topology:
         """Index the switch ports. Returns those of type `router`, by the name of their router port."""
         owners = {end.port: end for end in self.pods.values()}
         nodes = {node_port_name(name): name for name in self.nodes}
-        uplinks = {}
+        uplinks, virtual = {}, {}
         for key, columns, switch in self.rows("Logical_Switch_Port"):
             name = str(key)
             entries = [words for entry in sorted(columns.get("addresses") or ()) if len(words := entry.split()) > 1]
@@ -130,7 +131,23 @@ class Topology:
             self.ports[name] = port
             for host in port.addresses:
                 self._by_address.setdefault(host, []).append(port)
+            if columns.get("type") == "virtual":
+                virtual[name] = columns
+        for name, columns in virtual.items():
+            if (holder := self._gateway_pod(name, columns)) is not None:
+                self._by_address.setdefault(columns["options"]["virtual-ip"], []).append(holder)
         return uplinks
+
+    def _gateway_pod(self, name: str, columns: Mapping[str, Any]) -> Port | None:
+        """Return the port of the gateway pod that holds the address of a virtual port, if that is a gateway's."""
+        ids, keys = columns.get("external_ids") or {}, []
+        if nat_routes.MARK in ids:
+            keys = [one.key for one in self.reader.query(nat_progress.placed, ids[nat_routes.MARK])[:1]]
+        elif egress_rows.MARK in ids:
+            everyone = self.reader.query(egress_replicas.replicas, ids[egress_rows.MARK])
+            keys = [one.key for one in everyone if one.next_hop_owner == name.partition(":")[0]]
+        parents = (columns.get("options") or {}).get("virtual-parents", "").split(",")
+        return next((port for port in map(self.ports.get, parents) if port and port.owner in keys), None)
 
     def _index_router_ports(self, uplinks: Mapping[str, Port]) -> None:
         for key, columns, router in self.rows("Logical_Router_Port"):

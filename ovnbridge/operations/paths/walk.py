@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from ovnbridge.model.names import node_port_name
 from ovnbridge.model.service import ANNOUNCED_BY, outer_addresses
+from ovnbridge.operations.paths.gateways import Gateways, Passed
 from ovnbridge.operations.paths.node import Forwarded, Kernel, Origin, node_port, unserved
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Network, Path, Place
 from ovnbridge.operations.paths.reachability import End
@@ -26,6 +27,7 @@ class Walker:
     ) -> None:
         """`eip_entry` returns the port at which a packet for an EIP enters OVN from the physical network."""
         self._topology, self._network, self._eip_entry = topology, network, eip_entry
+        self._gateways = Gateways(topology)
 
     def paths(self, source: End, target: End, flow: Flow) -> list[Path]:
         """Return all paths that the first packet may take. A path that ends at a pod other than `target` does not
@@ -72,8 +74,19 @@ class Walker:
                 yield from self._at_node(path, leg.port.owner, "ovn")
             elif leg.port.kind == "localnet":
                 yield from self._on_wire(path, "to the physical network", leg.port.switch)
+            elif (passed := self._gateways.from_vpc(path, leg.port)) is not None:
+                yield from self._after_gateway(passed)
             else:
                 yield replace(path, text=f"to {leg.port}", receiver=str(leg.port))
+
+    def _after_gateway(self, results: list[Passed]) -> Iterator[Path]:
+        for path, to, port in results:
+            if to == "vpc" and port is not None:
+                yield from self._in_ovn(path, port)
+            elif to == "outside":
+                yield from self._on_wire(path, "to the physical network")
+            else:
+                yield path
 
     def _ended(self, path: Path, leg: Leg, *, translated: bool) -> Path:
         """Finish the path of a packet that does not leave OVN.
@@ -117,6 +130,8 @@ class Walker:
             yield before.stopped("dropped", "in a routing loop")
         elif (entry := self._eip_entry(before.flow)) is not None:
             yield from self._in_ovn(path, entry)
+        elif (passed := self._gateways.from_outside(path)) is not None:
+            yield from self._after_gateway(passed)
         elif underlay is not None:
             path = path.limited(f"the physical network must route {path.flow.source} to subnet {underlay.switch}")
             yield from self._in_ovn(path, topology.localnets[underlay.switch])

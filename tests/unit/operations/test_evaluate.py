@@ -49,7 +49,7 @@ def test_a_match_is_evaluated(text: str, expected: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["ip4 && ct.new", "ip.ttl == 1", "ip4.src[0..7] == 5", 'is_chassis_resident("a")', "ip4 &&", "!tcp"]
+    "text", ["ip4 && ct.new", "ip.ttl == 1", "ip4.src[8..15] == 5", 'is_chassis_resident("a")', "ip4 &&", "!tcp"]
 )
 def test_an_unsupported_or_invalid_match_is_named(text: str) -> None:
     with pytest.raises(Unreadable) as raised:

@@ -1,0 +1,157 @@
+"""Simulates the pods of NAT gateways and egress gateways, from the objects that configure them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Literal, NamedTuple
+
+from msgspec.structs import replace
+
+from ovnbridge.compile.gateways import egress_sources, nat_progress, nat_workload
+from ovnbridge.compile.gateways.egress_replicas import Replica, replicas
+from ovnbridge.compile.gateways.egress_rows import address_of
+from ovnbridge.model import address
+from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
+from ovnbridge.model.crd.nat_gateway import VpcNatGateway
+from ovnbridge.model.nat_gateway import DNAT, FIP, GATEWAY, SNAT, Binding, Plan, Translation, entries
+from ovnbridge.node.nat_gateway.wanted import Wanted
+from ovnbridge.operations.paths.path import Flow, Path, Place
+from ovnbridge.operations.paths.topology import Port, Topology
+
+
+class Passed(NamedTuple):
+    """A path after a gateway pod. It goes on through `port` into the VPC, or on the external network, or it ends."""
+
+    path: Path
+    to: Literal["vpc", "outside", "end"] = "end"
+    port: Port | None = None
+
+
+class _NatGateway:
+    """Follows the order of the table in `node/nat_gateway/ruleset.py`."""
+
+    def __init__(self, topology: Topology, name: str, plan: Plan) -> None:
+        self.name, self._plan, reader = name, plan, topology.reader
+        self._outage = reader.query(nat_progress.outage, name)
+        self._pod = next(iter(reader.query(nat_progress.placed, name)), nat_progress.Placed(""))
+        own = {host for one in plan.replicas for host in one.lan}
+        keys = {one.key for one in reader.query(nat_progress.placed, name)}
+        self.ports = [port for host in own for port in topology.holders(host) if port.owner in keys]
+        self._port = next((port for port in self.ports if port.owner == self._pod.key), None)
+        self._rules: dict[Translation, str] = {}
+        self.eips: dict[str, str] = {}
+        bindings = []
+        for kind in nat_progress.KINDS:
+            for obj in filter(None, (reader.get(kind, key) for key in sorted(reader.keys(kind)))):
+                for entry in entries(obj) if obj.metadata.label(GATEWAY) == name else ():
+                    if isinstance(entry, Binding):
+                        bindings.append(entry)
+                        self.eips |= dict.fromkeys(entry.hosts, f"{kind} {obj.metadata.name}")
+                    else:
+                        self._rules.setdefault(entry, f"{kind} {obj.metadata.name}")
+        routes = Wanted(plan, tuple(bindings), tuple(self._rules)).routes()
+        self._inside = {cidr: route.inner for cidr, route in routes.items()} | dict.fromkeys(plan.connected, True)
+        self._inside |= {str(address.network(text)): False for one in bindings for text in one.addresses}
+
+    def is_own(self, host: str) -> bool:
+        """Return whether the gateway has an address in the VPC."""
+        return host in self._plan.lan
+
+    def forward(self, before: Path, *, from_vpc: bool) -> Iterator[Passed]:
+        """Yield one result for each target of a shared port."""
+        flow = before.flow
+        if self._outage is not None or self._port is None:
+            why = self._outage.message if self._outage else "its pod has no port"
+            yield Passed(self._at(before).stopped("dropped", f"in VpcNatGateway {self.name}: {why}"))
+            return
+        found = self._destinations(flow)
+        for rule in found:
+            after = replace(flow, target=rule.internal, port=rule.internal_port or flow.port)
+            shown = f"{rule.internal} port {after.port}" if rule.kind == DNAT else rule.internal
+            notes = [f"DNAT by {self._rules[rule]}: the destination becomes {shown}"]
+            if from_vpc and self._leads_inside(after.target):
+                after = replace(after, source=flow.target)
+                notes.append(f"the source becomes {flow.target}, so that the reply returns through the gateway")
+            yield Passed(self._at(before, after, *notes), self._side(after.target), self._port)
+        if found:
+            return
+        if flow.target in self.eips and flow.protocol == "icmp":
+            yield Passed(replace(self._at(before), text=f"to VpcNatGateway {self.name}, which has the EIP"))
+        elif flow.target in self.eips:
+            text = f"no rule of {self.eips[flow.target]} has {flow.protocol} port {flow.port}"
+            yield Passed(self._at(before).stopped("unanswered", text))
+        elif self._leads_inside(flow.target):
+            yield Passed(self._at(before, flow, "a route of the gateway leads back into the VPC"), "vpc", self._port)
+        else:
+            yield self._leaving(before)
+
+    def _destinations(self, flow: Flow) -> list[Translation]:
+        own = [one for one in self._rules if one.external == flow.target]
+        ports = [one for one in own if (one.kind, one.protocol, one.external_port) == (DNAT, flow.protocol, flow.port)]
+        return [one for one in own if one.kind == FIP][:1] or ports
+
+    def _leaving(self, before: Path) -> Passed:
+        source = before.flow.source
+        ranges = [one for one in self._rules if one.kind == SNAT and address.contains(one.internal, source)]
+        longest = max((address.network(one.internal).prefixlen for one in ranges), default=0)
+        found = [one for one in self._rules if (one.kind, one.internal) == (FIP, source)][:1]
+        found = found or [one for one in ranges if address.network(one.internal).prefixlen == longest]
+        if not found:
+            text = f"in VpcNatGateway {self.name}: no IptablesSnatRule or IptablesFIPRule has the source {source}"
+            return Passed(self._at(before).stopped("dropped", text))
+        rules, hosts = (" or ".join(each) for each in zip(*((self._rules[one], one.external) for one in found)))
+        note = f"SNAT by {rules}: the source becomes {hosts}"
+        return Passed(self._at(before, replace(before.flow, source=found[0].external), note), "outside")
+
+    def _leads_inside(self, host: str) -> bool:
+        cidrs = (cidr for cidr in self._inside if address.contains(cidr, host))
+        return self._inside.get(max(cidrs, key=lambda cidr: address.network(cidr).prefixlen, default=""), False)
+
+    def _side(self, host: str) -> Literal["vpc", "outside"]:
+        return "vpc" if self._leads_inside(host) else "outside"
+
+    def _at(self, before: Path, flow: Flow | None = None, *notes: str) -> Path:
+        pod = (f"pod {self._pod.key} on node {self._pod.node}",) if self._pod.node else ()
+        return before.via(Place("VpcNatGateway", self.name, (*pod, *notes)), flow=flow or before.flow)
+
+
+class Gateways:
+    """The gateways of one topology."""
+
+    def __init__(self, topology: Topology) -> None:
+        self._reader = reader = topology.reader
+        plans = ((one.metadata.name, nat_workload.previous_plan(one)) for one in reader.all(VpcNatGateway))
+        self._nat = [_NatGateway(topology, name, plan) for name, plan in plans if plan is not None]
+        self._egress = {
+            replica.port: (gateway, replica)
+            for gateway in reader.all(VpcEgressGateway)
+            for replica in reader.query(replicas, gateway.metadata.key)
+        }
+
+    def from_vpc(self, path: Path, port: Port) -> list[Passed] | None:
+        """Forward a packet that a port receives. Return None unless it is a gateway's, and the packet passes it."""
+        if path.flow.target in port.addresses:
+            return None
+        if (nat := next((one for one in self._nat if port in one.ports), None)) is not None:
+            return None if nat.is_own(path.flow.target) else list(nat.forward(path, from_vpc=True))
+        return [self._leaving(path, *self._egress[port.name])] if port.name in self._egress else None
+
+    def from_outside(self, path: Path) -> list[Passed] | None:
+        """Forward a packet on the physical network. Return None unless its destination is an IptablesEIP."""
+        nat = next((one for one in self._nat if path.flow.target in one.eips), None)
+        return list(nat.forward(path, from_vpc=False)) if nat is not None else None
+
+    def _leaving(self, before: Path, gateway: VpcEgressGateway, replica: Replica) -> Passed:
+        flow, key = before.flow, gateway.metadata.key
+        found, own = self._reader.query(egress_sources.sources, key), address_of(replica.external, flow.version)
+        routed = found.routed if isinstance(found, egress_sources.Sources) else ()
+        if not own:
+            path = before.via(Place("VpcEgressGateway", key))
+            return Passed(path.stopped("dropped", f"in VpcEgressGateway {key}: it has no external IPv{flow.version}"))
+        if gateway.spec.bgp_conf or any(address.contains(cidr, flow.source) for cidr in routed):
+            way = f"the VPN of EvpnConf {gateway.spec.evpn_conf}" if gateway.spec.evpn_conf else "the physical network"
+            note, before = "the source stays", before.limited(f"{way} must route {flow.source} to {own}")
+        else:
+            note, flow = f"SNAT: the source becomes {own}", replace(flow, source=own)
+        place = Place("VpcEgressGateway", key, (f"pod {replica.key} on node {replica.node}", note))
+        return Passed(before.via(place, flow=flow), "outside")
