@@ -3,29 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import shutil
 import socket
-import uuid
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 import pytest_asyncio
 import yaml
+from machines import running, settled_on
 from ovnbridge_lab import Lab
 from ovnbridge_lab.kubevirt.guest import NamespaceGuest
 from ovnbridge_lab.kubevirt.launcher import netns_of
-from ovnbridge_lab.kubevirt.machine import PHASES, Cancelled, Machine
+from ovnbridge_lab.kubevirt.machine import PHASES, Cancelled
 from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.qemu import QemuGuest
 from ovnbridge_lab.kubevirt.traffic import watched
 
-from ovnbridge.model.resource import VIRTUAL_MACHINE
 from ovnbridge.node.linux import netns
-from tests.support.manifests import apply, ovn, pod
+from tests.support.manifests import apply, pod
 from tests.support.waiting import until
 
 pytestmark = [
@@ -40,8 +36,8 @@ DUAL = {
     "dhcpV4Options": "dns_server=10.96.0.10",
     "dhcpV6Options": "dns_server=fd00:96::10",
     "enableIPv6RA": True,
+    "ipv6RAConfigs": "address_mode=dhcpv6_stateful,send_periodic=true,max_interval=4,min_interval=3,rdnss=fd00:96::10",
 }
-MANAGED_TAP = {"binding": {"name": "managedtap"}}
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -52,37 +48,6 @@ async def lab() -> AsyncIterator[Lab]:
         await apply(lab, subnet, pod("client", "node1"))
         await lab.wait_pods(timeout=120)
         yield lab
-
-
-@asynccontextmanager
-async def running(
-    lab: Lab, guest: Any = None, subnet: str = "machines", interface: dict[str, Any] = MANAGED_TAP
-) -> AsyncIterator[Machine]:
-    name = f"vm-{uuid.uuid4().hex[:5]}"
-    spec = {"domain": {"devices": {"interfaces": [{"name": "x", **interface}]}}, "networks": [{"name": "x", "pod": {}}]}
-    template = {"metadata": {"labels": {"machine": name}, "annotations": ovn(logical_switch=subnet)}, "spec": spec}
-    made = {"metadata": {"name": name, "namespace": "default"}, "spec": {"template": template}}
-    machine = Machine(lab, await (await lab.client()).create(VIRTUAL_MACHINE, made), guest or NamespaceGuest())
-    try:
-        await machine.start("node1")
-        yield machine
-    finally:
-        await machine.stop()
-        await lab.kubectl("delete", "vm", name)
-
-
-async def settled_on(lab: Lab, machine: Machine, node: str) -> None:
-    """Wait until the port requests only this node, and the IP object names it."""
-    name = f"{machine.name}.default"
-    found = json.loads(await lab.kubectl("get", "node", node, "-o", "json"))
-    chassis = found["metadata"]["annotations"]["ovn.kubernetes.io/chassis"]
-
-    async def done() -> bool:
-        options = (await lab.nbctl("lsp-get-options", name)).split()
-        named = await lab.kubectl("get", "ip", name, "-o", "jsonpath={.spec.nodeName}")
-        return (options, named) == ([f"requested-chassis={chassis}"], node)
-
-    await until(done, f"{name} on {node}", timeout=60)
 
 
 async def test_a_connection_survives_repeated_migrations(lab: Lab) -> None:
@@ -217,6 +182,40 @@ async def test_a_guest_gets_ipv6_settings_and_keeps_its_route(lab: Lab) -> None:
             advertise = await asyncio.wait_for(asyncio.get_running_loop().sock_recv(client, 1500), 20)
         assert socket.inet_pton(socket.AF_INET6, machine.launcher.annotation("ip_address").split(",")[1]) in advertise
         assert socket.inet_pton(socket.AF_INET6, "fd00:96::10") in advertise
+
+
+async def test_a_router_advertisement_names_the_dns_server_on_both_nodes(lab: Lab) -> None:
+    async def advertised_servers() -> bytes:
+        with netns.entered(guest.netns):
+            listener = socket.socket(socket.AF_INET6, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6)
+        with listener:
+            while (message := await asyncio.get_running_loop().sock_recv(listener, 1500))[0] != 134:
+                pass
+        options = message[16:]  # RFC 4861. An option's second byte is its length, in units of 8 bytes.
+        while options[0] != 25:  # RFC 8106
+            options = options[8 * options[1] :]
+        return options[8 : 8 * options[1]]
+
+    guest, server = NamespaceGuest(), socket.inet_pton(socket.AF_INET6, "fd00:96::10")
+    async with running(lab, guest) as machine:
+        assert await asyncio.wait_for(advertised_servers(), 60) == server
+        await machine.migrate("node2")
+        assert await asyncio.wait_for(advertised_servers(), 60) == server
+
+
+async def test_a_masqueraded_guest_keeps_the_pods_address_and_its_connection(lab: Lab) -> None:
+    """The guest's RARP and its MAC address stay inside the pod."""
+    guest = NamespaceGuest()
+    async with running(lab, guest, interface={"masquerade": {}, "macAddress": "02:00:00:00:be:e0"}) as machine:
+        address, client = machine.address, await lab.kubectl("get", "pod", "client", "-o", "jsonpath={.status.podIP}")
+        assert machine.network.startswith("address 10.0.2.2/24")
+        async with watched(await netns_of(lab, "default", "client"), address) as traffic:
+            for node in ("node2", "node1"):
+                await machine.migrate(node)
+                await settled_on(lab, machine, node)
+                await traffic.flowing(address)
+        assert (traffic.broken, machine.address) == ("", address)
+        await guest.run("ping", "-c1", "-w10", client)
 
 
 async def test_on_an_underlay_the_router_and_a_neighbour_on_the_old_node_follow_the_guest(lab: Lab) -> None:

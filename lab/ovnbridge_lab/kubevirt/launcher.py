@@ -1,4 +1,4 @@
-"""A running launcher pod, and the bridge that KubeVirt builds in it for the bindings `bridge` and `managedTap`."""
+"""A running launcher pod, and the bridge that KubeVirt builds in it for the guest."""
 
 from __future__ import annotations
 
@@ -27,6 +27,20 @@ ip link add {BRIDGE} up type bridge
 ip link set eth0-nic master {BRIDGE} up
 bridge link set dev eth0-nic learning off
 """
+PRIVATE_GUEST: Final = {"address": "10.0.2.2/24", "router": "10.0.2.1"}
+"""KubeVirt's default network for the binding `masquerade`. Its bridge has the same MAC address in every launcher."""
+_MASQUERADE: Final = f"""
+mtu=$(cat /proc/sys/net/ipv6/conf/eth0/mtu)
+ip link add {BRIDGE} address 02:00:00:00:00:00 mtu "$mtu" up type bridge
+ip address add 10.0.2.1/24 dev {BRIDGE}
+sysctl -qw net.ipv4.ip_forward=1
+nft 'add table ip nat
+  add chain ip nat prerouting {{ type nat hook prerouting priority dstnat; }}
+  add chain ip nat postrouting {{ type nat hook postrouting priority srcnat; }}
+  add rule ip nat prerouting iifname eth0 dnat to 10.0.2.2
+  add rule ip nat postrouting ip saddr 10.0.2.2 masquerade'
+echo "$mtu"
+"""
 
 
 @dataclass(frozen=True)
@@ -52,8 +66,10 @@ class Launcher:
     def annotation(self, suffix: str) -> str:
         return str(self.pod["metadata"]["annotations"][annotation(suffix)])
 
-    async def build_bridge(self) -> int:
-        """Replace the pod's addresses with a bridge for the guest. Returns the MTU."""
+    async def build_bridge(self, *, masquerade: bool = False) -> int:
+        """Build the guest's bridge. Only with `masquerade`, the pod keeps its addresses. Returns the MTU."""
+        if masquerade:
+            return int(await run(*self.enter, "sh", "-ec", _MASQUERADE))
         mac = f"02:{secrets.token_bytes(5).hex(':')}"  # The guest takes the pod's own MAC address.
         return int(await run(*self.enter, "sh", "-ec", _BRIDGE, "sh", mac))
 

@@ -12,7 +12,7 @@ from ovnbridge_lab.client import ApiError, Object
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.kubevirt import objects
 from ovnbridge_lab.kubevirt.guest import Guest
-from ovnbridge_lab.kubevirt.launcher import Launcher, started, wait_for_phase
+from ovnbridge_lab.kubevirt.launcher import PRIVATE_GUEST, Launcher, started, wait_for_phase
 from ovnbridge_lab.lab import Lab
 from ovnbridge_lab.moments import now
 from ovnbridge_lab.processes import run
@@ -32,12 +32,15 @@ class Machine:
     """A running VirtualMachine. `network` describes how the guest configured its interface."""
 
     launcher: Launcher
+    target: Launcher
+    """The target of the latest migration, from the phase `Scheduled`."""
     network: str
 
     def __init__(self, lab: Lab, machine: Object, guest: Guest) -> None:
         self._lab = lab
         self._machine = machine
         self._interface = objects.interface_of(machine)
+        self._masquerade = "masquerade" in self._interface
         self._instance: Object = {}
         self._pods: list[str] = []
         self.guest = guest
@@ -60,7 +63,9 @@ class Machine:
         await self._status(phase="Scheduled", nodeName=node)
         if ":" in self.address:
             raise LabError(f"the lab's guests need IPv4: give {self.name} a subnet with an IPv4 CIDR")
-        mtu, settings = await launcher.build_bridge(), {}
+        mtu, settings = await launcher.build_bridge(masquerade=self._masquerade), {}
+        if self._masquerade:
+            settings = {**PRIVATE_GUEST, "mtu": str(mtu)}
         if "bridge" in self._interface:  # KubeVirt's own DHCP server would hand the pod's values to the guest.
             length = launcher.annotation("cidr").partition(",")[0].partition("/")[2]
             router = launcher.annotation("gateway").partition(",")[0]
@@ -91,14 +96,14 @@ class Machine:
             await enter("Pending")
             pod = await self._create_pod(node, job)
             await enter("Scheduling")
-            target = await started(self._lab, pod)
+            self.target = target = await started(self._lab, pod)
             state = {"migrationUid": job["metadata"]["uid"], "sourceNode": source.node, "sourcePod": source.name}
             previous = dict.fromkeys(("targetNodeDomainReadyTimestamp", "completed", "failed"))
             await self._status(migrationState={**previous, **state, "targetNode": node, "targetPod": target.name})
             published = True
             await enter("Scheduled")
             await asyncio.sleep(_HANDLER_SECONDS)
-            await target.build_bridge()
+            await target.build_bridge(masquerade=self._masquerade)
             await self.guest.prepare(target)
             await enter("TargetReady")
             await enter("Running")

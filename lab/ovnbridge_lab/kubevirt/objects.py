@@ -45,11 +45,12 @@ def interface_of(machine: Object) -> Object:
     networks = spec.get("networks") or []
     if len(interfaces) == len(networks) == 1 and "pod" in networks[0]:
         interface: Object = interfaces[0]
-        if "bridge" in interface or (interface.get("binding") or {}).get("name", "").lower() == "managedtap":
+        plugin = (interface.get("binding") or {}).get("name", "").lower()
+        if "bridge" in interface or "masquerade" in interface or plugin == "managedtap":
             return interface
     raise LabError(
         f"the lab cannot run VirtualMachine {machine['metadata']['name']}: give it one interface, in the pod network,"
-        " with `bridge: {}` or `binding: {name: managedtap}`"
+        " with `bridge: {}`, `masquerade: {}` or `binding: {name: managedtap}`"
     )
 
 

@@ -1,0 +1,119 @@
+"""The silence of a qemu guest in live migrations, under a ping every 10 ms and a busy TCP connection.
+
+    python -m bench.migration [--migrations N]
+
+After N migrations in a row, it kills the controller in each phase, one phase a migration, and cancels one migration.
+It prints one JSON line for each migration, and a summary. Times are in seconds.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import json
+import os
+import socket
+import statistics
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from ovnbridge_lab import Lab
+from ovnbridge_lab.kubevirt.launcher import netns_of
+from ovnbridge_lab.kubevirt.machine import PHASES, Cancelled, Machine
+from ovnbridge_lab.kubevirt.objects import install
+from ovnbridge_lab.kubevirt.qemu import QemuGuest
+from ovnbridge_lab.kubevirt.traffic import watched
+
+from ovnbridge.model.resource import VIRTUAL_MACHINE
+from ovnbridge.node.linux import netns
+
+_EXAMPLE = Path(__file__).parents[1] / "examples/virtual-machine.yaml"
+_ETH_P_ALL, _RARP, _IPV4 = 0x0003, 0x8035, 0x0800
+_SO_TIMESTAMPNS = 35
+
+
+def _capture(path: str) -> socket.socket:
+    """Capture on a launcher's link to OVN. The socket keeps the first packets, with the kernel's timestamps."""
+    with netns.entered(path):
+        capture = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
+        capture.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
+        capture.bind(("eth0-nic", _ETH_P_ALL))
+    return capture
+
+
+def _packets(capture: socket.socket) -> Iterator[tuple[float, int, bool]]:
+    """Yield each packet's time and EtherType, and whether the guest sent it."""
+    with contextlib.suppress(BlockingIOError):
+        while True:
+            _, ((_, _, stamp),), _, (_, protocol, kind, *_) = capture.recvmsg(64, 64)
+            seconds, nanoseconds = struct.unpack("ll", stamp)
+            yield seconds + nanoseconds / 1e9, protocol, kind == socket.PACKET_OUTGOING
+
+
+def _steps(capture: socket.socket) -> dict[str, float]:
+    """Return the times from qemu's first RARP to the first packet for the guest, and on to the guest's answer."""
+    packets = _packets(capture)
+    wanted = ((_RARP, True), (_IPV4, False), (_IPV4, True))
+    rarp, delivered, answered = (next((at for at, *what in packets if tuple(what) == one), None) for one in wanted)
+    if rarp is None or delivered is None or answered is None:
+        return {}
+    return {"OVN unblocks": delivered - rarp, "guest answers": answered - delivered}
+
+
+async def _migrate(lab: Lab, machine: Machine, *, kill: str = "", cancel: str = "") -> dict[str, Any]:
+    async def observe(phase: str) -> None:
+        if phase == "TargetReady":
+            captures.append(stack.enter_context(_capture(machine.target.netns)))
+        if phase == kill:
+            await lab.component("controller").kill()
+            await lab.component("controller").restart()
+        if phase == cancel:
+            raise Cancelled
+
+    captures: list[socket.socket] = []
+    (node,) = set(lab.node_names) - {machine.launcher.node}
+    with contextlib.ExitStack() as stack:
+        async with watched(await netns_of(lab, "machines", "client"), machine.address) as traffic:
+            pause = await machine.migrate(node, observe) or 0.0
+            while "," in await lab.nbctl("lsp-get-options", "database.machines"):  # The last change of the port.
+                await asyncio.sleep(0.2)
+            await lab.nbctl("--wait=hv", "sync")
+        steps = {} if cancel else _steps(captures[0])
+    times = {"silence": traffic.silence, "pause": pause, "added": traffic.silence - pause, **steps}
+    result = {name: round(value, 3) for name, value in times.items()} | {"lost": traffic.lost}
+    print(json.dumps({"kill": kill, "cancel": cancel, "to": node, "broken": traffic.broken, **result}), flush=True)
+    return result | {"broken": bool(traffic.broken)}
+
+
+def _summary(results: list[dict[str, Any]]) -> dict[str, Any]:
+    columns = {name: [one[name] for one in results if name in one] for name in results[0] if name != "broken"}
+    spans = {name: [min(all_), round(statistics.median(all_), 3), max(all_)] for name, all_ in columns.items()}
+    return {"count": len(results), "broken": sum(one["broken"] for one in results), "least, median, most": spans}
+
+
+async def _measure(count: int) -> dict[str, Any]:
+    async with Lab(nodes=2) as lab:
+        await install(lab)
+        await lab.apply(_EXAMPLE)
+        await lab.wait_pods("machines")
+        found = await (await lab.client()).get(VIRTUAL_MACHINE, "machines", "database")
+        machine = Machine(lab, found, QemuGuest())
+        try:
+            await machine.start("node1")
+            return {
+                "in a row": _summary([await _migrate(lab, machine) for _ in range(count)]),
+                "load": round(os.getloadavg()[0], 1),
+                "controller killed": _summary([await _migrate(lab, machine, kill=phase) for phase in PHASES]),
+                "cancelled": _summary([await _migrate(lab, machine, cancel="Running")]),
+            }
+        finally:
+            await machine.stop()
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--migrations", type=int, default=20, help="migrations in a row")
+    print(json.dumps(asyncio.run(_measure(max(1, parser.parse_args().migrations)))))

@@ -1,0 +1,67 @@
+"""A guest migrates while the lab's outside host talks to its floating IP."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import AsyncIterator
+
+import pytest
+import pytest_asyncio
+import yaml
+from cluster_harness import ROOT
+from machines import running, settled_on
+from ovnbridge_lab import Lab
+from ovnbridge_lab.kubevirt.guest import NamespaceGuest
+from ovnbridge_lab.kubevirt.objects import install
+from ovnbridge_lab.kubevirt.traffic import watched
+
+from tests.support.manifests import apply
+from tests.support.waiting import until
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.skipif(not shutil.which("busybox"), reason="needs busybox-static"),
+]
+
+
+def custom(kind: str, name: str, **spec: object) -> dict[str, object]:
+    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def lab() -> AsyncIterator[Lab]:
+    async with Lab(nodes=2) as lab:
+        await install(lab)
+        objects = yaml.safe_load_all((ROOT / "examples/vpc-nat.yaml").read_text())
+        await apply(
+            lab,
+            *(one for one in objects if one["kind"] in ("ProviderNetwork", "Vlan", "ConfigMap")),
+            custom(
+                "Subnet", "external", vlan="uplink", cidrBlock="172.31.0.0/24", excludeIps=["172.31.0.1..172.31.0.99"]
+            ),
+            custom("Vpc", "blue", enableExternal=True),
+            custom("Subnet", "machines", vpc="blue", cidrBlock="10.70.0.0/24", enableDHCP=True),
+        )
+        yield lab
+
+
+@pytest.mark.parametrize(("mode", "public"), [("", "172.31.0.30"), ("distributed", "172.31.0.31")])
+async def test_a_connection_to_the_floating_ip_survives(lab: Lab, mode: str, public: str) -> None:
+    async def leaves_with_it() -> bool:
+        return (await guest.run("sh", "-c", "curl -s --noproxy '*' -m2 203.0.113.10 || true")).strip() == public
+
+    guest = NamespaceGuest()
+    outside = f"/proc/{lab.remote.outer_pid((await lab.status())['holders']['outside'])}/ns/net"
+    async with running(lab, guest) as machine:
+        rule = custom("OvnFip", machine.name, ovnEip=machine.name, ipName=f"{machine.name}.default", type=mode)
+        await apply(lab, custom("OvnEip", machine.name, v4Ip=public), rule)
+        await until(leaves_with_it, timeout=90)
+        async with watched(outside, public) as traffic:
+            for node in ("node2", "node1", "node2"):
+                await machine.migrate(node)
+                await settled_on(lab, machine, node)
+                await traffic.flowing(public)
+                assert await leaves_with_it()
+        assert traffic.broken == ""
+        await lab.kubectl("delete", "ovn-fip", machine.name)
