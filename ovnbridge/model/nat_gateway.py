@@ -4,7 +4,7 @@ The controller writes a `Plan` on the VpcNatGateway and a `Binding` on each Ipta
 in the rule's status, as Kube-OVN does. EIPs and rules carry the label `GATEWAY`, so that an agent watches only those of
 its own gateways. The agent answers with a `Report` on its Node.
 
-A gateway with two replicas has a program in its pods. The agent sends it an `Order`, and gets a `Standing`.
+With two replicas or a speaker, the pods run a program. The agent sends it an `Order`, and gets a `Standing`.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import msgspec
 
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesEIP, IptablesFIPRule, IptablesSnatRule
+from ovnbridge.model.egress_plan import Bgp
 from ovnbridge.model.names import annotation
 
 T = TypeVar("T")
@@ -84,6 +85,8 @@ class Failover(_Message, frozen=True, kw_only=True):
     interval: Annotated[int, msgspec.Meta(ge=1)]
     multiplier: Annotated[int, msgspec.Meta(ge=1)]
     replicas: tuple[Replica, ...]
+    next_hops: tuple[_Address, ...] = ()
+    """The external addresses that the speakers announce as next hops, and that the active replica holds."""
 
 
 class Plan(_Message, frozen=True, kw_only=True):
@@ -103,6 +106,12 @@ class Plan(_Message, frozen=True, kw_only=True):
     routes: tuple[Route, ...] = ()
     limits: tuple[Limit, ...] = ()
     failover: Failover | None = None
+    speaker: Bgp | None = None
+
+    @property
+    def has_program(self) -> bool:
+        """Whether the pods take orders."""
+        return self.failover is not None or self.speaker is not None
 
     @property
     def replicas(self) -> tuple[Replica, ...]:
@@ -127,6 +136,8 @@ class Binding(_Message, frozen=True, kw_only=True):
     addresses: tuple[_Prefix, ...]
     gateways: tuple[_Address, ...] = ()
     limits: tuple[Limit, ...] = ()
+    announced: bool = False
+    """Whether the gateway's speaker announces the addresses."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -152,6 +163,7 @@ class Order(_Message, frozen=True, kw_only=True):
     inner: str
     outer: str
     addresses: tuple[_Prefix, ...] = ()
+    announced: tuple[_Address, ...] = ()
 
 
 class Standing(_Message, frozen=True, kw_only=True):
@@ -240,6 +252,12 @@ def entries(obj: IptablesEIP | Rule) -> tuple[Binding | Translation, ...]:
 def fingerprint(value: object) -> int:
     """Hash a message or an entry."""
     return int.from_bytes(hashlib.blake2s(msgspec.json.encode(value), digest_size=8).digest())
+
+
+def plan_digest(plan: Plan) -> str:
+    """Hash a plan for a report. The BGP password is left out, because whoever reads Nodes could guess it."""
+    speaker = plan.speaker and msgspec.structs.replace(plan.speaker, password="")
+    return digest([fingerprint(msgspec.structs.replace(plan, speaker=speaker))])
 
 
 def digest(fingerprints: Iterable[int]) -> str:

@@ -136,10 +136,10 @@ SETTINGS: Final = (
     ),
     Setting(
         "VpcNatGateway",
-        "spec.bgpSpeaker",
-        "a new gateway pod has no speaker, so nothing announces its EIPs",
-        "Use EIPs of a subnet on the external link",
-        lambda gateway, _: gateway.spec.bgp_speaker.enabled,
+        "spec.bgpSpeaker.extraArgs",
+        "only a pod that Kube-OVN created passes them to its speaker",
+        "Remove the field",
+        lambda gateway, _: gateway.spec.bgp_speaker.enabled and gateway.spec.bgp_speaker.extra_args,
     ),
     Setting(
         "ConfigMap",

@@ -169,10 +169,15 @@ def _set_addresses(order: Order, active: bool, inside_again: bool, outside_again
     links = addressing.links()
     if not {order.inner, order.outer} <= links.keys():
         raise ToolError("an interface is missing: delete the pod")
-    lan = {f"{host}/{128 if ':' in host else 32}" for host in order.plan.lan}
+    failover = order.plan.failover
+    outside = {*order.addresses, *_prefixes(failover.next_hops if failover else ())} if active else set()
     # The EIPs come first: the inner announcement attracts packets whose replies need them.
-    addressing.set_addresses(set(order.addresses) if active else set(), links[order.outer], again=outside_again)
-    addressing.set_addresses(lan if active else set(), links[order.inner], again=inside_again)
+    addressing.set_addresses(outside, links[order.outer], again=outside_again)
+    addressing.set_addresses(_prefixes(order.plan.lan if active else ()), links[order.inner], again=inside_again)
+
+
+def _prefixes(hosts: tuple[str, ...]) -> set[str]:
+    return {f"{host}/{128 if ':' in host else 32}" for host in hosts}
 
 
 def _sync_ends(order: Order) -> tuple[str, str] | None:

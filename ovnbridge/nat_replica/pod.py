@@ -6,9 +6,12 @@ import asyncio
 import contextlib
 from typing import Final
 
+from msgspec.structs import replace
+
 from ovnbridge.model.egress_plan import Side
 from ovnbridge.model.nat_gateway import SOCKET, Order, Standing, decode, encode
 from ovnbridge.nat_replica.failover import Replica
+from ovnbridge.nat_replica.speaker import Speaker
 from ovnbridge.node.nat_gateway import addressing
 from ovnbridge.observe.log import logger
 from ovnbridge.programs import ToolError
@@ -24,6 +27,7 @@ class Program:
     def __init__(self, tasks: asyncio.TaskGroup) -> None:
         self._tasks = tasks
         self._replica: Replica | None = None
+        self._speaker: Speaker | None = None
         self._lock = asyncio.Lock()
 
     async def answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -39,12 +43,24 @@ class Program:
             await writer.drain()
 
     async def _follow(self, order: Order) -> Standing:
-        if self._replica is None:
+        if self._speaker is None:
             outside = await _outside(order)
-            self._replica = Replica(order)
-            self._tasks.create_task(self._replica.run(outside))
-        await self._replica.follow(order)
-        return self._replica.standing()
+            if order.plan.failover is not None:
+                self._replica = Replica(order)
+                self._tasks.create_task(self._replica.run(outside))
+            self._speaker = Speaker(outside.addresses)
+            self._tasks.create_task(self._speaker.run())
+        standing = Standing(active=True)
+        if (self._replica is None) != (order.plan.failover is None):
+            return Standing(problem="the number of replicas has changed: delete the pod")
+        if self._replica is not None:
+            await self._replica.follow(order)
+            standing = self._replica.standing()
+        try:
+            self._speaker.follow(order)
+        except ValueError as error:
+            return replace(standing, warning=f"cannot use bgpSpeaker: {error}")
+        return replace(standing, warning=standing.warning or await self._speaker.warning())
 
 
 async def _outside(order: Order) -> Side:

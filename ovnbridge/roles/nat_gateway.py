@@ -1,4 +1,4 @@
-"""The nat-gateway role: the program in the pods of a VpcNatGateway that has two replicas."""
+"""The nat-gateway role: the program in the pods of a VpcNatGateway that has two replicas or a BGP speaker."""
 
 from __future__ import annotations
 

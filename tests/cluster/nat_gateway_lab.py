@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import yaml
@@ -67,3 +69,24 @@ async def install_multus(lab: Lab) -> None:
     await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
     await lab.kubectl("wait", "--for=condition=Established", "crd", "network-attachment-definitions.k8s.cni.cncf.io")
     await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
+
+
+async def nodes(lab: Lab) -> list[str]:
+    """Return the nodes of the replicas, the active one first."""
+    found = json.loads(await lab.kubectl("get", "vpc-nat-gateway", "shop", "-o", "json"))
+    return list(found["status"]["workload"]["nodes"])
+
+
+@asynccontextmanager
+async def cut_off(lab: Lab, node: str, *links: str) -> AsyncIterator[None]:
+    """Drop what a node sends and what it receives."""
+    chains = "".join(
+        f'chain {hook}-{link} {{ type filter hook {hook} device "{link}" priority 0; policy drop; }};'
+        for link in links
+        for hook in ("ingress", "egress")
+    )
+    await lab.node_exec(node, "nft", f"table netdev cut {{ {chains} }}")
+    try:
+        yield
+    finally:
+        await lab.node_exec(node, "nft", "delete table netdev cut")

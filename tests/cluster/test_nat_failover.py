@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 import pytest_asyncio
-from nat_gateway_lab import INNER, SHARED, dual_stack_example, install_multus, ready, source_of
+from nat_gateway_lab import INNER, SHARED, cut_off, dual_stack_example, install_multus, nodes, ready, source_of
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
@@ -103,12 +103,6 @@ async def connections(lab: Lab) -> AsyncIterator[Callable[[], Awaitable[None]]]:
         yield carry
 
 
-async def nodes(lab: Lab) -> list[str]:
-    """Return the nodes of the replicas, the active one first."""
-    found = json.loads(await lab.kubectl("get", "vpc-nat-gateway", "shop", "-o", "json"))
-    return list(found["status"]["workload"]["nodes"])
-
-
 async def pod_on(lab: Lab, node: str) -> str:
     pods = json.loads(await lab.kubectl("get", "pod", "-n", "kube-system", *REPLICAS, "-o", "json"))["items"]
     return next(str(pod["metadata"]["name"]) for pod in pods if pod["spec"]["nodeName"] == node)
@@ -124,21 +118,6 @@ async def held_by(lab: Lab, pod: str) -> None:
         return await holders(lab) == [pod]
 
     await until(alone, f"only {pod} has the EIP", timeout=30)
-
-
-@asynccontextmanager
-async def cut_off(lab: Lab, node: str, *links: str) -> AsyncIterator[None]:
-    """Drop what a node sends and what it receives."""
-    chains = "".join(
-        f'chain {hook}-{link} {{ type filter hook {hook} device "{link}" priority 0; policy drop; }};'
-        for link in links
-        for hook in ("ingress", "egress")
-    )
-    await lab.node_exec(node, "nft", f"table netdev cut {{ {chains} }}")
-    try:
-        yield
-    finally:
-        await lab.node_exec(node, "nft", "delete table netdev cut")
 
 
 async def ovnbridge(lab: Lab, *arguments: str) -> str:

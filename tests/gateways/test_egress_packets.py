@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import os
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ import pytest_asyncio
 from ovnbridge_lab import Lab, Network
 from ovnbridge_lab.processes import SLOWDOWN
 
+from tests.support.bgp_router import bgp_router
 from tests.support.manifests import apply, ovn, pod
 from tests.support.waiting import until
 
@@ -345,40 +345,6 @@ async def test_a_policy_without_snat_routes_in_both_directions(lab, family):
     assert (await run(lab, "outside", "ping", "-c1", "-W5", own)).returncode == 0
     assert await seen(lab, "client11", family) in {addresses[family] for addresses in outside}
     await run(lab, "fabric", "ip", "route", "del", own)
-
-
-ROUTER = """
-router bgp 65001
- no bgp ebgp-requires-policy
- neighbor gateways peer-group
- neighbor gateways remote-as 65002
- bgp listen range 172.31.0.0/24 peer-group gateways
- bgp listen range fd00:172:31::/64 peer-group gateways
- address-family ipv6 unicast
-  neighbor gateways activate
-"""
-
-
-@contextlib.asynccontextmanager
-async def bgp_router(lab):
-    """Run FRR on the lab's router, which installs the routes that it learns."""
-    directory = lab.directory / "egress-frr"
-    directory.mkdir()
-    directory.chmod(0o777)
-    (directory / "bgpd.conf").write_text(ROUTER)
-    (directory / "zebra.conf").touch()
-    prefix, children = await lab.remote.in_machine("fabric"), []
-    try:
-        for name in ("zebra", "bgpd"):
-            files = ("-f", f"{directory}/{name}.conf", "-i", f"{directory}/{name}.pid", "-z", f"{directory}/zserv.api")
-            command = (*prefix, f"/usr/lib/frr/{name}", *files, "-P", "0", "--vty_socket", str(directory))
-            children.append(await asyncio.create_subprocess_exec(*command, start_new_session=True))
-            await until((directory / f"{name}.vty").exists, timeout=PATIENCE)
-        yield
-    finally:
-        for child in children:
-            os.killpg(child.pid, 9)
-            await child.wait()
 
 
 @pytest.mark.skipif(not Path("/usr/lib/frr/bgpd").exists(), reason="FRR is not installed")

@@ -21,7 +21,7 @@ _DURATION: Final = re.compile(r"(?:([0-9]{1,5})h)?(?:([0-9]{1,5})m)?(?:([0-9]{1,
 _LONGEST_SECONDS: Final = 65535
 
 
-def _seconds(text: str) -> int | None:
+def whole_seconds(text: str) -> int | None:
     """Parse a duration of whole seconds. An empty one is 0, which means the default."""
     found = _DURATION.fullmatch(text)
     return sum(int(part or 0) * unit for part, unit in zip(found.groups(), (3600, 60, 1))) if found else None
@@ -39,7 +39,7 @@ def _faults(spec: BgpConfSpec) -> Iterator[Fault]:
         yield Fault("spec.password", "password must have at most 80 printable ASCII characters, without space and ?")
     times = (("holdTime", spec.hold_time, 3), ("keepaliveTime", spec.keepalive_time, 1))
     for field, text, least in (*times, ("connectTime", spec.connect_time, 1)):
-        seconds = _seconds(text)
+        seconds = whole_seconds(text)
         if seconds is None or (seconds and not least <= seconds <= _LONGEST_SECONDS):
             yield Fault(f"spec.{field}", f"{field} {text!r} is not valid: write {least}s to {_LONGEST_SECONDS}s")
 
@@ -92,7 +92,7 @@ def _sessions(reader: Reader, name: str) -> Bgp | Fault:
     spec = found.spec
     if fault := next(_faults(spec), None):
         return Fault("spec.bgpConf", f"BgpConf {name}: {fault.message}", waits=True)
-    hold = _seconds(spec.hold_time) or 180
+    hold = whole_seconds(spec.hold_time) or 180
     return Bgp(
         local_as=spec.local_asn,
         neighbour_as=spec.peer_asn,
@@ -101,8 +101,8 @@ def _sessions(reader: Reader, name: str) -> Bgp | Fault:
         prefixes=(),
         password=spec.password,
         hold_time=hold,
-        keepalive_time=_seconds(spec.keepalive_time) or hold // 3,
-        connect_time=_seconds(spec.connect_time) or 3,
+        keepalive_time=whole_seconds(spec.keepalive_time) or hold // 3,
+        connect_time=whole_seconds(spec.connect_time) or 3,
         multihop=spec.ebgp_multi_hop,
         graceful_restart=spec.graceful_restart,
     )

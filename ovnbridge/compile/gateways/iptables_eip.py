@@ -10,6 +10,7 @@ import msgspec
 from ovnbridge.compile import deletion
 from ovnbridge.compile.addresses import holders
 from ovnbridge.compile.addresses.claim import claimed
+from ovnbridge.compile.announcement import BGP
 from ovnbridge.compile.gateways import iptables_slots, nat_progress, nat_setup
 from ovnbridge.compile.lease import iptables_eip_lease, iptables_eip_owner
 from ovnbridge.compile.qos import policy
@@ -125,15 +126,17 @@ def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -
 
 
 def _binding(reader: Reader, eip: IptablesEIP, lease: Lease, limits: tuple[Limit, ...]) -> Binding:
-    view = reader.query(subnet_view, lease.subnet)
+    view, announced = reader.query(subnet_view, lease.subnet), eip.metadata.annotation(BGP) == "true"
     if view is None and (before := binding_of(eip)):
-        return msgspec.structs.replace(before, limits=limits)
+        return msgspec.structs.replace(before, limits=limits, announced=announced)
     addresses, gateways = [], []
     for host in filter(None, (lease.v4, lease.v6)):
         pair = next((pair for pair in view.pairs() if address.contains(pair[0], host)), None) if view else None
         addresses.append(address.with_mask(host, pair[0]) if pair else str(address.network(host)))
         gateways += [address.canonical(pair[1])] if pair and pair[1] else []
-    return Binding(subnet=lease.subnet, addresses=tuple(addresses), gateways=tuple(gateways), limits=limits)
+    return Binding(
+        subnet=lease.subnet, addresses=tuple(addresses), gateways=tuple(gateways), limits=limits, announced=announced
+    )
 
 
 def _defaults(reader: Reader, eip: IptablesEIP, lease: Lease, gateway: str) -> Iterator[Item]:

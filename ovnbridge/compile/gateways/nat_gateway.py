@@ -33,7 +33,7 @@ from ovnbridge.model.crd.core import Workload
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway, VpcNatGatewayStatus
 from ovnbridge.model.kube import Deployment, StatefulSet
 from ovnbridge.model.names import FINALIZER, annotation, label_value
-from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, Plan, Route, digest, encode, fingerprint
+from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, Plan, Route, encode, plan_digest
 from ovnbridge.model.resource import DEPLOYMENT, STATEFUL_SET, VPC_NAT_GATEWAY
 
 _KIND: Final = "VpcNatGateway"
@@ -54,14 +54,14 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
     status, plan = gateway.status, nat_workload.previous_plan(gateway)
     if isinstance(found, Setup):
         held = nat_replicas.floating(reader, gateway, found) if found.replicas > 1 else None
-        lan = nat_workload.hosts(held.lease if held else nat_workload.inner_lease(reader, found, 0))
+        lan = held.lan if held else nat_workload.hosts(nat_workload.inner_lease(reader, found, 0))
         sources, wrong_source = nat_routes.sources(reader, gateway.spec)
         yield from held.items if held else ()
         yield from nat_workload.items(reader, gateway, found, lan)
         yield from nat_routes.policies(reader, gateway, sources, lan)
         if lan and not gateway.spec.lan_ip:  # routes name this address, so it must survive a new StatefulSet
             yield Spec(_KIND, name, {"lanIp": ",".join(lan)})
-        plan = _plan(reader, gateway, found, lan)
+        plan = _plan(reader, gateway, found, lan, held.next_hops if held else ())
         status = _described(gateway, found, lan)
         fault = qos.fault or wrong_source or nat_setup.attachment_fault(reader, gateway.spec, found)
     else:
@@ -113,7 +113,9 @@ def _switched_off(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
         yield Absent("StatefulSet", present.metadata.key)
 
 
-def _plan(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Plan:
+def _plan(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...], hops: tuple[str, ...]) -> Plan:
+    # Kube-OVN's pod has a speaker of its own.
+    speaks = bool(hops) if found.replicas > 1 else not nat_workload.is_adopted(reader, found)
     return Plan(
         workload=found.workload,
         lan=lan,
@@ -121,7 +123,8 @@ def _plan(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
         routers=tuple(address.canonical(via) for _, via in found.inner.pairs() if via),
         attachment=found.attachment,
         routes=_routes(reader, found),
-        failover=nat_replicas.failover(reader, gateway, found) if found.replicas > 1 else None,
+        failover=nat_replicas.failover(reader, gateway, found, hops) if found.replicas > 1 else None,
+        speaker=found.speaker if speaks else None,
     )
 
 
@@ -169,7 +172,7 @@ def unready(reader: Reader, name: str, plan: Plan | None) -> tuple[str, bool]:
     if pods[-1].outage:
         return pods[-1].outage, failed
     for one in pods:
-        if one.report is None or one.report.plan != digest([fingerprint(plan)]):
+        if one.report is None or plan is None or one.report.plan != plan_digest(plan):
             return f"the agent of node {one.node} has not configured the pod yet: if this lasts, see its log", False
     if not pods[0].active:
         return "no replica is active yet: if this lasts, see the logs of the pods", False

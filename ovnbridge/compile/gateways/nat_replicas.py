@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -27,33 +27,45 @@ _KIND: Final = "VpcNatGateway"
 _INTERVAL, _MULTIPLIER = 250, 3
 """The timers without `spec.bfd`. The interval is in ms."""
 _SHORTEST_INTERVAL: Final = 10
+_PARTS: Final = {"lan": "lanIp", "hop": "the speaker's next hop"}
 
 
-def _owner(workload: str) -> str:
+class Floating(NamedTuple):
+    """The addresses that the active replica holds besides the EIPs, and the items that claim them."""
+
+    lan: tuple[str, ...]
+    next_hops: tuple[str, ...]
+    items: tuple[Item, ...]
+
+
+def _owner(workload: str, part: str) -> str:
     """Return the name of the IP object of a floating address."""
     namespace, _, own = workload.partition("/")
-    return port_name(f"{own}-lan", namespace)
+    return port_name(f"{own}-{part}", namespace)
 
 
-def _claim(reader: Reader, name: str, workload: str, request: AddressRequest) -> Claimed:
-    owner, namespace = _owner(workload), workload.partition("/")[0]
-    return claimed(reader, (_KIND, name), owner, replace(request, pod=owner, namespace=namespace), part="lanIp")
+def _claim(reader: Reader, name: str, workload: str, part: str, request: AddressRequest) -> Claimed:
+    owner, namespace = _owner(workload, part), workload.partition("/")[0]
+    return claimed(reader, (_KIND, name), owner, replace(request, pod=owner, namespace=namespace), part=_PARTS[part])
 
 
-def floating(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Claimed:
-    """Claim `lanIp`. Its items include a virtual port for each family, which OVN binds to the active replica."""
+def floating(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Floating:
+    """Claim `lanIp` and a speaker's next hop. OVN binds the virtual ports of `lanIp` to the active replica."""
     name, hosts = gateway.metadata.name, internals(gateway.spec.lan_ip, ranges=False)
     static = (address.join(hosts.get(4, ""), hosts.get(6, "")),) if hosts else ()
-    held = _claim(reader, name, found.workload, AddressRequest(subnets=(found.inner.name,), addresses=static))
-    return replace(held, items=(*held.items, *_virtual_ports(name, found, held.lease)))
+    lan = _claim(reader, name, found.workload, "lan", AddressRequest(subnets=(found.inner.name,), addresses=static))
+    outside = AddressRequest(subnets=(found.outer.name,), mode=Mode.AMEND)
+    hop = _claim(reader, name, found.workload, "hop", outside) if found.speaker else Claimed(None, ())
+    items = (*lan.items, *hop.items, *_virtual_ports(name, found, lan.lease))
+    return Floating(nat_workload.hosts(lan.lease), nat_workload.hosts(hop.lease), items)
 
 
-def kept(reader: Reader, name: str, plan: Plan) -> tuple[Item, ...]:
-    """Return the claim of an invalid gateway whose replicas keep running."""
-    ip = lease_of(reader, _owner(plan.workload))
-    if ip is None:
-        return ()
-    return _claim(reader, name, plan.workload, AddressRequest(subnets=(ip.spec.subnet,), mode=Mode.KEEP)).items
+def kept(reader: Reader, name: str, plan: Plan) -> Iterator[Item]:
+    """Yield the claims of an invalid gateway whose replicas keep running."""
+    for part in _PARTS:
+        if (ip := lease_of(reader, _owner(plan.workload, part))) is not None:
+            request = AddressRequest(subnets=(ip.spec.subnet,), mode=Mode.KEEP)
+            yield from _claim(reader, name, plan.workload, part, request).items
 
 
 def _virtual_ports(name: str, found: Setup, lease: Lease | None) -> Iterator[Item]:
@@ -64,7 +76,7 @@ def _virtual_ports(name: str, found: Setup, lease: Lease | None) -> Iterator[Ite
         yield switch_port(port, found.inner.name, {"type": "virtual", "options": settings}, {MARK: name})
 
 
-def failover(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Failover:
+def failover(reader: Reader, gateway: VpcNatGateway, found: Setup, next_hops: tuple[str, ...]) -> Failover:
     """Return the timers, and the addresses of the replicas. These outlast a pod, as a StatefulSet's do."""
     bfd, leases = gateway.spec.bfd, (nat_workload.inner_lease(reader, found, n) for n in range(found.replicas))
     return Failover(
@@ -72,6 +84,7 @@ def failover(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Failover:
         interval=max(bfd.min_tx, bfd.min_rx, _SHORTEST_INTERVAL) if bfd.enabled else _INTERVAL,
         multiplier=max(bfd.multiplier, 1) if bfd.enabled else _MULTIPLIER,
         replicas=tuple(Replica(lan=nat_workload.hosts(one), mac=one.mac.lower() if one else "") for one in leases),
+        next_hops=next_hops,
     )
 
 

@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.addresses.holders import place_problem
+from ovnbridge.compile.gateways import nat_speaker
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.workloads.networks import attachment_kind
@@ -16,6 +17,7 @@ from ovnbridge.engine.items import Fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway, VpcNatGatewaySpec
+from ovnbridge.model.egress_plan import Bgp
 from ovnbridge.model.kube import ConfigMap
 from ovnbridge.model.names import OVN_PROVIDER
 from ovnbridge.model.nat_gateway import Route, internals
@@ -41,6 +43,7 @@ class Setup(msgspec.Struct, frozen=True, kw_only=True):
     attachment: str
     node_selector: dict[str, str]
     routes: tuple[Route, ...]
+    speaker: Bgp | None
 
 
 def _setting(reader: Reader, name: str, key: str) -> str:
@@ -84,6 +87,9 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
     routes = _routes(spec, inner, outer)
     if isinstance(routes, Fault):
         return routes
+    speaker = nat_speaker.settings(spec, outer.cidr_block)
+    if isinstance(speaker, Fault):
+        return speaker
     return Setup(
         workload=f"{spec.namespace or options(reader).namespace}/{own}",
         replicas=2 if spec.replicas > 1 else 1,
@@ -92,6 +98,7 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
         attachment=attachment_of(outer),
         node_selector={found[1]: found[2] for found in selected if found},
         routes=routes,
+        speaker=speaker,
     )
 
 

@@ -80,6 +80,12 @@ def is_left_to_kube_ovn(reader: Reader, gateway: VpcNatGateway) -> bool:
     return has_replicas_of_kube_ovn(gateway) and (unknown(reader, "Deployment") or bool(reader.get(Deployment, key)))
 
 
+def is_adopted(reader: Reader, found: Setup) -> bool:
+    """Return whether a gateway still runs the StatefulSet that Kube-OVN created."""
+    present = reader.get(StatefulSet, found.workload)
+    return present is not None and not is_owned(present.metadata)
+
+
 def is_gateway_pod(reader: Reader, pod: Pod) -> bool:
     """Return whether a pod is a NAT gateway's, and so is exempt from port security and tenancy."""
     name = pod.metadata.annotation(_NAME)
@@ -116,7 +122,10 @@ def _provider(found: Setup) -> str:
 def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Iterator[Item]:
     """Yield the gateway's StatefulSet. One that Kube-OVN created stays unchanged until its pod must be replaced."""
     key, template = found.workload, _template(reader, gateway, found)
-    placement = digest([fingerprint(msgspec.json.encode(template, order="sorted"))])
+    parts = [fingerprint(msgspec.json.encode(template, order="sorted"))]
+    placement = digest([*parts, *([fingerprint("speaker")] if found.speaker else ())])
+    # Kube-OVN's pod has the speaker's settings as arguments of a container.
+    adopted = digest([*parts, *([fingerprint(gateway.spec.bgp_speaker)] if found.speaker else ())])
     present, asked = reader.get(StatefulSet, key), annotation("ip_address", _provider(found))
     if found.replicas > 1 and not lan:  # A single pod must first release lanIp, and no replica may get it.
         if present is not None and present.spec.replicas == 1:
@@ -130,14 +139,16 @@ def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
         if edited and not wanted <= held:
             yield Absent("StatefulSet", key)
             return
-        if not is_owned(present.metadata) and present.metadata.annotation(_PLACEMENT) in ("", placement):
-            yield Annotations("StatefulSet", key, {_PLACEMENT: placement})
+        if not is_owned(present.metadata) and present.metadata.annotation(_PLACEMENT) in ("", adopted):
+            yield Annotations("StatefulSet", key, {_PLACEMENT: adopted})
             return
     labels = {"app": key.partition("/")[2], GATEWAY_POD: "true"}
     template["metadata"]["labels"] = selector = {**labels, _PLACEMENT: placement}
     if gateway.spec.lan_ip and found.replicas == 1:
         template["metadata"]["annotations"][asked] = gateway.spec.lan_ip
-    template["spec"]["containers"] = [_program(reader) if found.replicas > 1 else _container(reader)]
+    template["spec"]["containers"] = [
+        _program(reader, found) if found.replicas > 1 or found.speaker else _container(reader)
+    ]
     spec = {
         "replicas": found.replicas,
         "serviceName": labels["app"],
@@ -185,7 +196,9 @@ def _template(reader: Reader, gateway: VpcNatGateway, found: Setup) -> dict[str,
     return {"metadata": {"annotations": annotations}, "spec": pod}
 
 
-def _program(reader: Reader) -> dict[str, Any]:
+def _program(reader: Reader, found: Setup) -> dict[str, Any]:
+    # FRR's daemons change their user, and bgpd does not start without SYS_ADMIN.
+    for_frr = ("CHOWN", "DAC_OVERRIDE", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID", "SYS_ADMIN")
     return {
         "name": "vpc-nat-gw",
         "image": options(reader).image,
@@ -193,8 +206,8 @@ def _program(reader: Reader) -> dict[str, Any]:
         "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
         "securityContext": {
             "runAsUser": 0,
-            "allowPrivilegeEscalation": False,
-            "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW"]},
+            "allowPrivilegeEscalation": found.speaker is not None,
+            "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW", *(for_frr if found.speaker else ())]},
             "seccompProfile": {"type": "RuntimeDefault"},
         },
     }

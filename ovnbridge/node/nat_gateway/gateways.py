@@ -13,7 +13,7 @@ import msgspec
 
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, REPORTS, Plan, Report, decode, digest, encode, fingerprint
+from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, REPORTS, Plan, Report, decode, encode, plan_digest
 from ovnbridge.model.resource import VPC_NAT_GATEWAY
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.dataplane.ports import PodPorts
@@ -169,7 +169,7 @@ class NatGateways:
                 self._reports[name] = report
             return False
         standing = self._sandboxes[name].standing
-        self._reports[name] = Report(pod=uid, plan=digest([fingerprint(plan)]), entries=found[1], standing=standing)
+        self._reports[name] = Report(pod=uid, plan=plan_digest(plan), entries=found[1], standing=standing)
         return True
 
     async def _report(self) -> bool:

@@ -98,8 +98,8 @@ def build(wanted: Wanted, interfaces: Interfaces) -> Ruleset:
                 for ip in _FAMILIES
             ),
             f"oifname != {outer} return",
-            # The pod's own packets keep their address, because a standby replica has no EIP.
-            *(["ct mark 0 ct status & dnat == 0 return"] if wanted.plan.failover else ()),
+            # The pod's own packets keep their address: routers expect it for BGP, and a standby has no EIP.
+            *(["ct mark 0 ct status & dnat == 0 return"] if wanted.plan.has_program else ()),
             *(f"snat {ip} to {ip} saddr map @floating_out_{ip}" for ip in _FAMILIES),
             *_source_ranges(wanted.translations),
         ],

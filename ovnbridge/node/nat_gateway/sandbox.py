@@ -7,6 +7,7 @@ from ovnbridge.node.linux import netns
 from ovnbridge.node.nat_gateway import addressing, connections, orders, ruleset, table
 from ovnbridge.node.nat_gateway.queues import Queues
 from ovnbridge.node.nat_gateway.wanted import Interfaces, Wanted
+from ovnbridge.programs import ToolError
 
 
 class Sandbox:
@@ -46,17 +47,28 @@ class Sandbox:
                 connections.end_stale(wanted.translations)
             self._translated = now
             self._queues.write(wanted.classes(), names, links)
-            if wanted.plan.failover is not None:
+            if wanted.plan.has_program:
                 self._instruct(wanted, names)
+            else:
+                self._order = self.standing = None
 
     def _instruct(self, wanted: Wanted, names: Interfaces) -> None:
-        addresses = tuple(sorted(wanted.addresses()))
-        self._order = Order(plan=wanted.plan, inner=names.inner, outer=names.outer, addresses=addresses)
+        self._order = Order(
+            plan=wanted.plan,
+            inner=names.inner,
+            outer=names.outer,
+            addresses=tuple(sorted(wanted.addresses())),
+            announced=tuple(sorted(host for one in wanted.bindings if one.announced for host in one.hosts)),
+        )
         try:
             self.standing = orders.send(self._order)
-        except orders.NotRunning:  # a killed program leaves its addresses, although the other replica has them now
-            for link in addressing.links().values():
-                addressing.set_addresses(set(), link)
+        except (ToolError, OSError) as error:
+            if wanted.plan.failover is None:  # a single pod forwards without its speaker
+                self.standing = Standing(active=True, warning=str(error))
+                return
+            if isinstance(error, orders.NotRunning):  # a killed program leaves its addresses to both replicas
+                for link in addressing.links().values():
+                    addressing.set_addresses(set(), link)
             raise
 
     def has_changed(self) -> bool:

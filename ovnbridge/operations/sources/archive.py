@@ -1,12 +1,13 @@
 """The format of the `ovnbridge sysdump` archive. `sysdump.py` writes it, and `--from-dir` reads it, packed or unpacked.
 
 Secrets are excluded by an allow list. An object keeps only the top-level fields that features read. A container loses
-its environment, command line and probes.
+its environment, command line and probes. BGP passwords are replaced.
 """
 
 from __future__ import annotations
 
 import argparse
+import re
 import shlex
 import tarfile
 import tempfile
@@ -31,6 +32,9 @@ _CONTAINERS: Final = frozenset({"containers", "initContainers", "ephemeralContai
 _OF_CONTAINER: Final = frozenset({"name", "image", "ports", "resources", "restartPolicy"})
 _COPY: Final = "kubectl.kubernetes.io/last-applied-configuration"
 """The annotation in which kubectl stores the whole applied object, including its environment."""
+_REMOVED: Final = "removed"
+_PASSWORD: Final = re.compile(r'(?<="password":")(?:[^"\\]|\\.)+')
+"""A BGP password in the plan of a gateway, which is an annotation with JSON."""
 
 
 def scrubbed(kind: Kind, entry: Mapping[str, Any]) -> dict[str, Any]:
@@ -38,7 +42,9 @@ def scrubbed(kind: Kind, entry: Mapping[str, Any]) -> dict[str, Any]:
     fields = {field.encode_name for field in msgspec.structs.fields(kind.type)}
     metadata = {name: value for name, value in entry["metadata"].items() if name != "managedFields"}
     if annotations := metadata.get("annotations"):
-        metadata["annotations"] = {name: text for name, text in annotations.items() if name != _COPY}
+        metadata["annotations"] = {
+            name: _PASSWORD.sub(_REMOVED, text) for name, text in annotations.items() if name != _COPY
+        }
     kept = {name: _without_environment(value) for name, value in entry.items() if name in fields}
     return {**kept, "metadata": metadata}
 
@@ -48,6 +54,8 @@ def _without_environment(value: Any) -> Any:
         return [_without_environment(one) for one in value]
     if not isinstance(value, dict):
         return value
+    if value.get("password"):
+        value = {**value, "password": _REMOVED}
     return {
         name: [{key: part[key] for key in part if key in _OF_CONTAINER} for part in inner]
         if name in _CONTAINERS and isinstance(inner, list)

@@ -7,7 +7,7 @@ from typing import Any
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.items import Event
 from ovnbridge.model.crd.codec import convert
-from ovnbridge.model.nat_gateway import PLAN, REPORTS, Plan, Report, decode, digest, encode, fingerprint
+from ovnbridge.model.nat_gateway import PLAN, REPORTS, Plan, Report, decode, encode, plan_digest
 from ovnbridge.node.nat_gateway.wanted import Wanted
 from ovnbridge.node.nat_gateway.watch import KINDS, Objects
 from tests.support.cluster import Cluster, Json, merged, namespace, subnet, vpc
@@ -83,7 +83,7 @@ def applied(cluster: Cluster, problem: str = "") -> Wanted:
     found = seen(cluster)
     assert found is not None
     wanted, entries = found
-    report = Report(pod=wanted.plan.pod, plan=digest([fingerprint(wanted.plan)]), entries=entries, problem=problem)
+    report = Report(pod=wanted.plan.pod, plan=plan_digest(wanted.plan), entries=entries, problem=problem)
     cluster.api.patch("Node", "n-1", {"metadata": {"annotations": {REPORTS: encode({"g": report})}}})
     cluster.run()
     return wanted

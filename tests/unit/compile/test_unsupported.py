@@ -58,9 +58,11 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
         for name, value in {
             "replicas": 3,
             "bfd": {"enabled": True},
-            "bgpSpeaker": {"enabled": True},
         }.items()
     },
+    ("VpcNatGateway", "spec.bgpSpeaker.extraArgs"): (
+        obj("VpcNatGateway", spec={"bgpSpeaker": {"enabled": True, "extraArgs": ["-v=5"]}}),
+    ),
     ("VpcNatGateway", "status.workload"): (
         {**obj("VpcNatGateway", spec={"replicas": 2}), "status": {"workload": {"kind": "Deployment"}}},
     ),

@@ -11,13 +11,17 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from ovnbridge.compile.options import Options
+from ovnbridge.engine.feature import Kind
 from ovnbridge.engine.reader import Reader
+from ovnbridge.model.crd.nat_gateway import VpcNatGateway
+from ovnbridge.model.resource import VPC_NAT_GATEWAY
 from ovnbridge.operations import status
 from ovnbridge.operations.checks.cluster import examine_objects
 from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.gateways import gateways
 from ovnbridge.operations.paths.path import path_lines
 from ovnbridge.operations.policy.check import Checker
+from ovnbridge.operations.sources.archive import scrubbed
 from ovnbridge.operations.tracing import command, ovn_trace
 from ovnbridge.ovsdb.transport import TlsFiles
 from tests.support import egress
@@ -95,3 +99,10 @@ def test_status_and_doctor_name_a_missing_replica() -> None:
 @needs_ovn
 def test_status_lists_the_nodes_of_an_egress_gateway(world: World) -> None:
     assert "VpcEgressGateway app/out: ready, active on n0 and n1" in screen(world[0])
+
+
+def test_a_sysdump_has_no_bgp_password() -> None:
+    speaker = {"enabled": True, "asn": 1, "remoteAsn": 2, "neighbors": ["198.51.100.1"], "password": 'open"sesame'}
+    stored = nat.created(nat.gateway(bgpSpeaker=speaker)).get("VpcNatGateway", "g")
+    assert str(stored).count("sesame") == 2
+    assert "sesame" not in str(scrubbed(Kind(VPC_NAT_GATEWAY, VpcNatGateway), stored))

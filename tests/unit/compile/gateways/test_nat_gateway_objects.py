@@ -263,3 +263,41 @@ def test_the_replicas_of_kube_ovn_run_until_their_deployment_is_deleted() -> Non
     cluster.delete("Deployment", SET[1]).run()
     assert cluster.get(*SET)["spec"]["replicas"] == 2
     assert cluster.get(*GATEWAY)["status"]["workload"]["kind"] == "StatefulSet"
+
+
+SPEAKER = {"enabled": True, "asn": 65002, "remoteAsn": 65001, "neighbors": ["198.51.100.1"], "holdTime": "1m30s"}
+
+
+def test_only_turning_the_speaker_on_or_off_replaces_the_pod() -> None:
+    cluster = running()
+    plain = uid(cluster)
+    speaking = uid(edit(cluster, *GATEWAY, bgpSpeaker=SPEAKER))
+    assert plain != speaking == uid(edit(cluster, *GATEWAY, bgpSpeaker={"remoteAsn": 65009}))
+    speaker = applied(cluster).plan.speaker
+    assert speaker is not None
+    assert (speaker.neighbour_as, speaker.neighbours, speaker.hold_time) == (65009, ("198.51.100.1",), 90)
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({"asn": 0}, "not an AS number"),
+        ({"neighbors": []}, "neighbors is empty"),
+        ({"neighbors": ["192.0.2.1"]}, "not an address in the external subnet"),
+        ({"neighbors": ["198.51.100.1\nend"]}, "not an address in the external subnet"),
+        ({"routerId": "2001:db8::1"}, "write an IPv4 address"),
+        ({"password": "two words"}, "without space"),
+        ({"holdTime": "1s"}, "write 3s to 65535s"),
+    ],
+)
+def test_an_invalid_speaker_is_reported(change: Json, message: str) -> None:
+    assert message in problem(created(gateway(bgpSpeaker=SPEAKER | change)), *GATEWAY)
+
+
+def test_the_speaker_of_kube_ovn_runs_until_its_settings_change() -> None:
+    api = left_by_kube_ovn().api
+    api.patch(*GATEWAY, {"spec": {"bgpSpeaker": SPEAKER}})
+    cluster = Cluster(api, options=Options(image="ovnbridge:1"))
+    before = uid(cluster)
+    assert (applied(cluster).plan.speaker, uid(cluster)) == (None, before)
+    assert uid(edit(cluster, *GATEWAY, bgpSpeaker={"asn": 65003})) != before

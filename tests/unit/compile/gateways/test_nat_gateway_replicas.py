@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ovnbridge.model.nat_gateway import PLAN, REPORTS, Plan, Report, Standing, decode, digest, encode, fingerprint
+from ovnbridge.model.nat_gateway import PLAN, REPORTS, Plan, Report, Standing, decode, encode, plan_digest
 from tests.support.cluster import Cluster, Json
 from tests.support.scenarios.nat_gateways import (
     POD,
@@ -37,7 +37,7 @@ def report(cluster: Cluster, number: int, **standing: Any) -> Cluster:
     """Report as the agent of a replica does."""
     plan, found = plan_of(cluster), seen(cluster)
     assert found is not None
-    digests = {"plan": digest([fingerprint(plan)]), "entries": found[1]}
+    digests = {"plan": plan_digest(plan), "entries": found[1]}
     own = Report(pod=plan.replicas[number].pod, standing=Standing(**standing), **digests)
     cluster.api.patch("Node", f"n-{number + 1}", {"metadata": {"annotations": {REPORTS: encode({"g": own})}}})
     cluster.run()
