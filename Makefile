@@ -17,7 +17,7 @@ IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them.
-PARTS := test-image test-kernel test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real test-console test-faults test-components test-install \
+PARTS := test-image test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real test-console test-faults test-components test-install \
 	test-upgrade test-conformance $(CONFORMANCE) test-matrices test-properties test-properties-live
 
 .DEFAULT_GOAL := help
@@ -77,9 +77,10 @@ test-image: test-tools
 
 # The first command caches pytest's bytecode, which an emulated processor would compile for minutes.
 test-kernel: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py
+test-kernel-cilium: KERNEL_TESTS := tests/kernel/test_cilium_filters.py
 test-kernel-ipvs: KERNEL_TESTS := tests/kernel/test_kube_proxy_ipvs.py
 test-kernel-nat: KERNEL_TESTS := tests/nat -k kernel
-test-kernel test-kernel-ipvs test-kernel-nat: test-tools
+test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat: test-tools
 	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
 	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 $(KERNEL_TESTS)
 
