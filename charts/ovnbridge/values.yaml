@@ -114,6 +114,8 @@ ovnbridge:
   # `all` records each new connection and each drop, and `policies` only those that a policy decides. `none` records
   # nothing. See docs/guide/flow-records.md
   flowRecords: none
+  # A ClusterIssuer of cert-manager that signs the IPsec certificates. See docs/operations/encrypted-tunnels.md
+  ipsecIssuer: ""
   nodeRestriction: true  # An agent can update only its own Node.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.
   kubeProxyReplacement: false

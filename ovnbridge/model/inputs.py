@@ -202,6 +202,10 @@ ANNOTATIONS: Final = (
          "anyone: the controller replaces that object"),
     ),
     *_of(
+        "CertificateSigningRequest",
+        ("ovnbridge.io/cluster-issuer", _MESSAGE, "The issuer of cert-manager that the node agent expects"),
+    ),
+    *_of(
         "Secret",
         ("ovnbridge.io/made", _RECORD, "When the controller issued the certificate", _OURS),
     ),

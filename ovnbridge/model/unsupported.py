@@ -88,7 +88,6 @@ _KEEP: Final = "Keep Kube-OVN if you need this"
 _PATCHED: Final = "only Kube-OVN's patched OVN reads this option"
 _VLAN_INTERFACES: Final = "the host's VLAN interfaces stay as they are and do not become ports of the bridge"
 _UNUSED: Final = "nothing reads this field"
-_SIGNED: Final = "the controller signs the IPsec certificates, and cert-manager is not used"
 
 
 def _has_activation_strategy(pod: Any, _: None) -> bool:
@@ -327,7 +326,6 @@ _VSWITCH_FLAGS: Final = ("database.vswitch.name", "database.vswitch.file.pid.pat
 
 FLAGS: Final = (
     FlagSetting("controller", ("frr-image",), "egress gateways run the FRR of their own image"),
-    FlagSetting("controller", ("cert-manager-ipsec-cert",), _SIGNED),
     FlagSetting(
         "controller",
         ("ls-dnat-mod-dl-dst",),
@@ -361,7 +359,6 @@ FLAGS: Final = (
         ("external-gateway-config-ns", "external-gateway-switch"),
         "the controller configures the gateway nodes, and its flag of this name applies",
     ),
-    FlagSetting("cni", ("cert-manager-ipsec-cert", "cert-manager-issuer-name"), _SIGNED),
     FlagSetting("speaker", ("grpc-host", "grpc-port"), "the speaker has no gRPC API", "Use vtysh instead of gobgp"),
     FlagSetting("pinger", ("ovs.poll-interval",), "the pinger queries the daemons at each scrape"),
     FlagSetting(

@@ -80,6 +80,8 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The VICI socket of strongSwan's daemon."""
     certificate_seconds: int = 63072000
     """The validity of the node's IPsec certificate."""
+    cluster_issuer: str = ""
+    """The ClusterIssuer of cert-manager that signs it, or "" for the controller's CA."""
     flows: FlowLimits = msgspec.field(default_factory=FlowLimits)
 
 
@@ -133,7 +135,9 @@ class Agent:
             switch=switch,
             kernel=self.kernel,
             reporter=reporter,
-            keys=TunnelKeys(options.keys, cluster.node_name, options.certificate_seconds),
+            keys=TunnelKeys(
+                options.keys, cluster.node_name, options.certificate_seconds, issuer=options.cluster_issuer
+            ),
             daemon=StrongSwan(options.keys, options.strongswan),
             wanted=options.host.encrypted,
         )

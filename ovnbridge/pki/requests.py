@@ -21,17 +21,19 @@ _REQUESTS: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 _DENIED_SECONDS: Final = 60.0
 IPSEC_CA: Final = "ovn-ipsec-ca"
 """The name of the Secret with the IPsec CA, and of the ConfigMap with the trust bundle."""
+ISSUER_NOTE: Final = "ovnbridge.io/cluster-issuer"
+"""Annotation of a request: the ClusterIssuer of cert-manager that the node expects to sign."""
 
 
 class Signer:
     """The client of one signer. It never waits for the signature; callers retry."""
 
-    def __init__(self, name: str, requests: str, *usages: str, seconds: int = 0) -> None:
+    def __init__(self, name: str, requests: str, *usages: str, seconds: int = 0, issuer: str = "") -> None:
         """`requests` is the name prefix of the requests. `seconds` is the validity, or 0 for the signer's default."""
+        self._metadata = {"generateName": requests, **({"annotations": {ISSUER_NOTE: issuer}} if issuer else {})}
         self._spec: dict[str, Any] = {"signerName": name, "usages": list(usages)}
         if seconds:
             self._spec["expirationSeconds"] = seconds
-        self._requests = requests
         self._pending = ""
         """The name of the pending request."""
         self._denied = (0.0, "")
@@ -53,7 +55,7 @@ class Signer:
         request = make_request(key, chassis)
         spec = {**self._spec, "request": base64.b64encode(request.encode()).decode()}
         head = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest"}
-        made = call(_REQUESTS, {**head, "metadata": {"generateName": self._requests}, "spec": spec})
+        made = call(_REQUESTS, {**head, "metadata": self._metadata, "spec": spec})
         return str(made["metadata"]["name"])
 
     def _read_certificate(self) -> str:

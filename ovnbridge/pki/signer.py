@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
@@ -25,6 +26,7 @@ from ovnbridge.model.names import annotation
 from ovnbridge.model.resource import POD, Resource
 from ovnbridge.observe.log import logger
 from ovnbridge.pki.openssl import CertificateError, requested_name
+from ovnbridge.pki.requests import ISSUER_NOTE
 
 log = logger(__name__)
 
@@ -66,6 +68,10 @@ class Denied(Exception):
     """A request is denied. The message appears in the node's log."""
 
 
+class Pending(Exception):
+    """Another program has not signed a request yet."""
+
+
 class Issuer(NamedTuple):
     """One kind of node certificate."""
 
@@ -73,7 +79,9 @@ class Issuer(NamedTuple):
     account: str
     """The service account whose requests are accepted."""
     issue: Callable[[bytes, int], Awaitable[bytes]]
-    """Signs a request for a validity in seconds (0 for the default). Raises ApiError, CertificateError."""
+    """Signs a request for some seconds (0 for the default). Raises ApiError, CertificateError, Pending, Denied."""
+    delegate: str = ""
+    """The ClusterIssuer of cert-manager that `issue` asks. A request must expect the same one."""
 
 
 class NodeCertificates:
@@ -116,31 +124,43 @@ class NodeCertificates:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(reflector.run(), name="reflector of certificate requests")
             while True:
-                await self._changed.wait()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_RETRY_SECONDS if self._waiting else None):
+                        await self._changed.wait()
                 self._changed.clear()
                 for name, request in list(self._waiting.items()):
                     try:
                         await self.answer(request)
                         self._waiting.pop(name, None)
+                    except Pending as reason:
+                        log.info("node certificate pending", request=name, reason=reason)
                     except (ApiError, CertificateError) as error:
                         log.warning("cannot sign a node certificate", request=name, error=error)
-                        asyncio.get_running_loop().call_later(_RETRY_SECONDS, self._changed.set)
 
     async def answer(self, request: SigningRequest) -> None:
-        """Sign or deny one request. Raises ApiError, CertificateError."""
+        """Sign or deny one request. Raises ApiError, CertificateError, Pending."""
         name, pem = request.metadata.name, base64.b64decode(request.spec.request)
         try:
             node = await self._node(request)
             chassis = await self._chassis(node, pem)
+            self._check_delegate(request)
+            chain = await self._issuer.issue(pem, request.spec.expiration_seconds)
         except Denied as reason:
             log.warning("node certificate denied", request=name, reason=reason)
             await self._conclude(name, "Denied", str(reason))
             return
-        chain = await self._issuer.issue(pem, request.spec.expiration_seconds)
         await self._conclude(name, "Approved", f"node {node} has this chassis")
         status = {"status": {"certificate": base64.b64encode(chain).decode()}}
         await self._connection.patch(REQUEST, "", name, status, subresource="status")
         log.info("node certificate signed", node=node, chassis=chassis, signer=self._issuer.signer)
+
+    def _check_delegate(self, request: SigningRequest) -> None:
+        """Raise Denied if the node expects another CA than the controller uses."""
+        both = (request.metadata.annotation(ISSUER_NOTE), self._issuer.delegate)
+        if both[0] != both[1]:
+            expected, used = (f"ClusterIssuer {name}" if name else "the built-in CA" for name in both)
+            advice = "give both the same --cert-manager-ipsec-cert and --cert-manager-issuer-name"
+            raise Denied(f"the agent expects {expected}, and the controller uses {used}: {advice}")
 
     async def _node(self, request: SigningRequest) -> str:
         """Return the node of the pod that the requester's token is bound to. Raises Denied."""

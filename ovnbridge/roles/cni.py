@@ -67,6 +67,8 @@ class CniRole:
         for flag, port in (("tcp", settings.tcp_conn_check_port), ("udp", settings.udp_conn_check_port)):
             if settings.enable_verbose_conn_check and not 1 <= port <= 65535:
                 yield f"--{flag}-conn-check-port {port} must be 1 to 65535"
+        if settings.cert_manager_ipsec_cert and not settings.cert_manager_issuer_name:
+            yield "--cert-manager-ipsec-cert needs --cert-manager-issuer-name"
         if settings.cni_chaining and settings.non_primary_cni_mode:
             yield "--cni-chaining needs ovnbridge as the primary CNI: remove it, or --non-primary-cni-mode"
 
@@ -186,6 +188,7 @@ def agent_options(settings: argparse.Namespace) -> AgentOptions:
         mirror_all=settings.enable_mirror,
         probe_relay=PROBE_RELAY if settings.enable_tproxy else 0,
         certificate_seconds=settings.ovn_ipsec_cert_duration,
+        cluster_issuer=settings.cert_manager_issuer_name if settings.cert_manager_ipsec_cert else "",
         learn_pod_macs=settings.mac_learning_fallback,
         flows=FlowLimits(ring=settings.flow_ring_size, samples=settings.flow_sample_limit),
         service_cidrs=tuple(comma_list(settings.service_cluster_ip_range)),

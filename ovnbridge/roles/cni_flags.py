@@ -51,7 +51,7 @@ _DECLARED: Final = (
     Flag("ovs-vsctl-concurrency", 100, "concurrent ovs-vsctl processes", int, inert="writes are batched"),
     Flag("enable-ovn-ipsec", False, "encrypt the tunnels between nodes with IPsec", boolean),
     Flag("cert-manager-ipsec-cert", False, "let cert-manager sign IPsec certificates", boolean),
-    Flag("cert-manager-issuer-name", "kube-ovn", "issuer of IPsec certificates"),
+    Flag("cert-manager-issuer-name", "kube-ovn", "cert-manager's ClusterIssuer; the same as the controller's"),
     Flag("ovn-ipsec-cert-duration", 63072000, "validity of IPsec certificates in seconds", int),
     Flag("set-vxlan-tx-off", False, "disable transmit checksum offload on the VXLAN link", boolean),
     *SERVING_FLAGS,

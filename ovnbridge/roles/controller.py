@@ -49,6 +49,7 @@ from ovnbridge.ovsdb.commit.fence import NORTHBOUND_TABLE, SOUTHBOUND_TABLE
 from ovnbridge.ovsdb.errors import Deposed
 from ovnbridge.ovsdb.metrics import figures as database_figures
 from ovnbridge.ovsdb.replica import Replica
+from ovnbridge.pki.cert_manager import CertManagerAuthority
 from ovnbridge.pki.databases import DatabaseCertificates
 from ovnbridge.pki.ipsec import TunnelAuthority
 from ovnbridge.pki.signer import Issuer, NodeCertificates
@@ -206,9 +207,12 @@ class Controller:
                     certificates = DatabaseCertificates(connection, settings.pod_namespace, tls_files(settings))
                     issuers.append(Issuer(DATABASES_SIGNER, "ovn-ovs", certificates.issue))
                 if settings.enable_ovn_ipsec:
+                    delegate = settings.cert_manager_issuer_name if settings.cert_manager_ipsec_cert else ""
                     authority = TunnelAuthority(connection, settings.pod_namespace)
+                    if delegate:
+                        authority = CertManagerAuthority(connection, settings.pod_namespace, delegate)
                     tasks.create_task(authority.keep(), name="IPsec CA")
-                    issuers.append(Issuer(TUNNELS_SIGNER, "kube-ovn-cni", authority.issue))
+                    issuers.append(Issuer(TUNNELS_SIGNER, "kube-ovn-cni", authority.issue, delegate))
                 for issuer in issuers:
                     signer = NodeCertificates(connection, issuer, settings.pod_namespace, self._nodes)
                     tasks.create_task(signer.run(await self._shared.connection()), name=f"signer {issuer.signer}")

@@ -52,7 +52,8 @@ _DECLARED: Final = (
     Flag("pprof-port", 10660, "port of /metrics, /livez and /readyz; 0 for none", int),
     Flag("nodepg-probe-time", 1, "minutes between node port group checks", int, inert="they are updated immediately"),
     Flag("enable-metrics", True, "serve metrics", boolean),
-    Flag("cert-manager-ipsec-cert", False, "IPsec certificates by cert-manager", boolean),
+    Flag("cert-manager-ipsec-cert", False, "let cert-manager sign IPsec certificates", boolean),
+    Flag("cert-manager-issuer-name", "kube-ovn", "cert-manager's ClusterIssuer for them (ovnbridge only)"),
     Flag("gc-interval", 360, "seconds between garbage collections", int, inert="stale rows are deleted immediately"),
     Flag("inspect-interval", 20, "seconds between inspections", int, inert="state is compared at every change"),
     Flag("self-check-interval", 0.0, "interval between checks against a full recomputation; 0 disables them", duration),
@@ -68,6 +69,8 @@ FLAGS: Final = with_unsupported("controller", _DECLARED)
 
 def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
     """Yield an error for each flag that is invalid or conflicts with another."""
+    if settings.cert_manager_ipsec_cert and not settings.cert_manager_issuer_name:
+        yield "--cert-manager-ipsec-cert needs --cert-manager-issuer-name"
     cidrs = {
         "--default-cidr": settings.default_cidr,
         "--node-switch-cidr": settings.node_switch_cidr,

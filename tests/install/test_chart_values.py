@@ -207,3 +207,12 @@ def test_the_shared_databases_are_a_raft_cluster(chart: Chart, databases: str, s
     assert [container["command"][-2:] for container in pod["containers"]] == [["ic-db", "nb"], ["ic-db", "sb"]]
     assert (environment["TS_NUM"], environment["OVN_DB_NODES"]) == (expected, "node-role.kubernetes.io/control-plane")
     assert pod["affinity"] == rendered.pods["ovn-central"]["affinity"]
+
+
+def test_only_the_controller_asks_cert_manager(chart: Chart) -> None:
+    assert "needs func.ENABLE_OVN_IPSEC" in chart.render({"ovnbridge": {"ipsecIssuer": "company"}}).error
+    rendered = chart.render({"ovnbridge": {"ipsecIssuer": "company"}, "func": {"ENABLE_OVN_IPSEC": True}})
+    for workload in ("kube-ovn-controller", "kube-ovn-cni"):
+        assert {"--cert-manager-ipsec-cert", "--cert-manager-issuer-name=company"} <= {*rendered.arguments(workload)}
+    roles = [one for one in rendered.objects if "cert-manager.io" in str(one.get("rules"))]
+    assert [(one["kind"], one["metadata"]["name"]) for one in roles] == [("Role", "ovn-leases")]

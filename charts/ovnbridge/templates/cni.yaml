@@ -56,6 +56,10 @@ spec:
             - --set-vxlan-tx-off={{ .Values.func.SET_VXLAN_TX_OFF }}
             - --enable-tproxy={{ .Values.func.ENABLE_TPROXY }}
             - --enable-ovn-ipsec={{ .Values.func.ENABLE_OVN_IPSEC }}
+            {{- with .Values.ovnbridge.ipsecIssuer }}
+            - --cert-manager-ipsec-cert
+            - --cert-manager-issuer-name={{ . }}
+            {{- end }}
             - --kube-proxy-replacement={{ .Values.ovnbridge.kubeProxyReplacement }}
             - --non-primary-cni-mode={{ .Values.cni_conf.NON_PRIMARY_CNI }}
             {{- if .Values.ovnbridge.connectionChecks }}

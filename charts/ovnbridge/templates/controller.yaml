@@ -1,9 +1,14 @@
 {{- include "values" . -}}
 {{- $port := include "port" (list . "controller" 10660) -}}
 {{- $stack := include "stack" . | fromJson -}}
+{{- $rules := .Files.Get "files/controller-namespace-rules.yaml" -}}
+{{- if .Values.ovnbridge.ipsecIssuer -}}
+  {{- if ne (toString .Values.func.ENABLE_OVN_IPSEC) "true" }}{{ fail "ovnbridge.ipsecIssuer needs func.ENABLE_OVN_IPSEC: true" }}{{ end -}}
+  {{- $rules = printf "%s- {apiGroups: [cert-manager.io], resources: [certificaterequests], verbs: [create, get, delete]}" $rules -}}
+{{- end -}}
 {{ include "account" (list . "ovn" "system:ovn" (.Files.Get "files/controller-rules.yaml") "controller") }}
 ---
-{{ include "namespaced" (list . "ovn" "ovn-leases" (.Files.Get "files/controller-namespace-rules.yaml") "controller") }}
+{{ include "namespaced" (list . "ovn" "ovn-leases" $rules "controller") }}
 ---
 apiVersion: v1
 kind: Service
@@ -67,6 +72,10 @@ spec:
             - --enable-eip-snat={{ .Values.networking.ENABLE_EIP_SNAT }}
             - --enable-external-vpc={{ .Values.func.ENABLE_EXTERNAL_VPC }}
             - --enable-ovn-ipsec={{ .Values.func.ENABLE_OVN_IPSEC }}
+            {{- with .Values.ovnbridge.ipsecIssuer }}
+            - --cert-manager-ipsec-cert
+            - --cert-manager-issuer-name={{ . }}
+            {{- end }}
             - --enable-ecmp={{ .Values.networking.ENABLE_ECMP }}
             - --enable-lb-svc={{ .Values.func.ENABLE_LB_SVC }}
             - --keep-vm-ip={{ .Values.func.ENABLE_KEEP_VM_IP }}

@@ -32,12 +32,16 @@ _PROPAGATION_SECONDS: Final = 300.0
 class TunnelKeys:
     """The key files of one node. No method waits for the signer; callers retry."""
 
-    def __init__(self, directory: Path, node: str, seconds: int, now: Callable[[], float] = time.time) -> None:
-        """`seconds` is the validity to request for a certificate."""
+    def __init__(
+        self, directory: Path, node: str, seconds: int, now: Callable[[], float] = time.time, issuer: str = ""
+    ) -> None:
+        """`seconds` is the validity to request. `issuer` is cert-manager's ClusterIssuer, if one signs."""
         self._certificate = directory / "x509" / CERTIFICATE
         self._key = directory / "private" / CERTIFICATE
         self._ca_directory = directory / "x509ca"
-        self._signer = Signer(SIGNER, f"ovn-ipsec-{node}-", "ipsec tunnel", seconds=seconds)
+        self._signer = Signer(SIGNER, f"ovn-ipsec-{node}-", "ipsec tunnel", seconds=seconds, issuer=issuer)
+        self._first_signs = not issuer
+        """Whether the first trusted CA is the one that signs. An administrator's bundle has no order."""
         self._now = now
 
     def look(self, chassis: str) -> str:
@@ -97,7 +101,7 @@ class TunnelKeys:
 
     def _outdated(self, issuer: Path, present: Path) -> bool:
         """Return whether the certificate is due for renewal."""
-        if issuer != present and self._now() - present.stat().st_mtime > _PROPAGATION_SECONDS:
+        if self._first_signs and issuer != present and self._now() - present.stat().st_mtime > _PROPAGATION_SECONDS:
             return True
         begin, end = openssl.validity(self._certificate)
         return self._now() > (begin + end) / 2

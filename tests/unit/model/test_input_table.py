@@ -146,8 +146,10 @@ def test_every_field_of_a_namespaced_kind_is_listed() -> None:
 
 
 def test_every_entry_of_a_namespaced_kind_says_who_may_set_it() -> None:
+    unwatched = {"Secret": True, "CertificateSigningRequest": False}
     for entry in (*ANNOTATIONS, *LABELS, *FIELDS):
-        assert bool(entry.strict) == (entry.kind == "Secret" or KINDS[entry.kind].resource.namespaced), entry
+        namespaced = KINDS[entry.kind].resource.namespaced if entry.kind in KINDS else unwatched[entry.kind]
+        assert bool(entry.strict) == namespaced, entry
 
 
 # -- outputs
