@@ -215,3 +215,38 @@ async def test_the_agent_repairs_its_flows_and_deletes_only_those_of_kube_ovn(la
         await answers(lab, "")  # The pod's replies bypass the host's DNAT.
         left = (await ofctl("dump-flows", "--no-stats", "br-net1")).splitlines()
         assert sorted(line.split()[-1] for line in left) == ["actions=NORMAL", "actions=drop"]
+
+
+async def test_a_tagged_vlan(lab: Lab) -> None:
+    """The client is an access port of node2's bridge, because the kernel here may know no VLANs."""
+    mac = json.loads((await lab.node_exec("node1", "ip", "-j", "link", "show", "br-net1")).stdout)[0]["address"]
+    script = f"""
+        ip netns add client; ip link add access up type veth peer name host100 netns client
+        ip -n client link set host100 up
+        ip -n client address add 172.32.0.1/24 dev host100
+        ip -n client neighbour add 172.32.0.100 lladdr {mac} dev host100
+        ip netns exec client ethtool -K host100 tx off
+    """
+    await lab.node_exec("node2", "sh", "-ec", script)
+    await lab.vsctl("node2", "add-port", "br-net1", "access", "tag=100")
+    server = backend("t", "node1")
+    server["metadata"] |= {"annotations": ovn(logical_switch="tagged"), "labels": {"app": "tagged"}}
+    subnet = {"cidrBlock": "172.32.0.0/24", "excludeIps": ["172.32.0.1..172.32.0.127"], "enableExternalLBAddress": True}
+    local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{"port": 80, "targetPort": 8000}]}
+    await apply(
+        lab,
+        made("Vlan", "v100", id=100, provider="net1"),
+        made("Subnet", "tagged", vlan="v100", **subnet),
+        made("Service", "tagged", selector={"app": "tagged"}, **local),
+        server,
+    )
+    status = json.dumps({"status": {"loadBalancer": {"ingress": [{"ip": "172.32.0.100"}]}}})
+    await lab.kubectl("patch", "service", "tagged", "--subresource=status", "--type=merge", "-p", status)
+
+    async def answered() -> bool:
+        done = await lab.node_exec(
+            "node2", "ip", "netns", "exec", "client", "curl", "-sm1", "172.32.0.100", check=False
+        )
+        return done.stdout == "t 172.32.0.1"
+
+    await until(answered, timeout=60)
