@@ -25,6 +25,7 @@ from ovnbridge.compile.services import (
     switch_lb_rule,
     topology,
     vpc_dns,
+    vpc_forwarder,
 )
 from ovnbridge.compile.subnets import provider_network, vlan
 from ovnbridge.compile.switches import status, switch, u2o
@@ -78,6 +79,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     lb_pod.FEATURE,
     switch_lb_rule.FEATURE,
     vpc_dns.FEATURE,
+    vpc_forwarder.FEATURE,
     router_lb_rule.FEATURE,
     eip.FEATURE,
     rules.FEATURE,

@@ -191,7 +191,7 @@ def readable(ip: IP) -> bool:
 def _of_other_cni(ip: IP) -> bool:
     """Return whether an IP object belongs to an IPAM-only network, and so has no MAC address."""
     provider = ip.metadata.name.removeprefix(port_name(ip.spec.pod_name, ip.spec.namespace))
-    return of_pod(ip) and bool(provider) and f".{OVN_PROVIDER}" not in provider
+    return of_pod(ip) and bool(provider) and OVN_PROVIDER not in provider.split(".")[2:]
 
 
 def of_pod(ip: IP) -> bool:

@@ -272,7 +272,7 @@ ANNOTATIONS: Final = (
     *_of("SecurityGroup", ("ovnbridge.io/namespaces", _IN, "Namespaces whose pods may join the group, or `*`")),
     *_of(
         "Vpc",
-        (f"{_OVN}vpc_lb", _IN, "[Not supported](unsupported.md)"),
+        (f"{_OVN}vpc_lb", _IN, "`on`: a pod forwards external hosts to the VPC's cluster IPs"),
         (f"{_OVN}interconnection", _MESSAGE, "On the default VPC: the settings of OVN-IC"),
     ),
     *_of(
@@ -336,6 +336,7 @@ LABELS: Final = (
     *_of(
         "Deployment",
         _WORKLOAD,
+        (f"{_OVN}vpc_lb", _RECORD, "The Deployment belongs to a Vpc with this annotation", _OURS),
         (f"{_OVN}vpc-dns", _RECORD, "The Deployment belongs to a VpcDns, or an earlier version created it",
          "anyone: the controller can delete that Deployment"),
     ),

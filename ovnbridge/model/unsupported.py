@@ -230,13 +230,6 @@ SETTINGS: Final = (
         lambda subnet, _: subnet.spec.enable_external_lb_address and not subnet.spec.vlan,
     ),
     Setting(
-        "Vpc",
-        annotation("vpc_lb"),
-        "no load balancer pod is created",
-        "Use a SwitchLBRule instead",
-        lambda vpc, _: vpc.metadata.annotation(annotation("vpc_lb")).lower() == "on",
-    ),
-    Setting(
         "Node",
         annotation("ovs_dp_type"),
         "it only selects the tunnel interface, and the node does not use DPDK",

@@ -98,32 +98,38 @@ def _addresses(reader: Reader, service: str, provider: str) -> list[str]:
     return []
 
 
-def _rules(service: Service, view: SubnetView) -> Iterator[str]:
-    """Yield the pod's setup commands. They are idempotent, because the container can restart.
+def forwarding(cidr: str, gateway: str) -> Iterator[str]:
+    """Yield the commands with which a pod masquerades from its attached interface, which is in `cidr`, into OVN.
 
     Connections from the attached interface are marked and use their own routing table. Replies thus leave through that
     interface, even to clients beyond its gateway.
     """
+    version = family(cidr)
+    tables, route = ("iptables -w", "ip") if version == 4 else ("ip6tables -w", "ip -6")
+    yield f"sysctl -w {'net.ipv4.ip_forward' if version == 4 else 'net.ipv6.conf.all.forwarding'}=1"
+    if version == 4:
+        yield "sysctl -w net.ipv4.conf.net1.rp_filter=2"
+    yield f"{route} route replace {cidr} dev net1 table 100"
+    if gateway:
+        yield f"{route} route replace default via {gateway} dev net1 table 100"
+    yield f"{route} rule del fwmark 1 table 100 2>/dev/null || true"
+    yield f"{route} rule add fwmark 1 table 100"
+    yield f"{tables} -t mangle -F PREROUTING"
+    yield f"{tables} -t mangle -A PREROUTING -i net1 -j CONNMARK --set-mark 1"
+    yield f"{tables} -t mangle -A PREROUTING ! -i net1 -j CONNMARK --restore-mark"
+    yield f"{tables} -t nat -F"
+    yield f"{tables} -t nat -A POSTROUTING ! -o net1 -j MASQUERADE"
+
+
+def _rules(service: Service, view: SubnetView) -> Iterator[str]:
+    """Yield the pod's setup commands. They are idempotent, because the container can restart."""
     pairs = {family(cidr): (cidr, gateway) for cidr, gateway in view.pairs()}
     for ip in service.spec.cluster_ips or (service.spec.cluster_ip,):
         version = host_family(ip)
         if version not in pairs:
             continue
-        cidr, gateway = pairs[version]
-        tables, route = ("iptables -w", "ip") if version == 4 else ("ip6tables -w", "ip -6")
-        yield f"sysctl -w {'net.ipv4.ip_forward' if version == 4 else 'net.ipv6.conf.all.forwarding'}=1"
-        if version == 4:
-            yield "sysctl -w net.ipv4.conf.net1.rp_filter=2"
-        yield f"{route} route replace {cidr} dev net1 table 100"
-        if gateway:
-            yield f"{route} route replace default via {gateway} dev net1 table 100"
-        yield f"{route} rule del fwmark 1 table 100 2>/dev/null || true"
-        yield f"{route} rule add fwmark 1 table 100"
-        yield f"{tables} -t mangle -F PREROUTING"
-        yield f"{tables} -t mangle -A PREROUTING -i net1 -j CONNMARK --set-mark 1"
-        yield f"{tables} -t mangle -A PREROUTING ! -i net1 -j CONNMARK --restore-mark"
-        yield f"{tables} -t nat -F"
-        yield f"{tables} -t nat -A POSTROUTING ! -o net1 -j MASQUERADE"
+        yield from forwarding(*pairs[version])
+        tables = "iptables -w" if version == 4 else "ip6tables -w"
         ranges = service.spec.load_balancer_source_ranges
         sources = [f" -s {text}" for text in ranges if family(text) == version] if ranges else [""]
         for port in service.spec.ports or ():

@@ -90,7 +90,6 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ),
     ("Vpc", "spec.bfdPort"): (vpc("v1", bfdPort=BFD),),
     ("Vpc", f"{OVN}/vpc_external"): (EXTERNAL,),
-    ("Vpc", f"{OVN}/vpc_lb"): (annotated(vpc("v1"), "vpc_lb", "on"),),
     ("Vpc", "spec.staticRoutes.ecmpMode"): (routes({"ecmpMode": "ecmp_symmetric_reply"}),),
     ("Vpc", "several next hops in spec.staticRoutes"): (routes({}, {"nextHopIP": "10.17.0.8"}),),
     ("Vpc", "policySrc in spec.staticRoutes"): (

@@ -1,0 +1,32 @@
+"""The pod of `vpc_lb` under the chart's strict tenancy and port security: it forwards to cluster IPs only."""
+
+from __future__ import annotations
+
+import pytest
+from cluster_harness import ROOT
+from ovnbridge_lab import Lab
+
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.slow
+
+SERVICE, POD = "10.96.71.10", "10.71.0.10"
+
+
+async def test_a_host_beyond_the_gateway_reaches_the_service_and_not_its_pod() -> None:
+    async with Lab(nodes=1, controller_args=["--tenancy=strict", "--port-security"]) as lab:
+        await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
+        await lab.kubectl(
+            "wait", "--for=condition=Established", "crd", "network-attachment-definitions.k8s.cni.cncf.io"
+        )
+        await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
+        await lab.apply(ROOT / "examples/vpc-lb.yaml")
+        for address in (SERVICE, POD):
+            await lab.node_exec("fabric", "ip", "route", "add", address, "via", "172.31.0.240")
+            await lab.outside_exec("ip", "route", "add", address, "via", "203.0.113.1")
+
+        async def reached(address: str = SERVICE) -> bool:
+            return (await lab.outside_exec("curl", "-sfm2", address, check=False)).returncode == 0
+
+        await until(reached, timeout=60, what="the Service, from outside")
+        assert not await reached(POD)
