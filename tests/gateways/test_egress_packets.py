@@ -178,6 +178,27 @@ async def test_a_selected_pod_still_talks_with_pods_and_nodes(lab, family):
         assert (await run(lab, place, "ping", "-c1", "-W5", host)).returncode == 0, (place, host)
 
 
+@FAMILIES
+async def test_a_selected_pods_reply_returns_only_if_the_request_was_translated(lab, family):
+    """With `externalTrafficPolicy: Local`, the reply is for the outside host's address. The guide lists this limit."""
+
+    async def answers(port):
+        node = lab.options.node_addresses(4)[family]
+        address = f"http://[{node}]:{port}/" if family else f"http://{node}:{port}/"
+        return (await run(lab, "outside", "curl", "-sg", "--noproxy", "*", "-m2", address)).returncode == 0
+
+    for policy, port in (("Cluster", 30080), ("Local", 30081)):
+        spec = {"type": "NodePort", "externalTrafficPolicy": policy, "ipFamilyPolicy": "RequireDualStack"}
+        spec |= {"selector": {"app": "web"}, "ports": [{"port": 80, "nodePort": port}]}
+        await apply(lab, {"apiVersion": "v1", "kind": "Service", "metadata": {"name": policy.lower()}, "spec": spec})
+    await apply(lab, pod("web", "node4", labels={"app": "web"}, container={"ports": [{"containerPort": 80}]}))
+    await eventually(lambda: answers(30081), bool)
+    await lab.kubectl("label", "pod", "web", "egress=fixed")
+    await eventually(lambda: seen(lab, "web", family), ("172.31.0.20", "fd00:172:31::20")[family].__eq__)
+    assert (await answers(30080), await answers(30081)) == (True, False)
+    await lab.kubectl("label", "pod", "web", "egress-")
+
+
 async def test_the_first_packet_of_a_new_pod_leaves_through_the_gateway(lab):
     """The outside host answers a node's address too, so a packet on that path would show."""
     names = [f"early{number}" for number in range(4)]
@@ -239,7 +260,7 @@ async def test_a_takeover_routes_to_the_pods_that_another_controller_started(lab
     annotations = {"k8s.v1.cni.cncf.io/networks": "default/wire"}
     container = {"name": "gateway", "image": "x", "command": ["sh", "-ec", f"{FOREIGN_SETUP}exec sleep infinity"]}
     template = {"metadata": {"labels": labels, "annotations": annotations}, "spec": {"containers": [container]}}
-    meta = {"name": "old", "namespace": "default", "ownerReferences": [owner]}
+    meta = {"name": "old", "namespace": "default", "labels": labels, "ownerReferences": [owner]}
     spec = {"selector": {"matchLabels": labels}, "template": template}
     await apply(lab, {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": meta, "spec": spec})
     (before,) = await eventually(lambda: pods(lab, "old"), bool)
