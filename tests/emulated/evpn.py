@@ -268,7 +268,8 @@ until("the other VPN carries packets", lambda: seen("client", ROUTED[0], "server
 
 publish(replace(PLAN, bgp=None))
 until("without EVPN, packets leave untunnelled", lambda: seen("client", ROUTED[0], "spine", "172.31.0.1") == ROUTED[0])
-assert "vpn" not in run("ip -n gateway link; ip -n gateway rule; ip -n gateway -6 rule")
+until("the links go", lambda: "vpn" not in run("ip -n gateway link"))
+until("the rules go", lambda: "fwmark" not in run("ip -n gateway rule; ip -n gateway -6 rule"))
 gateway.terminate()
 gateway.wait()
 print("as it should be")
