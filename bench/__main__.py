@@ -13,13 +13,14 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from bench import burst, change, cni, committer, gateways, hosts, restart, rollout, services
+from bench.cluster import scenario as cluster
 from bench.processes import BenchError, calibrate
 from bench.report import Figure, Report
 from bench.rest import Refused
 from bench.settings import Settings, profiled
 from bench.stack import DEFAULT_COMMAND
 
-LONGEST = 1200.0
+LONGEST = 7200.0
 """Timeout for one scenario, in seconds."""
 HEADLINES = ("ratio", "cpu_ms_per_pod", "p50_share", "loop_lag_p99_ms")
 
@@ -59,23 +60,27 @@ SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Figure]]]] = {
     "rollout": rollout.run,
     "hosts": hosts.run,
     "cni": cni.run,
+    "cluster": cluster.run,
 }
 
 
 def main() -> int:
     """Run the scenarios. Returns status 1 if one failed; a missed target is reported but is not a failure."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; all by default")
+    parser.add_argument(
+        "names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; by default all but cluster"
+    )
     parser.add_argument("--scale", choices=("small", "full"), default="full", help="small finishes within a minute")
     parser.add_argument("--api", choices=("auto", "embedded", "real"), default="auto", help="API server to measure on")
     parser.add_argument("--seed", type=int, default=1, help="seed of the synthetic clusters")
     parser.add_argument("--counts", default="", help="sizes of bursts, comma separated")
-    parser.add_argument("--sizes", default="", help="numbers of pods for restart and change, comma separated")
+    parser.add_argument("--sizes", default="", help="numbers of pods for restart, change and cluster, comma separated")
     parser.add_argument(
         "--controller-command",
         default=DEFAULT_COMMAND,
         help="another controller; {kubeconfig}, {nb}, {sb} and {port} (of /metrics) are filled in",
     )
+    parser.add_argument("--reference", default="", help="a commit whose controller `cluster` measures first")
     parser.add_argument("--ready-marker", default=None, help="text that the controller logs when it starts to write")
     parser.add_argument("--profile", type=Path, help="sample our controller's stacks into this file (see bench.hook)")
     parser.add_argument("--output", type=Path, default=Path("build/bench.json"))
@@ -98,8 +103,9 @@ def main() -> int:
         sizes_wanted=tuple(int(size) for size in arguments.sizes.split(",") if size),
         counts_wanted=tuple(int(count) for count in arguments.counts.split(",") if count),
         output=arguments.output,
+        reference=arguments.reference,
     )
-    return asyncio.run(_run(settings, arguments.names or list(SCENARIOS), keep=arguments.keep))
+    return asyncio.run(_run(settings, arguments.names or [n for n in SCENARIOS if n != "cluster"], keep=arguments.keep))
 
 
 async def _run(settings: Settings, names: list[str], *, keep: bool) -> int:

@@ -1,8 +1,10 @@
-"""Runs the embedded API server as a separate process: `python -m bench.api_process KUBECONFIG CONTROL`.
+"""Runs the embedded API server as a separate process: `python -m bench.api_process KUBECONFIG CONTROL NETWORK`.
 
 The unix socket CONTROL takes one JSON command per line, and replies with one line. `seed` writes a generated cluster
 directly into the store, because creating 100,000 objects over HTTP would take minutes. `writes` returns the request
 counters, and `compact` discards the history. The controller uses only the HTTP API.
+
+NETWORK is empty, or the network namespace of a lab's central machine, whose own API server this one replaces.
 """
 
 from __future__ import annotations
@@ -10,14 +12,17 @@ from __future__ import annotations
 import asyncio
 import gc
 import json
+import socket
 import sys
 from pathlib import Path
 from typing import Any
 
 import yaml
 from ovnbridge_lab.api import ApiServer
+from ovnbridge_lab.cluster import API_PORT
 
 from bench.generate import Cluster, everything
+from ovnbridge.node.linux import netns
 
 WRITES = ("POST", "PUT", "PATCH", "DELETE")
 
@@ -59,10 +64,14 @@ class Control:
         writer.close()
 
 
-async def main(kubeconfig: Path, control: Path) -> None:
+async def main(kubeconfig: Path, control: Path, network: str) -> None:
     """Serve until killed."""
     server = ApiServer()
-    await server.start(host="127.0.0.1", port=0)
+    listeners = [socket.create_server(("127.0.0.1", 0), backlog=256)]
+    if network:
+        with netns.entered(network):
+            listeners.append(socket.create_server(("0.0.0.0", API_PORT), backlog=256))
+    await server.start(listeners)
     commands = await asyncio.start_unix_server(Control(server).serve, control, limit=1 << 20)
     kubeconfig.with_suffix(".new").write_text(yaml.safe_dump(server.kubeconfig()))
     kubeconfig.with_suffix(".new").rename(kubeconfig)
@@ -70,4 +79,4 @@ async def main(kubeconfig: Path, control: Path) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main(Path(sys.argv[1]), Path(sys.argv[2])))
+    asyncio.run(main(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]))

@@ -34,6 +34,10 @@ class Cluster:
     namespaces: int = 0
     policies: int = 0
     seed: int = 1
+    subnets: int = 1
+    """The number of /16 subnets. It must divide the number of namespaces."""
+    services: int = 0
+    """The number of Services. Each has ten pods of one namespace."""
 
     @property
     def node_count(self) -> int:
@@ -117,6 +121,30 @@ def address(index: int) -> str:
     return str(CIDR[FIRST + index])
 
 
+def subnet_of(cluster: Cluster, index: int) -> tuple[str, ipaddress.IPv4Network]:
+    """Return the name and the CIDR of the subnet of a pod, or of a namespace."""
+    number = index % cluster.subnets
+    cidr = ipaddress.IPv4Network((int(CIDR.network_address) + (number << 16), 16)) if number else CIDR
+    return f"bench-{number}" if number else SUBNET, cidr
+
+
+def pod_address(cluster: Cluster, index: int) -> str:
+    return str(subnet_of(cluster, index)[1][FIRST + index // cluster.subnets])
+
+
+def subnet(cluster: Cluster, index: int) -> Object:
+    """Return a subnet other than the default one, which the controller creates."""
+    name, cidr = subnet_of(cluster, index)
+    spaces = [namespace_name(cluster, one) for one in range(index, cluster.namespace_count, cluster.subnets)]
+    spec = {"cidrBlock": str(cidr), "namespaces": spaces, "natOutgoing": True}
+    return {
+        "apiVersion": "kubeovn.io/v1",
+        "kind": "Subnet",
+        "metadata": _meta(cluster, "subnet", index, name),
+        "spec": spec,
+    }
+
+
 def mac(cluster: Cluster, index: int) -> str:
     number = cluster.draw("mac", index) & 0xFFFFFFFFFF
     return "02:" + ":".join(f"{number >> shift & 0xFF:02x}" for shift in (32, 24, 16, 8, 0))
@@ -128,14 +156,15 @@ def labels(cluster: Cluster, index: int) -> dict[str, str]:
 
 
 def pod_annotations(cluster: Cluster, index: int) -> dict[str, str]:
-    """Return the annotations that the controller sets on a pod in the default subnet."""
+    """Return the annotations that the controller sets on a pod."""
+    name, cidr = subnet_of(cluster, index)
     return {
         ALLOCATED: "true",
-        ADDRESS: address(index),
+        ADDRESS: pod_address(cluster, index),
         "ovn.kubernetes.io/mac_address": mac(cluster, index),
-        "ovn.kubernetes.io/cidr": str(CIDR),
-        "ovn.kubernetes.io/gateway": GATEWAY,
-        "ovn.kubernetes.io/logical_switch": SUBNET,
+        "ovn.kubernetes.io/cidr": str(cidr),
+        "ovn.kubernetes.io/gateway": str(cidr[1]),
+        "ovn.kubernetes.io/logical_switch": name,
         "ovn.kubernetes.io/logical_router": ROUTER,
         "ovn.kubernetes.io/pod_nic_type": "veth-pair",
         "ovn.kubernetes.io/routed": "true",
@@ -175,7 +204,7 @@ def pod(cluster: Cluster, index: int) -> Object:
         "kind": "Pod",
         "metadata": meta,
         "spec": {**posted["spec"], **_SPEC, "containers": [_container(cluster, index)]},
-        "status": _status(index),
+        "status": _status(pod_address(cluster, index)),
     }
 
 
@@ -232,7 +261,7 @@ def _container(cluster: Cluster, index: int) -> Object:
     }
 
 
-def _status(index: int) -> Object:
+def _status(host: str) -> Object:
     conditions = ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled")
     return {
         "phase": "Running",
@@ -240,8 +269,8 @@ def _status(index: int) -> Object:
             {"type": name, "status": "True", "lastProbeTime": None, "lastTransitionTime": CREATED}
             for name in conditions
         ],
-        "podIP": address(index),
-        "podIPs": [{"ip": address(index)}],
+        "podIP": host,
+        "podIPs": [{"ip": host}],
         "startTime": CREATED,
         "qosClass": "Burstable",
         "containerStatuses": [
@@ -262,23 +291,23 @@ def _status(index: int) -> Object:
 
 def ip_body(cluster: Cluster, index: int, text: str, hardware: str) -> Object:
     """Return the request body that creates an IP object."""
-    where = node_name(cluster, cluster.draw("node", index))
+    where, switch = node_name(cluster, cluster.draw("node", index)), subnet_of(cluster, index)[0]
     return {
         "apiVersion": "kubeovn.io/v1",
         "kind": "IP",
         "metadata": {
             "name": owner(cluster, index),
             "labels": {
-                "ovn.kubernetes.io/subnet": SUBNET,
+                "ovn.kubernetes.io/subnet": switch,
                 "ovn.kubernetes.io/node-name": where,
-                SUBNET: "",
+                switch: "",
                 "ovn.kubernetes.io/ip_reserved": "false",
             },
         },
         "spec": {
             "podName": pod_name(cluster, index),
             "namespace": namespace_name(cluster, index),
-            "subnet": SUBNET,
+            "subnet": switch,
             "attachSubnets": [],
             "nodeName": where,
             "ipAddress": text,
@@ -295,7 +324,7 @@ def ip_body(cluster: Cluster, index: int, text: str, hardware: str) -> Object:
 
 def ip(cluster: Cluster, index: int) -> Object:
     """Return the stored IP object of a running pod."""
-    body = ip_body(cluster, index, address(index), mac(cluster, index))
+    body = ip_body(cluster, index, pod_address(cluster, index), mac(cluster, index))
     meta = _meta(cluster, "ip", index, owner(cluster, index), labels=body["metadata"]["labels"], generation=1)
     meta["managedFields"] = [_managed("kube-ovn-controller")]
     return {**body, "metadata": meta}
@@ -339,6 +368,56 @@ def policy(cluster: Cluster, index: int) -> Object:
     }
 
 
+# -- Services
+
+
+def service(name: str, space: str, vip: str, protocol: str = "TCP", **spec: Any) -> Object:
+    """Return a Service on port 8080. It has no selector, because the bench writes its EndpointSlice."""
+    ports = [{"name": "main", "protocol": protocol, "port": 8080, "targetPort": 8080}]
+    spec = {"type": "ClusterIP", "clusterIP": vip, "clusterIPs": [vip], "ports": ports, **spec}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": space}, "spec": spec}
+
+
+def endpoint(name: str, space: str, host: str, where: str) -> Object:
+    target = {"kind": "Pod", "name": name, "namespace": space}
+    return {"addresses": [host], "conditions": {"ready": True}, "nodeName": where, "targetRef": target}
+
+
+def endpoint_slice(name: str, space: str, endpoints: list[Object], protocol: str = "TCP") -> Object:
+    return {
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "metadata": {"name": name, "namespace": space, "labels": {"kubernetes.io/service-name": name}},
+        "addressType": "IPv4",
+        "ports": [{"name": "main", "protocol": protocol, "port": 8080}],
+        "endpoints": endpoints,
+    }
+
+
+def pod_endpoint(cluster: Cluster, index: int, host: str = "") -> Object:
+    where = node_name(cluster, cluster.draw("node", index))
+    return endpoint(
+        pod_name(cluster, index), namespace_name(cluster, index), host or pod_address(cluster, index), where
+    )
+
+
+def backends(cluster: Cluster, index: int) -> range:
+    """Return the pods of a Service."""
+    step = cluster.namespace_count
+    first = index % step + index // step * 10 * step
+    return range(first, first + 10 * step, step)
+
+
+def _services(cluster: Cluster) -> Iterator[tuple[str, str, str, Object]]:
+    for index in range(cluster.services):
+        name, space = f"service-{index}", namespace_name(cluster, index)
+        own = service(name, space, str(ipaddress.IPv4Address("10.100.0.1") + index))
+        yield "", "v1", "services", {**own, "metadata": _meta(cluster, "service", index, name, space)}
+        found = endpoint_slice(name, space, [pod_endpoint(cluster, one) for one in backends(cluster, index)])
+        found["metadata"] |= _meta(cluster, "slice", index, name, space)
+        yield "discovery.k8s.io", "v1", "endpointslices", found
+
+
 def posted(obj: Object) -> Object:
     """Return an object without the metadata that the server sets."""
     kept = {name: obj["metadata"][name] for name in ("name", "namespace", "labels") if name in obj["metadata"]}
@@ -351,8 +430,11 @@ def everything(cluster: Cluster) -> Iterator[tuple[str, str, str, Object]]:
         yield "", "v1", "nodes", node(cluster, index)
     for index in range(cluster.namespace_count):
         yield "", "v1", "namespaces", namespace(cluster, index)
+    for index in range(1, cluster.subnets):
+        yield "kubeovn.io", "v1", "subnets", subnet(cluster, index)
     for index in range(cluster.policies):
         yield "networking.k8s.io", "v1", "networkpolicies", policy(cluster, index)
     for index in range(cluster.pods):
         yield "kubeovn.io", "v1", "ips", ip(cluster, index)
         yield "", "v1", "pods", pod(cluster, index)
+    yield from _services(cluster)

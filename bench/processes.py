@@ -64,10 +64,7 @@ class Child:
 
     def memory(self, field: str = "VmRSS") -> float:
         """Return the resident memory in MiB; `VmHWM` gives the peak."""
-        for line in Path(f"/proc/{self.pid}/status").read_text().splitlines():
-            if line.startswith(field + ":"):
-                return int(line.split()[1]) / 1024
-        return 0.0
+        return resident(self.pid, field)
 
     async def stop(self, number: int = signal.SIGTERM, patience: float = 10.0) -> None:
         """Send a signal, and SIGKILL after `patience` seconds."""
@@ -83,6 +80,14 @@ class Child:
 
 async def _true(value: Any) -> Any:
     return value
+
+
+def resident(pid: int, field: str = "VmRSS") -> float:
+    """Return a process's resident memory in MiB."""
+    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
+        if line.startswith(field + ":"):
+            return int(line.split()[1]) / 1024
+    return 0.0
 
 
 def cpu_seconds(pid: int) -> float:

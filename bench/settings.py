@@ -22,6 +22,7 @@ class Settings:
     sizes_wanted: tuple[int, ...] = ()
     counts_wanted: tuple[int, ...] = ()
     output: Path = Path("build/bench.json")
+    reference: str = ""
 
     @property
     def apis(self) -> tuple[str, ...]:
@@ -54,6 +55,8 @@ class Settings:
             parts.append("--counts " + ",".join(map(str, self.counts_wanted)))
         if self.sizes_wanted:
             parts.append("--sizes " + ",".join(map(str, self.sizes_wanted)))
+        if self.reference:
+            parts.append(f"--reference {self.reference}")
         if self.command != DEFAULT_COMMAND:
             parts.append("--controller-command " + shlex.quote(self.command).replace("{", "{{").replace("}", "}}"))
         return " ".join(parts)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import json
 import re
 import shlex
@@ -60,8 +61,7 @@ class EmbeddedApi:
         self._control = control
 
     async def seed(self, cluster: Cluster) -> dict[str, int]:
-        names = ("pods", "nodes", "namespaces", "policies", "seed")
-        sizes: dict[str, int] = await self._command("seed", **{name: getattr(cluster, name) for name in names})
+        sizes: dict[str, int] = await self._command("seed", **dataclasses.asdict(cluster))
         return sizes
 
     async def writes(self) -> Counter[str]:
@@ -120,8 +120,8 @@ class RealApi:
 
 
 @contextlib.asynccontextmanager
-async def api_server(kind: str, directory: Path) -> AsyncIterator[Api]:
-    """Start an API server with ovnbridge's CRDs."""
+async def api_server(kind: str, directory: Path, network: str = "") -> AsyncIterator[Api]:
+    """Start an API server with ovnbridge's CRDs. The embedded one also serves a lab in the namespace `network`."""
     if kind == "real":
         flags = ("--enable-priority-and-fairness=false", "--max-requests-inflight=0")
         plane = RealControlPlane(
@@ -133,7 +133,7 @@ async def api_server(kind: str, directory: Path) -> AsyncIterator[Api]:
             yield real
         return
     kubeconfig, control = directory / "kubeconfig", directory / "api.sock"
-    command = [sys.executable, "-m", "bench.api_process", str(kubeconfig), str(control)]
+    command = [sys.executable, "-m", "bench.api_process", str(kubeconfig), str(control), network]
     child = Child("embedded API server", command, directory / "api.log")
     try:
 

@@ -1,0 +1,1 @@
+"""The scenario `cluster`: the whole chain from the API server to packets, with up to 100,000 pods."""
