@@ -23,6 +23,7 @@ class Settings:
     counts_wanted: tuple[int, ...] = ()
     output: Path = Path("build/bench.json")
     reference: str = ""
+    subnets: int = 10
 
     @property
     def apis(self) -> tuple[str, ...]:
@@ -55,6 +56,8 @@ class Settings:
             parts.append("--counts " + ",".join(map(str, self.counts_wanted)))
         if self.sizes_wanted:
             parts.append("--sizes " + ",".join(map(str, self.sizes_wanted)))
+        if self.subnets != 10:
+            parts.append(f"--subnets {self.subnets}")
         if self.reference:
             parts.append(f"--reference {self.reference}")
         if self.command != DEFAULT_COMMAND:

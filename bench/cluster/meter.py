@@ -34,6 +34,8 @@ class Meter:
         self._deadline = deadline
 
     def cpu(self) -> dict[str, float]:
+        if ended := [name for name, pid in self.pids.items() if not Path(f"/proc/{pid}").exists()]:
+            raise BenchError(f"exited: {', '.join(ended)}")
         return {name: cpu_seconds(pid) for name, pid in self.pids.items()}
 
     def memory(self) -> dict[str, float]:

@@ -17,16 +17,17 @@ from pathlib import Path
 from bench.cluster.meter import Cost
 from bench.cluster.site import Site, site
 from bench.generate import Cluster
-from bench.processes import Machine
+from bench.processes import BenchError, Machine
 from bench.report import Figure
 from bench.settings import Settings
 from bench.stack import DEFAULT_COMMAND, ROOT
 
 RATE = 10
 """New pods a second."""
-LARGE_CLUSTER_FLAGS = ""
+LARGE_CLUSTER_FLAGS = " --nb-layout=large"
 _FIRST_PACKET_TARGETS = {10_000: 1.0, 100_000: 5.0}
 _ROLLOUT_STEPS = 20
+_MOST_PORTS = 30_000
 _SHOWN_SHARE = 0.02
 """The share of northd's CPU from which a cause of recomputes is listed."""
 
@@ -40,8 +41,11 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
     for pods in settings.sizes_wanted or ((1000,) if settings.small else (1000, 10_000, 100_000)):
         place = directory / str(pods)
         place.mkdir()
-        subnets = max(1, pods // 10_000)
-        cluster = Cluster(pods=pods, policies=pods // 100, services=pods // 10, subnets=subnets, seed=settings.seed)
+        cluster = Cluster(pods, policies=pods // 100, services=pods // 10, subnets=settings.subnets, seed=settings.seed)
+        if cluster.namespace_count % cluster.subnets or pods > _MOST_PORTS * cluster.subnets:
+            raise BenchError(
+                f"--subnets must divide {cluster.namespace_count}, and leave each at most {_MOST_PORTS} pods"
+            )
         commands = [_reference(settings.reference, place) + common] if settings.reference else []
         runs: list[list[Figure]] = []
         async with site(cluster, place) as found:
@@ -88,7 +92,18 @@ async def _single_changes(found: Site, rounds: int) -> list[Figure]:
             await change(service)
             await found.meter.idle()
 
-    for name, change in (("pod", work.add_pod), ("endpoint", work.publish), ("label", work.relabel)):
+    retired: dict[int, int] = {}
+
+    async def publish(service: int) -> None:
+        retired[service] = await work.publish(service)
+
+    changes: dict[str, Callable[[int], Awaitable[object]]] = {
+        "pod": work.add_pod,
+        "endpoint": publish,
+        "deletion": lambda service: work.delete_pod(retired[service]),
+        "label": work.relabel,
+    }
+    for name, change in changes.items():
         figures += _cpu(name, await found.meter.cost(each(change)), rounds)
     waits = []
     for _ in range(rounds):
@@ -139,7 +154,7 @@ async def _local_policy(found: Site) -> list[Figure]:
         await found.meter.cost(work.set_traffic_policy(service, policy))
         cost = await found.meter.cost(work.roll(service, _ROLLOUT_STEPS, 0.2))
         used[policy] = 1000 * cost.cpu["northd"] / _ROLLOUT_STEPS
-    await found.meter.cost(work.set_traffic_policy(service, "Cluster"))
+    # The Service stays local. Release 0.1.0 would delete its template variables, and ovn-controller abort at the next.
     return [
         Figure(name="rollout_northd_ms", value=used["Cluster"], unit="ms"),
         Figure(name="local_rollout_northd_ms", value=used["Local"], unit="ms"),

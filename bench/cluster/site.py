@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -96,7 +97,11 @@ async def site(cluster: Cluster, directory: Path) -> AsyncIterator[Site]:
         probes = Probes(lab, Address(api.kubeconfig), deadline)
         stack.callback(probes.close)
         meter = Meter(pids, lab.remote.paths.log("northd"), deadline)
-        yield Site(lab, api, meter, Workload(cluster, Address(api.kubeconfig), chassis, probes), directory)
+        try:
+            yield Site(lab, api, meter, Workload(cluster, Address(api.kubeconfig), chassis, probes), directory)
+        except Exception:
+            shutil.copytree(lab.remote.paths.logs, directory / "lab-logs")
+            raise
 
 
 async def _make_patient(lab: Lab) -> None:

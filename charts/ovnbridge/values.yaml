@@ -116,6 +116,9 @@ ovnbridge:
   flowRecords: none
   # A ClusterIssuer of cert-manager that signs the IPsec certificates. See docs/operations/encrypted-tunnels.md
   ipsecIssuer: ""
+  # `large` writes rows that cost OVN less from a few thousand pods on. `standard` writes Kube-OVN's rows. See
+  # docs/operations/sizing.md
+  nbLayout: standard
   nodeRestriction: true  # An agent can update only its own Node.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.
   kubeProxyReplacement: false

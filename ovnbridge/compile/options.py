@@ -26,6 +26,8 @@ PROTOCOLS: Final = ("tcp", "udp", "sctp")
 
 PER_SUBNET: Final = "subnet"
 PER_NODE: Final = "node"
+STANDARD: Final = "standard"
+LARGE: Final = "large"
 HASH: Final = "hash"
 TIMEOUT: Final = "timeout"
 TOPOLOGY_ALL: Final = "all"
@@ -95,6 +97,14 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
             choices=(PER_SUBNET, PER_NODE),
         ),
     ] = PER_SUBNET
+    nb_layout: Annotated[
+        str,
+        Option(
+            "rows for nodes and Services: Kube-OVN's, or ones that cost OVN less in a large cluster; large implies"
+            " --gateway-groups=node (ovnbridge only; see docs/operations/sizing.md)",
+            choices=(STANDARD, LARGE),
+        ),
+    ] = STANDARD
     vpc_source_routes: Annotated[
         bool,
         Option(
@@ -175,9 +185,19 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
             return self.load_balancers.get(kind, f"cluster-{kind}-loadbalancer")
         return f"vpc-{vpc}-{protocol}-{'sess-load' if session else 'load'}"
 
+    @property
+    def large(self) -> bool:
+        """Whether NB has the layout for large clusters."""
+        return self.nb_layout == LARGE
+
+    @property
+    def gateways_by_node(self) -> bool:
+        """Whether all distributed subnets share one group for each node."""
+        return self.gateway_groups == PER_NODE or self.large
+
     def gateway_group(self, subnet: str, node: str) -> str:
-        """Return the port group of a distributed subnet's pods on one node."""
-        return distributed_group(node) if self.gateway_groups == PER_NODE else subnet_node_group(subnet, node)
+        """Return the group of a distributed subnet's pods on one node."""
+        return distributed_group(node) if self.gateways_by_node else subnet_node_group(subnet, node)
 
     def load_balancer_names(self, vpc: str) -> list[str]:
         """Return the names of a VPC's six standard load balancers."""

@@ -11,6 +11,7 @@ import msgspec
 
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.pods.pod import compiled_port
+from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
 from ovnbridge.compile.vpcs import egress_events as gateway_edits
 from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.samples import with_acl
@@ -111,6 +112,8 @@ class ControllerState:
             f"Load_Balancer.selection_fields:{field}": schema.allows("Load_Balancer", "selection_fields", field)
             for field in ("ip_src", "ipv6_src")
         }
+        # The schema does not list options. This column came with the same release.
+        fields[DISTRIBUTED_BALANCERS] = schema.has_column("Logical_Switch_Port", "health_checks")
         self.world.replace("Schema", {**columns, **fields, **(self.southbound.schema() if self.southbound else {})})
 
     def _southbound_changed(self, touched: set[RowKey], fresh_schema: bool) -> None:

@@ -397,6 +397,9 @@ NORTHBOUND: Final[Mapping[str, TableFacts]] = {t.name: t for t in _NB}
 TRAFFIC_RULES: Final = frozenset({"Address_Set", "Port_Group", "ACL", "Sample"})
 """The tables that together define the ACL rules. Related changes to them are committed atomically."""
 
+SERVICE_TABLES: Final = frozenset({"Load_Balancer", "Logical_Switch"})
+"""The tables that define which VIPs a switch has. A full comparison writes them atomically, because VIPs can move."""
+
 OPTIONAL_TABLES: Final = frozenset({"Sampling_App", "Sample_Collector", "Sample", "Datapath_Binding"})
 """The tables that only flow records need. An older OVN or a dump may lack them."""
 

@@ -16,7 +16,7 @@ from ovnbridge.engine.desired import ObjectKey, RowKey
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Annotations, ObjectItem
 from ovnbridge.engine.world import World
-from ovnbridge.model.ovn import TRAFFIC_RULES, Atom, Key
+from ovnbridge.model.ovn import SERVICE_TABLES, TRAFFIC_RULES, Atom, Key
 from ovnbridge.observe.log import logger
 from ovnbridge.reactor.allocator import Allocator
 from ovnbridge.reactor.check import Checked, SelfCheck
@@ -141,6 +141,7 @@ class Reactor:
             return
         keys = self._desired_rows()
         self._leftovers = {row: None for row in self._owned_rows() if row not in keys}
+        self._rows.touch([row for row in keys if row[0] in SERVICE_TABLES], together=True)
         self._touch_rows(keys)
         self._compare_leftovers()
 

@@ -12,12 +12,19 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import pytest
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import run
 
 from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
+LARGE_LAYOUT = pytest.param("large layout", marks=pytest.mark.slow)
+
+
+def lab_options(variant: str) -> dict[str, Any]:
+    """The arguments of a Lab for a kind of API server, or for `LARGE_LAYOUT`."""
+    return {"controller_args": ["--nb-layout=large"]} if variant == "large layout" else {"kubernetes": variant}
 
 
 def has_sampling() -> bool:

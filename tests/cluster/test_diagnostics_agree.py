@@ -188,14 +188,14 @@ def questions(draw: random.Random, served: list[Json], outside: str) -> list[Que
     return draw.sample(found, QUESTIONS)
 
 
-@pytest.fixture(scope="module", params=[False, True], ids=["physical gateway", "u2oInterconnection"])
+@pytest.fixture(scope="module", params=[False, True], ids=["physical gateway", "u2oInterconnection, large layout"])
 def u2o(request: pytest.FixtureRequest) -> bool:
     return bool(request.param)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab(u2o: bool) -> AsyncIterator[Lab]:
-    async with Lab(nodes=2) as lab:
+    async with Lab(nodes=2, controller_args=["--nb-layout=large"] if u2o else []) as lab:
         names = ("inner", "flat", "blue", "green")
         spaces = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in names]
         wire = [made("ProviderNetwork", "net1", {"defaultInterface": "eth1"})]

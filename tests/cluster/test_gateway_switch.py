@@ -1,4 +1,4 @@
-"""Distributed gateways change their form (`--gateway-groups`) in a running cluster without losing a packet."""
+"""The rows change their form (`--gateway-groups`, `--nb-layout`) in a running cluster without losing a packet."""
 
 from __future__ import annotations
 
@@ -7,12 +7,13 @@ import json
 import os
 import re
 import signal
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import msgspec
 import pytest
-from cluster_harness import Cluster, tell
+from cluster_harness import ROOT, Cluster, tell
 from ovnbridge_lab.role_processes import controller
 
 from tests.support.waiting import until
@@ -110,3 +111,52 @@ async def test_no_packet_is_lost(cluster: Cluster) -> None:
         assert sent > 30
         # The last one may be on its way.
         assert received >= sent - 1, output[-400:]
+
+
+CONNECT = """
+import select, socket, sys
+made = failed = 0
+while not select.select([sys.stdin], [], [], 0.01)[0]:
+    try:
+        socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=0.9).close()
+        made += 1
+    except OSError:
+        failed += 1
+print(made, failed)
+"""
+"""Opens connections until stdin closes. The timeout is shorter than TCP's first retransmission."""
+
+
+@pytest.mark.slow
+async def test_no_connection_fails_while_the_layout_changes(cluster: Cluster) -> None:
+    lab, central = cluster.lab, cluster.lab.options.central_addresses[0]
+    await lab.apply(ROOT / "examples/flow-records.yaml")
+    found = {pod["metadata"]["labels"]["app"]: pod for pod in await lab.wait_pods("store")}
+    await lab.kubectl("patch", "subnet", "ovn-default", "--type=merge", "-p", '{"spec": {"natOutgoing": true}}')
+    client, guarded = await lab.pod_prefix(found["api"]["metadata"]["name"], "store"), found["db"]
+    paths = {
+        "a Service": (client, (await cluster.get("service", "-n", "store", "db"))["spec"]["clusterIP"], "5432"),
+        "egress": (client, central, "6641"),
+        "node access": (await lab.remote.in_machine(guarded["spec"]["nodeName"]), guarded["status"]["podIP"], "5432"),
+    }
+    await cluster.quiet()
+    pipes = {"stdin": asyncio.subprocess.PIPE, "stdout": asyncio.subprocess.PIPE}
+    probes = {
+        name: await asyncio.create_subprocess_exec(*prefix, sys.executable, "-c", CONNECT, *target, **pipes)
+        for name, (prefix, *target) in paths.items()
+    }
+
+    async def has_layout(*, large: bool) -> bool:
+        groups = await cluster.nb("--bare", "--columns=name", "list", "Port_Group")
+        shards = "-shard" in await cluster.nb("--bare", "--columns=name", "list", "Load_Balancer")
+        return ("node_access" in groups, "node.node1" not in groups, shards) == (large,) * 3
+
+    async with other_controller(cluster, "--nb-layout=large"):
+        await until(lambda: has_layout(large=True), timeout=60, what="the large layout")
+        await cluster.nb("--wait=hv", "sync")
+    await until(lambda: has_layout(large=False), timeout=60, what="the standard layout")
+    await cluster.nb("--wait=hv", "sync")
+    for name, probe in probes.items():
+        made, failed = map(int, (await probe.communicate(b"\n"))[0].split())
+        assert made > 30, name
+        assert not failed, name

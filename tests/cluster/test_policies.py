@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
-from cluster_harness import Cluster
+import pytest_asyncio
+from cluster_harness import LARGE_LAYOUT, Cluster, lab_options
+from ovnbridge_lab import Lab
 
 from tests.support import manifests
 from tests.support.waiting import until
@@ -65,6 +68,16 @@ while not reached(allowed):
 """
 """What a pod of a burst does, from its first moment on."""
 WEB = "10.16.7.7"
+
+
+@pytest_asyncio.fixture(
+    scope="module",
+    loop_scope="module",
+    params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes), LARGE_LAYOUT],
+)
+async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
+    async with Lab(nodes=3, **lab_options(request.param)) as lab:
+        yield Cluster(lab, counts_requests=False)
 
 
 def pod(name: str, app: str, node: str, **notes: str) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from address_servers import ASK, SERVER, pod, server
-from cluster_harness import Cluster
+from cluster_harness import LARGE_LAYOUT, Cluster, lab_options
 from ovnbridge_lab import Lab, Network
 
 from tests.support.waiting import until
@@ -56,13 +56,13 @@ def service(name: str, selector: dict[str, str], node_port: int = 0, **spec: Any
 @pytest_asyncio.fixture(
     scope="module",
     loop_scope="module",
-    params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes)],
+    params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes), LARGE_LAYOUT],
 )
 async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
     """A dual-stack lab."""
     families = {"pods": "10.16.0.0/16,fd00:10:16::/112", "join": "100.64.0.0/16,fd00:100:64::/112"}
     network = Network(**families, services="10.96.0.0/12,fd00:10:96::/112")
-    async with Lab(nodes=3, kubernetes=request.param, network=network) as lab:
+    async with Lab(nodes=3, **lab_options(request.param), network=network) as lab:
         yield Cluster(lab, counts_requests=False)
 
 

@@ -77,6 +77,8 @@ class Mirror(MemoryDatabase):
             for table, (columns, _) in _SCHEMA.items()
             if (known := real["tables"].get(table)) is not None
         }
+        if "health_checks" in real["tables"]["Logical_Switch_Port"]["columns"]:  # The controller detects 26.03 by it.
+            tables["Logical_Switch_Port"]["columns"]["health_checks"] = {"type": {"key": "uuid", "min": 0, "max": 1}}
         super().__init__(DatabaseSchema.from_json({**real, "tables": tables}))
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.connect(str(path))
@@ -148,6 +150,19 @@ class Ovn:
         subprocess.run(
             ["ovn-nbctl", f"--db=unix:{self._path('nb')}", "--no-leader-only", "--timeout=20", *command], check=True
         )
+
+    def recomputes(self) -> int:
+        """Return how often ovn-northd has recomputed all logical flows, once it has processed every change."""
+        self._nbctl("--wait=sb", "sync")
+        command = [
+            "ovs-appctl",
+            "-t",
+            str(self._directory / "northd.ctl"),
+            "inc-engine/show-stats",
+            "lflow",
+            "recompute",
+        ]
+        return int(subprocess.run(command, capture_output=True, check=True).stdout)
 
     def stop(self) -> None:
         self.database.close()

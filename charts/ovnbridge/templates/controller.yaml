@@ -89,6 +89,9 @@ spec:
             - --non-primary-cni-mode={{ .Values.cni_conf.NON_PRIMARY_CNI }}
             - --tenancy={{ .Values.ovnbridge.tenancy }}
             - --port-security={{ .Values.ovnbridge.portSecurity }}
+            {{- if ne .Values.ovnbridge.nbLayout "standard" }}
+            - --nb-layout={{ .Values.ovnbridge.nbLayout }}
+            {{- end }}
             {{- if ne .Values.ovnbridge.flowRecords "none" }}
             - --flow-records={{ .Values.ovnbridge.flowRecords }}
             {{- end }}

@@ -10,9 +10,10 @@ import msgspec
 from ovnbridge.compile import priorities
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.lease import GRANT, address_columns, own_lease
+from ovnbridge.compile.nodes import groups
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.ownership import marked_with
-from ovnbridge.compile.rows import port_group, router_policy, switch_port
+from ovnbridge.compile.rows import router_policy, switch_port
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
@@ -96,7 +97,7 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
     opts = options(reader)
     join = reader.query(subnet_view, opts.node_switch)
     group, port = node_group(name), node_port_name(name)
-    yield port_group(group, {"node": name, "np": f"node/{name}"})
+    yield from groups.rows(opts, group, name, {"node": name, "np": f"node/{name}"})
     allocated = node.metadata.annotation(annotation("allocated")) == "true"
     given = address.split(node.metadata.annotation(annotation("ip_address"))) if allocated else ()
     held = [text for text in given if text and join is not None and address.contains(join.cidr_block, text)]
@@ -151,7 +152,7 @@ def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> I
     for part in opts.node_local_dns_ip.split(","):
         if (version := address.host_family(part.strip())) in known:
             match = f"ip{version}.src == ${group}_ip{version} && ip{version}.dst == {part.strip()}"
-            wanted[match] = (version, {"isLocalDnsCache": "true"})
+            wanted[groups.on_node(opts, name, match)] = (version, {"isLocalDnsCache": "true"})
     for match, (family, ids) in wanted.items():
         if hops[family]:
             ids = {"node": name, "address-family": str(family), **ids}

@@ -18,6 +18,7 @@ from ovnbridge.compile.gateways import egress_replicas
 from ovnbridge.compile.gateways.nat_workload import is_gateway_pod
 from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nat import pod as pod_nat
+from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of
@@ -176,8 +177,8 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dic
         items.append(Hold(lease.spec.subnet))
         if net.is_ovn and pod.spec.node_name:  # Keep the port's existing group memberships.
             port = Ref("Logical_Switch_Port", owner)
-            groups = (node_group(pod.spec.node_name), me.opts.gateway_group(lease.spec.subnet, pod.spec.node_name))
-            items += [Member("Port_Group", group, "ports", port, STANDS) for group in groups]
+            for group in (node_group(pod.spec.node_name), me.opts.gateway_group(lease.spec.subnet, pod.spec.node_name)):
+                items += node_groups.members(me.opts, group, lease, port, keep_only=True)
         if not runs:
             items.append(me.warning("CreateOVNPortFailed", f"subnet {lease.spec.subnet}: {place}"))
         return
@@ -253,7 +254,7 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
         return items
     in_default = _of_default_vpc(view, me.opts)
     if in_default or view.vlan:  # The node can reach these pods without a custom VPC's router.
-        items.append(Member("Port_Group", node_group(node), "ports", port))
+        items += node_groups.members(me.opts, node_group(node), lease, port)
     if not in_default:
         return items
     if view.logical:
@@ -265,7 +266,7 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
         shut = not net.primary and me.opts.enable_eip_snat and pod_nat.requested(me.wishes)
         if view.gateway_type == DISTRIBUTED and not has_nat and not shut and (barred or not rerouted):
             group = me.opts.gateway_group(view.name, node)
-            items.append(Member("Port_Group", group, "ports", port, STANDS if barred else None))
+            items += node_groups.members(me.opts, group, lease, port, keep_only=barred)
         if has_nat:
             items += pod_nat.items(reader, pod, lease, view)
         elif net.primary and rerouted:

@@ -10,27 +10,32 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
+from ovnbridge.compile.nodes.groups import on_node
 from ovnbridge.compile.nodes.node import node_view
-from ovnbridge.compile.options import service_cidrs
+from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way
 from ovnbridge.compile.policies.security_group import DENY_ALL, DENY_LAST
 from ovnbridge.compile.policies.sets import any_policy
 from ovnbridge.compile.policies.subnet_acls import PRIVATE_DROP, acls_fault
 from ovnbridge.compile.policies.tiers import GROUP_ALWAYS, LAST, MIDDLE, NODE_ACCESS, has_tiers, tier
-from ovnbridge.compile.rows import acl
+from ovnbridge.compile.rows import acl, port_group
+from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.items import Item
+from ovnbridge.engine.items import STANDS, Item, Member
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.names import node_group
+from ovnbridge.model.names import localnet_port_name, node_group, switch_router_port_name
 from ovnbridge.model.ovn import Key, Ref
 
 SUBNETS_WITH_ACLS: Final = Index(
     "subnets-with-acls", "Subnet", lambda subnet: ("",) if subnet.spec.private or subnet.spec.acls else ()
 )
+_SWITCHES: Final = "node_access"
+"""The port group that has the ACLs of all nodes in the large layout, in which a node has no port group."""
 _EXISTING: Final = "SubnetAcl"
 """World table: the existing ACLs of subnets. They count while an invalid edit holds a subnet's rows."""
 
@@ -63,8 +68,10 @@ def node_access(reader: Reader, name: str) -> Iterator[Item]:
     node = reader.query(node_view, name)
     if node is None or not reader.query(any_acl):
         return
-    group = node_group(name)
-    yield from hairpin_acls(reader, Ref("Port_Group", group), reader.query(service_cidrs), "allow-related")
+    opts, group = options(reader), node_group(name)
+    parent = _SWITCHES if opts.large else group
+    if not opts.large:
+        yield from _hairpin(reader, parent)
     for version, internal, join in zip((4, 6), address.split(node.internal), address.split(node.join)):
         if not join:  # The node cannot reach its pods in this family.
             continue
@@ -75,7 +82,8 @@ def node_access(reader: Reader, name: str) -> Iterator[Item]:
             # node's own connections have its InternalIP, if it has one in this family.
             exempt = addresses if way is INGRESS and internal else [*addresses, join]
             own = f"ip{version}.{way.remote} == {{{', '.join(exempt)}}}"
-            match, action = f"{own} && ip{version}.{pods} == ${group}_ip{version}", "allow-related"
+            match = on_node(opts, name, f"{own} && ip{version}.{pods} == ${group}_ip{version}")
+            action = "allow-related"
             if way is EGRESS and has_tiers(reader):
                 action = "pass"  # Skip NetworkPolicies, but let baseline policies apply.
                 if reader.keys("SecurityGroup"):
@@ -84,7 +92,46 @@ def node_access(reader: Reader, name: str) -> Iterator[Item]:
                     for members in (DENY_ALL, DENY_LAST):
                         rule = f"inport == @{members} && {match}"
                         yield _row(reader, members, way, GROUP_ALWAYS, rule, "allow-related", LAST)
-            yield _row(reader, group, way, NODE_ACCESS, match, action, MIDDLE)
+            yield _row(reader, parent, way, NODE_ACCESS, match, action, MIDDLE)
+
+
+def _hairpin(reader: Reader, group: str) -> Iterator[Item]:
+    return hairpin_acls(reader, Ref("Port_Group", group), reader.query(service_cidrs), "allow-related")
+
+
+def shares_group(reader: Reader) -> bool:
+    """Return whether the ACLs of all nodes are on one port group."""
+    return options(reader).large and reader.query(any_acl)
+
+
+def shared_group(reader: Reader, key: str) -> Iterator[Item]:
+    """Yield the port group that has the ACLs of all nodes."""
+    if reader.get("Options", key) is not None and reader.query(shares_group):
+        yield port_group(_SWITCHES, {"selects": "one port of each switch whose pods the nodes can reach"})
+        yield from _hairpin(reader, _SWITCHES)
+
+
+def switch_membership(reader: Reader, name: str) -> Iterator[Item]:
+    """Add one port of a subnet's switch to the shared group. OVN applies a group's ACLs to every switch with a port."""
+    subnet, view, opts = reader.query(described, name), reader.query(subnet_view, name), options(reader)
+    if subnet is None or name == opts.node_switch or not reader.query(shares_group):
+        return
+    uplink, localnet = switch_router_port_name(name, opts.cluster_router), localnet_port_name(name)
+    if view is None:  # The switch of an invalid subnet stays as it is.
+        yield from (_member(port, STANDS) for port in (uplink, localnet))
+    elif view.is_ovn and view.vlan:
+        if reader.query(_has_pods, name):  # The ACLs would turn on connection tracking for an external switch.
+            yield _member(localnet)
+    elif view.is_ovn and view.vpc == opts.cluster_router:
+        yield _member(uplink)
+
+
+def _member(port: str, entry: str | None = None) -> Member:
+    return Member("Port_Group", _SWITCHES, "ports", Ref("Logical_Switch_Port", port), entry)
+
+
+def _has_pods(reader: Reader, subnet: str) -> bool:
+    return subnet in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, "")
 
 
 def _row(reader: Reader, group: str, way: Way, priority: int, match: str, action: str, place: int) -> Item:

@@ -63,7 +63,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         protocol = port.protocol.lower()
         if protocol not in PROTOCOLS:
             continue
-        usual = opts.load_balancer(vpc, protocol, session)
+        usual = vpc_lb.balancer_of(key, vpc, protocol, opts, session=session)
+        if of_rule(service):  # The health checks of a rule are rows of the standard load balancer.
+            usual = opts.load_balancer(vpc, protocol, session)
         row = next((balancer.name for balancer in timed if balancer.protocol == protocol), usual)
         serving = {
             family: ",".join(sorted(map(str, chosen(slices, family, port.name, port.protocol))))
@@ -111,16 +113,19 @@ def _addressed(reader: Reader, key: str) -> Service | None:
     return None if service.metadata.label(OTHER_PROXY) or not any(_addresses(service)) else service
 
 
-def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer]:
-    """Return the template load balancers, with per-node backends, that a Service uses. Memoised query."""
+def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer | vpc_lb.LocalBalancer]:
+    """Return the load balancers with per-node backends that a Service uses. Memoised query."""
     service = _balanced(reader, key)
     vips = service_topology.vips(reader, service, _addresses(service)) if service is not None else {}
     if service is None or not vips:
         return frozenset()
-    vpc, session = vpc_of_service(reader, key), service.spec.session_affinity == "ClientIP"
+    vpc = vpc_of_service(reader, key)
     protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
-    families = {address.host_family(vip) or 4 for vip in vips}
-    return frozenset(vpc_lb.NearBalancer(vpc, p, family, session) for p in protocols for family in families)
+    return frozenset(
+        service_topology.balancer(reader, service, vpc, protocol, vip, local=local)
+        for protocol in protocols
+        for vip, local in vips.items()
+    )
 
 
 def _node_ports(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:

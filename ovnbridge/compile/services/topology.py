@@ -2,7 +2,8 @@
 
 A logical switch spans all nodes, so an ordinary VIP has the same backends everywhere. The backends of a template load
 balancer are a variable, and `Chassis_Template_Var` sets its value per node. `service.py` gets such VIPs from this
-module.
+module. ovn-northd recomputes everything when a variable changes. So the large layout uses the `distributed` load
+balancers of OVN 26.03 for `internalTrafficPolicy: Local`.
 
 With `externalTrafficPolicy: Local`, the backends depend on the destination node instead (`node_ports`).
 """
@@ -19,19 +20,21 @@ from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import TOPOLOGY_ALL, TOPOLOGY_OFF, has_column, options, ours
 from ovnbridge.compile.rows import marked
 from ovnbridge.compile.services.permissions import permitted_slice
-from ovnbridge.compile.vpcs.load_balancers import NearBalancer
+from ovnbridge.compile.vpcs.load_balancers import LocalBalancer, NearBalancer
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import host_family
 from ovnbridge.model.kube import Endpoint, EndpointHints, Node, Service, ServicePort
-from ovnbridge.model.names import annotation
+from ovnbridge.model.names import annotation, node_port_name
 from ovnbridge.model.ovn import VENDOR, Key
 from ovnbridge.model.resource import NODE, SERVICE
 from ovnbridge.model.service import FAMILIES, Backend, by_asked_node, cluster_addresses, serves
 
 VARIABLES: Final = "Chassis_Template_Var"
+DISTRIBUTED_BALANCERS: Final = "Load_Balancer.options:distributed"
+"""The key in the World table `Schema` that tells whether OVN has this option."""
 _PRESENT: Final = "TemplateVariables"
 """World table: True for each Chassis_Template_Var row with the vendor mark. Key: chassis."""
 ZONE: Final = "topology.kubernetes.io/zone"
@@ -76,16 +79,29 @@ def _spreads(service: Service) -> bool:
     return bool(service.spec.traffic_distribution) or service.metadata.annotation(_MODE).lower() == "auto"
 
 
+def balancer(
+    reader: Reader, service: Service, vpc: str, protocol: str, vip: str, *, local: bool
+) -> NearBalancer | LocalBalancer:
+    """Return the load balancer for one of the addresses that `vips` returns."""
+    session = service.spec.session_affinity == "ClientIP"
+    if local and options(reader).large and reader.get("Schema", DISTRIBUTED_BALANCERS):
+        return LocalBalancer(vpc, service.metadata.key, protocol, session)
+    return NearBalancer(vpc, protocol, 6 if ":" in vip else 4, session)
+
+
 def entries(
     reader: Reader, service: Service, port: ServicePort, vpc: str, found: Mapping[str, bool]
 ) -> Iterator[Member]:
     """Yield a port's VIP entries for `found`, the result of `vips`, and the value of their variables on each node."""
-    session, used = service.spec.session_affinity == "ClientIP", dict[tuple[int, bool], None]()
+    used = dict[tuple[int, bool], None]()
     for vip, local in found.items():
         version = 6 if ":" in vip else 4
-        balancer = NearBalancer(vpc, port.protocol.lower(), version, session).name
+        row = balancer(reader, service, vpc, port.protocol.lower(), vip, local=local)
+        if isinstance(row, LocalBalancer):
+            yield from _local_entries(reader, service, port, row.name, vip)
+            continue
         variable = _variable(service, port, version, local=local)
-        yield Member("Load_Balancer", balancer, "vips", str(Backend(vip, port.port)), entry=f"^{variable}")
+        yield Member("Load_Balancer", row.name, "vips", str(Backend(vip, port.port)), entry=f"^{variable}")
         used[version, local] = None
     for version, local in used:
         variable = _variable(service, port, version, local=local)
@@ -94,6 +110,30 @@ def entries(
             if chassis := reader.query(chassis_of, node):
                 mine = ",".join(sorted(map(str, backends.of(node, reader.query(_zone, node)))))
                 yield Member(VARIABLES, chassis, "variables", variable, entry=mine or _NOWHERE[version])
+
+
+def _local_entries(reader: Reader, service: Service, port: ServicePort, row: str, vip: str) -> Iterator[Member]:
+    """Yield a VIP of a distributed load balancer, and map each backend to the join port of its node.
+
+    ovn-controller uses the backends whose port is bound on its chassis. A pod on the host network has no port.
+    """
+    version = 6 if ":" in vip else 4
+    nodes = _near(reader, service, port, version, local=True).nodes
+    backends = {backend for node, found in nodes.items() if node for backend in found}
+    value = ",".join(sorted(map(str, backends))) or _NOWHERE[version]
+    yield Member("Load_Balancer", row, "vips", str(Backend(vip, port.port)), entry=value)
+    places = reader.query(_nodes_by_address, service.metadata.key)
+    for host in sorted({backend.address for backend in backends}):
+        key = f"[{host}]" if version == 6 else host
+        yield Member("Load_Balancer", row, "ip_port_mappings", key, entry=node_port_name(places[host]))
+
+
+def _nodes_by_address(reader: Reader, service: str) -> Mapping[str, str]:
+    """Return one node for each endpoint address, which all ports of a Service must agree on. Memoised query."""
+    slices = (permitted_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service))
+    endpoints = [one for found in slices if found is not None for one in found.endpoints or () if one.addresses]
+    ranked = sorted((one for one in endpoints if one.node_name), key=lambda one: bool(serves(one)))
+    return {one.addresses[0]: one.node_name or "" for one in ranked}
 
 
 def node_ports(reader: Reader, service: Service, port: ServicePort, balancer: str) -> Iterator[Member]:

@@ -21,7 +21,7 @@ from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
-from ovnbridge.compile.vpcs.load_balancers import eip_balancers
+from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
 from ovnbridge.compile.workloads.vip import balanced
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
@@ -104,7 +104,8 @@ def _write_back(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
 def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Row:
     lbs: tuple[str, ...] = (*reader.query(node_load_balancers),) if view.name == opts.node_switch else ()
     if view.enable_lb and opts.enable_lb:
-        lbs = (*opts.load_balancer_names(view.vpc), *reader.query(extra_load_balancers, view.vpc))
+        lbs = (*opts.load_balancer_names(view.vpc), *shards(view.vpc, opts))
+        lbs += tuple(reader.query(extra_load_balancers, view.vpc))
         if view.logical:  # An external switch must pass the EIPs on to the router.
             lbs += tuple(balancer.name for balancer in eip_balancers(reader, view.vpc))
     return Row(

@@ -16,8 +16,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ovnbridge.compile import ecmp, priorities
+from ovnbridge.compile.nodes import groups
 from ovnbridge.compile.nodes.node import NodeView, node_names, node_view
-from ovnbridge.compile.options import PER_NODE, PER_SUBNET, external_id, options
+from ovnbridge.compile.options import external_id, options
 from ovnbridge.compile.ownership import marked_with, subnet_of
 from ovnbridge.compile.rows import port_group, router_policy
 from ovnbridge.compile.subnets.view import (
@@ -52,7 +53,7 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
     opts = options(reader)
     if view is None or not has_gateways(view, opts) or reader.get(Vpc, view.vpc) is None:
         return
-    if view.gateway_type == DISTRIBUTED and opts.gateway_groups == PER_SUBNET:
+    if view.gateway_type == DISTRIBUTED and not opts.gateways_by_node:
         for node in reader.query(node_names):
             yield from _distributed(view, reader.query(node_view, node))
     elif view.gateway_type == CENTRALIZED:
@@ -74,19 +75,19 @@ def _distributed(view: SubnetView, node: NodeView | None) -> Iterator[Item]:
 
 
 def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
-    """Yield the port group and policies that a node shares among all distributed subnets."""
+    """Yield the group and policies that a node shares among all distributed subnets."""
     opts, node = options(reader), reader.query(node_view, name)
     if node is None:
         return
     if reader.query(broken_subnets, opts.cluster_router):
         yield Hold(_node_scope(name))  # Pods of an invalid subnet may depend on these rows for egress.
-    if opts.gateway_groups != PER_NODE or reader.get(Vpc, opts.cluster_router) is None:
+    if not opts.gateways_by_node or reader.get(Vpc, opts.cluster_router) is None:
         return
     group = distributed_group(name)
-    yield port_group(group, {"node": name})
+    yield from groups.rows(opts, group, name, {"node": name})
     for version, hop in zip((4, 6), split(node.join)):
         if hop:
-            match = f"ip{version}.src == ${group}_ip{version}"
+            match = groups.on_node(opts, name, f"ip{version}.src == ${group}_ip{version}")
             yield router_policy(opts.cluster_router, priorities.SUBNET_EGRESS, match, "reroute", {hop}, {"node": name})
 
 

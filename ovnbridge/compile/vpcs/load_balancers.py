@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -28,6 +29,11 @@ HAIRPIN_SOURCES: Final = ("169.254.169.5", "fd69::5")
 OVN's default source is the VIP. OVN then treats everything that the pod sends from its serving port to the VIP as a
 hairpin reply. If the VIP is also a client's address, as a node address is, that client would get no replies.
 """
+SHARDS: Final = 64
+"""The number of load balancers among which the large layout divides the TCP Services of the default VPC.
+
+ovn-northd and every ovn-controller process all VIPs of a load balancer again when one of them changes.
+"""
 _HAIRPIN: Final = {"hairpin_snat_ip": " ".join(HAIRPIN_SOURCES)}
 _FLUSHING: Final = "FlushingBalancer"
 """World table: True for each existing load balancer that has `ct_flush`. Key: name."""
@@ -41,6 +47,23 @@ def load_balancers(reader: Reader, vpc: str, opts: Options) -> Iterator[Item]:
         for session in (False, True):
             yield _row(reader, vpc, opts.load_balancer(vpc, protocol, session), protocol, session=session)
     yield from (balancer.row(reader) for balancer in eip_balancers(reader, vpc))
+    yield from (_row(reader, vpc, name, "tcp", session=False) for name in shards(vpc, opts))
+
+
+def shards(vpc: str, opts: Options) -> list[str]:
+    """Return the names of the load balancers that share a VPC's TCP Services, or none."""
+    return [_shard(vpc, number) for number in range(SHARDS)] if opts.large and vpc == opts.cluster_router else []
+
+
+def balancer_of(service: str, vpc: str, protocol: str, opts: Options, *, session: bool) -> str:
+    """Return the name of the load balancer for a Service's cluster IPs."""
+    if opts.large and vpc == opts.cluster_router and protocol == "tcp" and not session:
+        return _shard(vpc, zlib.crc32(service.encode()) % SHARDS)
+    return opts.load_balancer(vpc, protocol, session)
+
+
+def _shard(vpc: str, number: int) -> str:
+    return f"vpc-{vpc}-shard{number}-tcp-load"
 
 
 class OtherBalancer(NamedTuple):
@@ -98,6 +121,28 @@ class NearBalancer(NamedTuple):
     def row(self, reader: Reader) -> Row:
         """Return the Load_Balancer row, without VIPs."""
         return _row(reader, self.vpc, self.name, self.protocol, _HAIRPIN, session=self.session, version=self.version)
+
+
+class LocalBalancer(NamedTuple):
+    """One Service's load balancer that uses only the backends on the client's node (`services/topology.py`).
+
+    Each Service has its own, because `ip_port_mappings` can assign an address to only one node.
+    """
+
+    vpc: str
+    service: str
+    protocol: str
+    session: bool
+
+    @property
+    def name(self) -> str:
+        """The name of the Load_Balancer row."""
+        return f"vpc-{self.vpc}-local-{self.service}-{self.protocol}-{'sess-load' if self.session else 'load'}"
+
+    def row(self, reader: Reader) -> Row:
+        """Return the Load_Balancer row, without VIPs."""
+        more = {**_HAIRPIN, "distributed": "true"}
+        return _row(reader, self.vpc, self.name, self.protocol, more, session=self.session)
 
 
 def _row(

@@ -78,6 +78,8 @@ def _compile(node: match.Expression) -> Test:
         case match.Not(operand):
             inner = _compile(operand)
             return lambda packet, sets: not inner(packet, sets)
+        case match.ChassisResident():  # True, as in ovn-trace. The controller uses it only beside a node's own pods.
+            return lambda packet, sets: True
         case match.Symbol(name, None):
             return _predicate(name)
         case match.Comparison(match.Symbol("inport" | "outport" as name), relation, constants):

@@ -264,9 +264,15 @@ class Topology:
             if entry.startswith("^"):
                 chassis = self.reader.query(chassis_of, node) if node else ""
                 entry = self._entry("Chassis_Template_Var", chassis, "variables", entry[1:]) or ""
+            if "distributed" in dict(row.columns["options"]):  # type: ignore[arg-type]
+                return [one for one in parse_backends(entry) if self._is_local(balancer, one, node)]
             # A node without endpoints has a loopback address as its backend.
             return [one for one in parse_backends(entry) if one.address not in ("127.0.0.1", "::1")]
         return None
+
+    def _is_local(self, balancer: str, backend: Backend, node: str) -> bool:
+        key = f"[{backend.address}]" if ":" in backend.address else backend.address
+        return self._entry("Load_Balancer", balancer, "ip_port_mappings", key) == node_port_name(node)
 
     def balancers(self, table: str, name: str) -> list[str]:
         """Return the load balancers of a switch or router that have VIPs."""

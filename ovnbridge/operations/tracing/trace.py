@@ -26,7 +26,7 @@ from ovnbridge.operations.tracing.ovn_trace import BROADCAST, Hop, Packet, Step,
 
 __all__ = ["Hop", "Packet", "Step", "Tracer", "ask", "read"]
 
-_BACKENDS: Final = re.compile(r"ct_lb\w*\(backends=([^;)]+)")
+_BACKENDS: Final = re.compile(r"ct_lb(?:_mark)?\(backends=([^;)]+)")
 _NEXT_HOP: Final = re.compile(r"\b(?:xx)?reg0 = ([0-9a-f]*[.:][0-9a-f.:]+|ip[46]\.dst);")
 _RESOLVES: Final = re.compile(r"\b(arp|nd_ns) ?\{")
 _REJECTS: Final = re.compile(r"\b(reject|tcp_reset|icmp4|icmp6|icmp4_error|icmp6_error|sctp_abort) ?\{")
@@ -108,7 +108,7 @@ class Tracer:
         steps = (step for hop in hops for step in hop.steps)
         picked = next((parse_backends(found[1]) for step in steps if (found := _BACKENDS.search(step.actions))), None)
         vip = Backend(flow.target, flow.port)
-        # ovn-trace does not read Chassis_Template_Var, so it skips load balancers with per-node backends.
+        # ovn-trace knows no chassis. It skips template load balancers, and takes any backend of a distributed one.
         backends = picked or self.topology.balanced("Logical_Switch", entry.switch, entry.node, flow.protocol, vip)
         if backends is None:
             return [leg]
