@@ -70,6 +70,7 @@ nav:
       - operations/policy.md
       - operations/sysdump.md
       - operations/alerts.md
+      - operations/sizing.md
       - operations/databases.md
       - operations/controller.md
       - operations/webhook.md

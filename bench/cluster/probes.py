@@ -7,7 +7,6 @@ import contextlib
 import json
 import socket
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,7 +23,7 @@ from ovnbridge.node.linux import netns
 NAMESPACE = "probes"
 PORT = 8080
 VIP = "10.99.0.1"
-_INTERVAL = 0.02
+_INTERVAL = 0.05
 
 
 class Probe(NamedTuple):
@@ -35,6 +34,7 @@ class Probe(NamedTuple):
     address: str
     network: str
     """The path of its network namespace, for this process."""
+    uid: str
 
 
 def policy(name: str, role: str, port: int) -> Object:
@@ -82,17 +82,21 @@ class Probes:
         }
         async with rest.connection(self._api) as client:
             uid = orjson.loads(await rest.create(client, "", "v1", "pods", pod))["metadata"]["uid"]
-        sandbox = f"/run/netns/{name.replace('probe-', f'{node}-')}"
-        result = await self._add(node, name, uid, sandbox)
+        result = json.loads(await self._call("ADD", node, name, uid))
         root = f"/proc/{self._lab.component(f'cni-{node}').pid}/root"
-        return Probe(name, node, result["ips"][0]["address"].partition("/")[0], root + sandbox)
+        return Probe(name, node, result["ips"][0]["address"].partition("/")[0], root + _sandbox(node, name), uid)
 
-    async def _add(self, node: str, name: str, uid: str, sandbox: str) -> Object:
-        """Call CNI ADD until it succeeds, as a kubelet does."""
+    async def delete(self, pod: Probe) -> None:
+        await self._call("DEL", pod.node, pod.name, pod.uid)
+        async with rest.connection(self._api) as client:
+            await client.request("DELETE", rest.path("", "v1", "pods", NAMESPACE, pod.name) + "?gracePeriodSeconds=0")
+
+    async def _call(self, command: str, node: str, name: str, uid: str) -> str:
+        """Call the CNI plug-in until it succeeds, as a kubelet does."""
         environment = {
-            "CNI_COMMAND": "ADD",
+            "CNI_COMMAND": command,
             "CNI_CONTAINERID": uid.replace("-", ""),
-            "CNI_NETNS": sandbox,
+            "CNI_NETNS": _sandbox(node, name),
             "CNI_IFNAME": "eth0",
             "CNI_ARGS": f"K8S_POD_NAMESPACE={NAMESPACE};K8S_POD_NAME={name};K8S_POD_UID={uid}",
             "CNI_PATH": "/opt/cni/bin",
@@ -104,10 +108,9 @@ class Probes:
         while True:
             done = await complete((str(plugin),), stdin=network, environment=environment, timeout=self._deadline)
             if not done.returncode:
-                result: Object = json.loads(done.stdout)
-                return result
+                return done.stdout
             if time.monotonic() > ends:
-                raise BenchError(f"CNI ADD of {name}: {done.stdout}")
+                raise BenchError(f"CNI {command} of {name}: {done.stdout}")
             await asyncio.sleep(0.5)
 
     def serve(self, pod: Probe) -> None:
@@ -122,14 +125,14 @@ class Probes:
             asyncio.get_running_loop().remove_reader(server)
             server.close()
 
-    async def until(self, client: Probe, host: str, wanted: Callable[[str], bool]) -> None:
-        """Open a new connection every 20 ms, until one gets a wanted answer."""
+    async def until(self, client: Probe, host: str, name: str = "") -> None:
+        """Send a datagram every 50 ms until a server answers. For the server `name`, each is a new connection."""
         loop, answered = asyncio.get_running_loop(), asyncio.Event()
         opened: list[socket.socket] = []
 
         def read(one: socket.socket) -> None:
             with contextlib.suppress(OSError):
-                if wanted(one.recv(64).decode()):
+                if name in ("", one.recv(64).decode()):
                     answered.set()
 
         def close(one: socket.socket) -> None:
@@ -139,9 +142,10 @@ class Probes:
         try:
             async with asyncio.timeout(self._deadline):
                 while not answered.is_set():
-                    opened.append(one := _socket(client))
-                    loop.add_reader(one, read, one)
-                    one.sendto(b"?", (host, PORT))
+                    if name or not opened:
+                        opened.append(one := _socket(client))
+                        loop.add_reader(one, read, one)
+                    opened[-1].sendto(b"?", (host, PORT))
                     if len(opened) > 50:
                         close(opened.pop(0))
                     with contextlib.suppress(TimeoutError):
@@ -157,6 +161,10 @@ def endpoint_slice(backend: Probe) -> Object:
     """Return the EndpointSlice of the Service at `VIP`."""
     endpoint = generate.endpoint(backend.name, NAMESPACE, backend.address, backend.node)
     return generate.endpoint_slice("echo", NAMESPACE, [endpoint], "UDP")
+
+
+def _sandbox(node: str, pod: str) -> str:
+    return f"/run/netns/{pod.replace('probe-', f'{node}-')}"
 
 
 def _socket(pod: Probe) -> socket.socket:

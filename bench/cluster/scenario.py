@@ -139,6 +139,7 @@ async def _churn(found: Site, seconds: int, target: float | None) -> list[Figure
                     first.append(tasks.create_task(work.first_packet(next(nodes))))
 
     cost = await found.meter.cost(create())
+    await found.meter.cost(work.delete_started())
     return [
         *_percentiles("first_packet", [task.result() for task in first], (50, 99), target),
         *_percentiles("endpoint_effect", moves, (50, 99)),

@@ -31,6 +31,7 @@ class Workload:
 
     def __init__(self, cluster: Cluster, api: Address, chassis: SimulatedChassis, pods: Probes) -> None:
         self._cluster, self._api, self._chassis, self.probes = cluster, api, chassis, pods
+        self._started: list[Probe] = []
         self._generation = itertools.count(1)
         self._services: Iterator[int] = itertools.cycle(range(cluster.services))
         self._endpoints: dict[int, list[tuple[int, Object]]] = {}
@@ -57,7 +58,7 @@ class Workload:
             self.probes.serve(server)
         await self._create(("", "v1", "services"), generate.service("echo", NAMESPACE, VIP, "UDP"))
         await self._create(_SLICES, probes.endpoint_slice(servers[0]))
-        await self.probes.until(self.client, VIP, servers[0].name.__eq__)
+        await self.probes.until(self.client, VIP, servers[0].name)
 
     def next_service(self) -> int:
         return next(self._services)
@@ -124,14 +125,20 @@ class Workload:
         """Create a pod on a real node, and wait until a server on the other node, behind a policy, answers it."""
         began = time.monotonic()
         pod = await self.probes.start(node, "client")
-        await self.probes.until(pod, next(one.address for one in self.servers.values() if one.node != node), bool)
+        await self.probes.until(pod, next(one.address for one in self.servers.values() if one.node != node))
+        self._started.append(pod)
         return time.monotonic() - began
+
+    async def delete_started(self) -> None:
+        """Delete the pods of `first_packet`."""
+        started, self._started = self._started, []
+        await asyncio.gather(*map(self.probes.delete, started))
 
     async def move_endpoint(self, node: str) -> float:
         """Point the Service at the server of a node."""
         began, server = time.monotonic(), self.servers[node]
         await self._patch(_SLICES, NAMESPACE, "echo", {"endpoints": probes.endpoint_slice(server)["endpoints"]})
-        await self.probes.until(self.client, VIP, server.name.__eq__)
+        await self.probes.until(self.client, VIP, server.name)
         return time.monotonic() - began
 
     async def close_policy(self) -> None:
@@ -141,5 +148,5 @@ class Workload:
         """Admit the client to the guarded server again."""
         began = time.monotonic()
         await self._patch(_POLICIES, NAMESPACE, "guarded", {"spec": probes.policy("", "guarded", PORT)["spec"]})
-        await self.probes.until(self.client, self.guarded.address, bool)
+        await self.probes.until(self.client, self.guarded.address)
         return time.monotonic() - began

@@ -51,6 +51,13 @@ groups:
         annotations:
           summary: "Subnet {{ $labels.subnet_name }} has {{ $value }} {{ $labels.protocol }} addresses left"
           runbook: docs/operations/alerts.md#ovnbridgesubnetnearlyfull
+      - alert: OvnbridgeTunnelKeysLow
+        expr: ovnbridge_subnet_port_keys_used_ratio > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Subnet {{ $labels.subnet_name }} has most of the ports that the encapsulation allows"
+          runbook: docs/operations/alerts.md#ovnbridgetunnelkeyslow
       - alert: OvnMemberDown
         expr: ovnbridge_ovn_member_up == 0
         for: 5m

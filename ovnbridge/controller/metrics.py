@@ -1,4 +1,4 @@
-"""Kube-OVN's subnet metrics, computed at each scrape from the objects, the ledger and OVN."""
+"""The subnet metrics, computed at each scrape from the objects, the ledger and OVN."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ from ovnbridge.compile import priorities
 from ovnbridge.compile.lease import eip_owner, vip_owner
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.subnets.spec import CENTRALIZED
+from ovnbridge.compile.vpcs.tunnel_keys import port_keys_used
 from ovnbridge.controller.state import ControllerState
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.names import MCAST_PREFIX, U2O_PREFIX
+from ovnbridge.model.names import MCAST_PREFIX, U2O_PREFIX, is_ovn
 from ovnbridge.observe.metrics import Metrics
 
 _Sample: TypeAlias = tuple[tuple[str, ...], float]
@@ -27,6 +29,12 @@ async def publish(metrics: Metrics, state: ControllerState) -> None:
         "subnet_available_ip_count", "Available addresses in a subnet", counts, map(_available, subnets)
     )
     await metrics.family("subnet_used_ip_count", "Addresses in use", counts, map(_used, subnets))
+    await metrics.family(
+        "ovnbridge_subnet_port_keys_used_ratio",
+        "Share of the encapsulation's port keys that a subnet's switch uses",
+        ("subnet_name",),
+        (sample for subnet in subnets for sample in _port_keys(state, subnet)),
+    )
     await metrics.family(
         "centralized_subnet_info",
         "Egress gateways of a centralized subnet",
@@ -66,6 +74,12 @@ def _available(subnet: Subnet) -> _Sample:
 
 def _used(subnet: Subnet) -> _Sample:
     return _place(subnet), max(subnet.status.v4_using_ips, subnet.status.v6_using_ips)
+
+
+def _port_keys(state: ControllerState, subnet: Subnet) -> Iterator[_Sample]:
+    usage = state.world.get("SubnetUsage", subnet.metadata.name)
+    if usage is not None and is_ovn(subnet.spec.provider):
+        yield (subnet.metadata.name,), port_keys_used(Reader(state.engine), usage)
 
 
 def _gateways(state: ControllerState, subnet: Subnet) -> Iterator[_Sample]:

@@ -26,6 +26,7 @@ Check = Literal[
     "cilium-bypassed",
     "cilium-overlap",
     "cni-configuration",
+    "cluster-size",
     "conflict",
     "database-disconnected",
     "database-leader",

@@ -40,6 +40,11 @@ def _uses_vxlan(reader: Reader) -> bool:
     return options(reader).network_type == "vxlan" if limit is None else bool(limit <= _VXLAN_DATAPATHS)
 
 
+def port_keys_used(reader: Reader, usage: SubnetUsage) -> float:
+    """Return the share of its port keys that the switch of a subnet uses."""
+    return (usage.using + _OTHER_PORTS) / (_VXLAN_PORTS if _uses_vxlan(reader) else _GENEVE_PORTS)
+
+
 def _level(used: int, limit: int) -> str:
     """Describe the usage without the count, so that each level causes one event."""
     return "all" if used >= limit else "at least 90%" if used >= _WARN_AT * limit else ""

@@ -302,6 +302,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     unbound_ports,
     subnets_nearly_full,
     doctor_limits.tunnel_keys_low,
+    doctor_limits.cluster_size,
     doctor_limits.unsupported_settings,
     doctor_matches.unresolved_matches,
     failing_conditions,

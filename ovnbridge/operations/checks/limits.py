@@ -1,7 +1,8 @@
-"""The doctor's checks for settings that ovnbridge does not implement and for the limits of the encapsulation."""
+"""The doctor's checks for settings that ovnbridge does not implement and for the limits of a cluster's size."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
@@ -12,6 +13,10 @@ from ovnbridge.operations.findings import Facts, Finding
 
 REASONS: Final = (f"{unsupported.REASON}: ", f"{tunnel_keys.REASON}: ", f"{match_names.REASON}: ")
 """Prefixes of warnings that have their own check. They do not mean that the controller rejected the object."""
+LARGE_CLUSTER: Final = 3000
+"""The number of ports from which the large layout is advised."""
+LARGE_SUBNET: Final = 5000
+"""The number of ports from which the deletion of one costs every node about 0.1 s of CPU."""
 
 
 def unsupported_settings(facts: Facts) -> Iterator[Finding]:
@@ -28,3 +33,16 @@ def tunnel_keys_low(facts: Facts) -> Iterator[Finding]:
         for text in (text for text in warnings if text.startswith(prefix)):
             message, _, action = text.removeprefix(prefix).partition(". ")
             yield Finding("tunnel-keys-low", "warning", (f"{kind} {key}",), message, action)
+
+
+def cluster_size(facts: Facts) -> Iterator[Finding]:
+    """Report sizes at which OVN becomes slow, and the setting that helps."""
+    if (ports := len(facts.ports())) >= LARGE_CLUSTER and not facts.options.large:
+        message = f"NB has {ports} ports in the standard layout, in which each change costs OVN more CPU"
+        action = "Set the chart value ovnbridge.nbLayout to large. See docs/operations/sizing.md"
+        yield Finding("cluster-size", "note", ("Vpc " + facts.options.cluster_router,), message, action)
+    for switch, count in sorted(Counter(facts.switches.values()).items()):
+        if count >= LARGE_SUBNET:
+            message = f"the subnet has {count} ports, and every node processes all of them again when one is deleted"
+            action = "Divide its namespaces among several subnets. See docs/operations/sizing.md"
+            yield Finding("cluster-size", "note", (f"Subnet {switch}",), message, action)

@@ -7,10 +7,13 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from ovnbridge.compile.vpcs.tunnel_keys import FEATURE
+from ovnbridge.compile.options import Options
+from ovnbridge.compile.vpcs.tunnel_keys import FEATURE, port_keys_used
 from ovnbridge.engine.items import Event
+from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.operations.checks.cluster import examine
+from ovnbridge.operations.checks.limits import cluster_size
 from ovnbridge.operations.findings import Facts
 from tests.support.cluster import Cluster, settled, subnet
 from tests.support.ovsdb import dump
@@ -49,6 +52,29 @@ def test_ports_of_a_switch(max_tunid: int, addresses: int, expected: str | None)
     assert [expected in text for text in found] == [True] if expected else found == []
     findings = examine(Facts(warnings={("Subnet", "s1"): tuple(f"TunnelKeysLow: {text}" for text in found)}))
     assert [finding.check for finding in findings] == ["tunnel-keys-low"] * len(found)
+
+
+@pytest.mark.parametrize(("max_tunid", "limit"), [(4095, 2047), (16711680, 32767)])
+def test_the_share_that_the_alert_reads(max_tunid: int, limit: int) -> None:
+    cluster = cluster_with(max_tunid)
+    usage = replace(cluster.state.world.get("SubnetUsage", "s1"), using=limit - 2)  # and the router and localnet ports
+    assert port_keys_used(Reader(cluster.engine), usage) == 1
+
+
+@pytest.mark.parametrize(
+    ("layout", "sizes", "expected"),
+    [
+        ("standard", (1000, 1000), []),
+        ("standard", (2000, 2000), ["Vpc ovn-cluster"]),
+        ("large", (2000, 2000), []),
+        ("large", (100, 6000), ["Subnet s1"]),
+    ],
+)
+def test_the_doctor_advises_by_size(layout: str, sizes: tuple[int, ...], expected: list[str]) -> None:
+    switches = {f"{number}-{port}": f"s{number}" for number, size in enumerate(sizes) for port in range(size)}
+    rows = {"Logical_Switch_Port": {name: {} for name in switches}}
+    findings = cluster_size(Facts(options=Options(nb_layout=layout), rows=rows, switches=switches))
+    assert [name for finding in findings for name in finding.objects] == expected
 
 
 def test_switches_and_routers() -> None:
