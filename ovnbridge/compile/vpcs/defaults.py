@@ -21,6 +21,8 @@ from ovnbridge.model.resource import NODE, PROVIDER_NETWORK, SERVICE_CIDR, SUBNE
 
 UNDERLAY = "vlan"
 """The `--network-type` of a cluster whose default subnet is an underlay."""
+_BACKOFF = "northd-backoff-interval-ms"
+"""An option of NB_Global, and the World table of its present value, which an administrator may have chosen."""
 _ENCRYPTED = "EncryptedTunnels"
 """World table: the current value of `NB_Global.ipsec`."""
 _ENCRYPTING = "nodes-by-encryption"
@@ -137,6 +139,8 @@ def _global(reader: Reader, opts: Options) -> Iterator[Item]:
         wanted["skip_conntrack_ipcidrs"] = opts.skip_conntrack_dst_cidrs
     if opts.node_local_dns_ip:
         wanted["node_local_dns_ip"] = opts.node_local_dns_ip
+    if opts.large:  # ovn-northd then pauses after each run, and handles more changes in the next one.
+        wanted[_BACKOFF] = reader.get(_BACKOFF, "") or "200"
     for name, value in wanted.items():
         yield Member("NB_Global", (), "options", name, entry=value)
 
@@ -153,5 +157,8 @@ FEATURE = Feature(
     ),
     units=(Unit("cluster", "Options", _cluster),),
     indexes=(Index(_ENCRYPTING, "Node", _encrypting),),
-    facts=(Fact("NB_Global", _ENCRYPTED, lambda uuid, key, row: ("", row.get("ipsec"))),),
+    facts=(
+        Fact("NB_Global", _ENCRYPTED, lambda uuid, key, row: ("", row.get("ipsec"))),
+        Fact("NB_Global", _BACKOFF, lambda uuid, key, row: ("", (row.get("options") or {}).get(_BACKOFF))),
+    ),
 )

@@ -12,6 +12,7 @@ from tests.support.scenarios.services import READY, endpoints, service, vips
 from tests.support.trace import needs_ovn, northd
 
 DUAL = Options(node_switch_cidr="100.64.0.0/16,fd00:100:64::/112", default_cidr="10.16.0.0/16,fd00:10:16::/112")
+BACKOFF = "northd-backoff-interval-ms"
 PLACES = ("ovn-default", "second", "central", "tenant", "flat")
 OBJECTS = (
     namespace("app"),
@@ -96,7 +97,16 @@ def test_a_change_of_layout_keeps_each_set_and_leaves_no_row(old: str, new: str,
     cluster.options = options(new)
     cluster.start()
     assert cluster.run(batch=batch, each=unchanged)
-    assert cluster.memory.snapshot() == cluster_of(new).memory.snapshot()
+    changed, fresh = cluster.memory.snapshot(), cluster_of(new).memory.snapshot()
+    assert {key for key in changed.keys() | fresh.keys() if changed.get(key) != fresh.get(key)} <= {("NB_Global", ())}
+
+
+@pytest.mark.parametrize(("given", "expected"), [({}, "200"), ({BACKOFF: "0"}, "0")])
+def test_northd_backs_off_unless_an_administrator_has_decided(given: dict[str, str], expected: str) -> None:
+    cluster = Cluster(options=options(LARGE))
+    cluster.memory.put("NB_Global", options=given)
+    cluster.run()
+    assert dict(cluster.row("NB_Global", ())["options"])[BACKOFF] == expected
 
 
 def test_an_invalid_subnet_keeps_its_memberships() -> None:
