@@ -84,7 +84,7 @@ async def _measure(found: Site, pods: int, seconds: int) -> list[Figure]:
 
 async def _single_changes(found: Site, rounds: int) -> list[Figure]:
     """Measure each kind of change in an idle cluster."""
-    work, figures = found.workload, []
+    work, figures = found.workload, list[Figure]()
     services = [work.next_service() for _ in range(rounds)]
 
     async def each(change: Callable[[int], Awaitable[object]]) -> None:

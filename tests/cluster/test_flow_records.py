@@ -79,7 +79,7 @@ async def test_suggested_policies_keep_the_traffic_and_block_every_other_pair(la
     everything = set(itertools.permutations(PORTS, 2))
     as_json = await commands.command(lab, "policy", "suggest", "-n", "store", "--output=json")
     suggested = await commands.command(lab, "policy", "suggest", "-n", "store")
-    assert json.loads(as_json.stdout)["policies"] == [one for one in yaml.safe_load_all(suggested.stdout) if one]
+    assert json.loads(as_json.stdout)["items"] == [one for one in yaml.safe_load_all(suggested.stdout) if one]
     assert await connect(lab, everything) == everything
     await lab.apply(suggested.stdout)
 
