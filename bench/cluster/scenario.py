@@ -17,7 +17,7 @@ from pathlib import Path
 from bench.cluster.meter import Cost
 from bench.cluster.site import Site, site
 from bench.generate import Cluster
-from bench.processes import BenchError, Machine
+from bench.processes import BenchError
 from bench.report import Figure
 from bench.settings import Settings
 from bench.stack import DEFAULT_COMMAND, ROOT
@@ -70,7 +70,6 @@ def _reference(commit: str, directory: Path) -> str:
 
 
 async def _measure(found: Site, pods: int, seconds: int) -> list[Figure]:
-    machine = Machine()
     await found.meter.idle()
     figures = [Figure(name="openflow_rules", value=await found.openflow_rules())]
     figures += [
@@ -78,8 +77,7 @@ async def _measure(found: Site, pods: int, seconds: int) -> list[Figure]:
     ]
     figures += await _single_changes(found, 5 if pods < 50_000 else 2)
     figures += await _churn(found, seconds, _FIRST_PACKET_TARGETS.get(pods))
-    figures += await _local_policy(found)
-    return [*figures, Figure(name="foreign_cpu", value=machine.foreign(), unit="of machine")]
+    return figures + await _local_policy(found)
 
 
 async def _single_changes(found: Site, rounds: int) -> list[Figure]:
