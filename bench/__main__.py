@@ -81,7 +81,7 @@ def main() -> int:
         help="another controller; {kubeconfig}, {nb}, {sb} and {port} (of /metrics) are filled in",
     )
     parser.add_argument("--reference", default="", help="a commit whose controller `cluster` measures first")
-    parser.add_argument("--subnets", type=int, default=10, help="subnets among which `cluster` divides the pods")
+    parser.add_argument("--subnets", type=int, default=10, help="subnets of `cluster`, and of a large `restart`")
     parser.add_argument("--ready-marker", default=None, help="text that the controller logs when it starts to write")
     parser.add_argument("--profile", type=Path, help="sample our controller's stacks into this file (see bench.hook)")
     parser.add_argument("--output", type=Path, default=Path("build/bench.json"))

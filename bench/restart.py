@@ -20,7 +20,7 @@ import orjson
 import yaml
 
 from bench import floor, rest
-from bench.generate import ALLOCATED, Cluster, namespace_name, new_pod, pod_name
+from bench.generate import ALLOCATED, CIDR, Cluster, namespace_name, new_pod, pod_name
 from bench.ovsdb import Ovsdb
 from bench.processes import BenchError, Machine, until
 from bench.report import Figure
@@ -159,8 +159,9 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
         place = directory / str(pods)
         place.mkdir()
         size = f"{pods // 1000}k" if pods >= 1000 else str(pods)
+        subnets = settings.subnets if pods > CIDR.num_addresses - 100 else 1
         try:
-            async with world(settings, place, Cluster(pods=pods, seed=settings.seed)) as found:
+            async with world(settings, place, Cluster(pods=pods, seed=settings.seed, subnets=subnets)) as found:
                 figures += await _restarts(found, size, small=settings.small)
         except* BenchError as errors:  # continue with the other sizes
             print(f"\n   {pods} pods: FAILED", *errors.exceptions, sep="\n   ")
@@ -199,7 +200,7 @@ def _figures(size: str, rebuild: Start, again: Start, read: floor.Reading) -> li
         ("ready_s", again.ready, "s", read.seconds, None),
         ("quiet_s", again.quiet, "s", read.seconds, None),
         ("cpu_s", again.cpu, "s", read.cpu, TARGETS.get(size)),
-        ("rss_mib", again.rss, "MiB", None, 600 if size == "50k" else None),
+        ("rss_mib", again.rss, "MiB", None, {"50k": 600, "100k": 1024}.get(size)),
         ("peak_rss_mib", again.peak, "MiB", None, None),
         ("nb_writes", again.nb_writes, "", None, 0),
         ("nb_transactions", again.nb_transactions, "", None, None),
