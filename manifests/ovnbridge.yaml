@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (438523841ca17087) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (16c1a6174c72f23f) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
