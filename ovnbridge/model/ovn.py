@@ -356,9 +356,9 @@ _OVS: Final = (
     TableFacts(
         name="Port",
         key=("name",),
-        columns=("name", "interfaces", "trunks", "qos", "external_ids"),
+        columns=("name", "interfaces", "trunks", "qos", "external_ids", "other_config"),
         parents=(("Bridge", "ports"),),
-        own_entries={"external_ids": ("vendor",)},
+        own_entries={"external_ids": ("vendor",), "other_config": ("ovnbridge-trunks",)},
         rank=30,
     ),
     # Kube-OVN creates QoS and Queue rows for a pod's rate limits, with the pod's name in external_ids.

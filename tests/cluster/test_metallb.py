@@ -96,8 +96,6 @@ async def lab() -> AsyncIterator[Lab]:
             lab,
             made("ProviderNetwork", "net1", defaultInterface="eth1"),
             made("Vlan", "v0", id=0, provider="net1"),
-            # Created early, because Open vSwitch 4.0 applies new trunks only with the bridge's next change.
-            made("Vlan", "v100", id=100, provider="net1"),
             made(
                 "Subnet", "flat", excludeIps=["172.31.0.1..172.31.0.127", VIP6], enableExternalLBAddress=True, **subnet
             ),
@@ -237,6 +235,7 @@ async def test_a_tagged_vlan(lab: Lab) -> None:
     local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{"port": 80, "targetPort": 8000}]}
     await apply(
         lab,
+        made("Vlan", "v100", id=100, provider="net1"),
         made("Subnet", "tagged", vlan="v100", **subnet),
         made("Service", "tagged", selector={"app": "tagged"}, **local),
         server,

@@ -154,7 +154,12 @@ def _bridge(reader: Reader, network: str) -> Iterator[Item]:
         other_config={"hwaddr": wanted.mac} if wanted.mac else {},
     )
     if wanted.tags:
-        more: Columns = {"trunks": frozenset(wanted.tags), "external_ids": {"vendor": VENDOR}}
+        more: Columns = {
+            "trunks": frozenset(wanted.tags),
+            "external_ids": {"vendor": VENDOR},
+            # ovs-vswitchd does not reconfigure when only `trunks` changes. It does when `other_config` changes.
+            "other_config": {"ovnbridge-trunks": ",".join(map(str, sorted(wanted.tags)))},
+        }
         yield from port(wanted.port, {}, more, bridge=wanted.name)
 
 
