@@ -15,6 +15,7 @@ import asyncio
 import json
 import os
 import re
+import subprocess
 import time
 from collections.abc import Sequence
 from itertools import pairwise
@@ -30,6 +31,7 @@ from ovnbridge.model.resource import Resource
 _EXAMPLES = Path(__file__).parents[1] / "examples"
 _OUTSIDE = "203.0.113.10"
 _SECONDS = 8
+_REPLICAS = ("vpc-nat-gw-shop-0", "vpc-nat-gw-shop-1")
 _SERVER = """
 import socket
 server = socket.create_server(("", 7000))
@@ -41,6 +43,7 @@ while data := client.recv(1):
 _CLIENT = f"""
 import socket, sys, time
 server = socket.create_connection(("{_OUTSIDE}", 7000), timeout=30)
+print(flush=True)
 last = began = time.monotonic()
 gap = 0
 while last - began < {_SECONDS}:
@@ -58,11 +61,16 @@ for number in range(int(sys.argv[1])):
         time.sleep(0.02)
     sock.sendto(b"x", ("{_OUTSIDE}", 10000 + number % 50000))
 """
-_CUT = "".join(
-    f'chain {hook}-{link} {{ type filter hook {hook} device "{link}" priority 0; policy drop; }};'
-    for link in ("eth0", "eth1")
-    for hook in ("ingress", "egress")
-)
+
+
+def _cut(node: str) -> str:
+    """Return the table that drops a node's packets at the lab's switch, in both directions."""
+    chains = "".join(
+        f'chain {hook}-{port} {{ type filter hook {hook} device "{port}" priority 0; policy drop; }};'
+        for port in (f"u-{node}", f"x-{node}")
+        for hook in ("ingress", "egress")
+    )
+    return f"table netdev cut {{ {chains} }}"
 
 
 async def _set_up(lab: Lab, **spec: Any) -> None:
@@ -74,42 +82,44 @@ async def _set_up(lab: Lab, **spec: Any) -> None:
         one.get("spec", {}).update(changes.get(one["kind"], {}))
     await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
     await lab.wait_pods("shop")
-    await _active_node(lab)
+    await _ready(lab)
 
 
-async def _active_node(lab: Lab) -> str:
+async def _ready(lab: Lab) -> None:
     ready = ("wait", "--for=jsonpath={.status.ready}=true", "--timeout=120s", "vpc-nat-gateway/shop")
     await lab.kubectl(*ready, "iptables-snat-rules/shop", timeout=130)
-    return await lab.kubectl("get", "vpc-nat-gateway", "shop", "-o", "jsonpath={.status.workload.nodes[0]}")
+
+
+async def _python(prefix: Sequence[str], script: str) -> asyncio.subprocess.Process:
+    """Start a script, and wait for its first line."""
+    child = await asyncio.create_subprocess_exec(*prefix, "/usr/bin/python3", "-c", script, stdout=subprocess.PIPE)
+    assert child.stdout is not None
+    await child.stdout.readline()
+    return child
 
 
 async def _cut_once(lab: Lab, flows: int) -> dict[str, float]:
-    node = await _active_node(lab)
-    pods = json.loads(await lab.kubectl("get", "pod", "-n", "kube-system", "-o", "json"))["items"]
-    names = {pod["spec"]["nodeName"]: pod["metadata"]["name"] for pod in pods if "nat-gw" in pod["metadata"]["name"]}
-    for name in names.values():  # the flows must outlast the round
-        timeout = ("sysctl", "-w", "net.netfilter.nf_conntrack_udp_timeout=300")
-        await lab.exec(name, *timeout, namespace="kube-system")
+    async def inside(pod: str, *command: str) -> str:
+        return (await lab.exec(pod, *command, namespace="kube-system", timeout=60)).stdout
+
+    for pod in _REPLICAS:  # the flows must outlast the round
+        await inside(pod, "sysctl", "-w", "net.netfilter.nf_conntrack_udp_timeout=300")
     await lab.exec("web", "/usr/bin/python3", "-c", _FLOWS, str(flows), namespace="shop", timeout=300)
-    entries = int((await lab.exec(names[node], "conntrack", "-C", namespace="kube-system")).stdout)
-    await lab.component("controller").stop()
-    prefix = await lab.remote.in_machine("outside")
-    server = await asyncio.create_subprocess_exec(*prefix, "/usr/bin/python3", "-c", _SERVER, stdout=-1)
-    assert server.stdout is not None
-    await server.stdout.readline()
-    clients = asyncio.gather(
-        lab.exec("web", "/usr/bin/python3", "-c", _CLIENT, namespace="shop", timeout=60),
-        lab.exec("web", "ping", "-nD", "-i0.05", f"-w{_SECONDS}", _OUTSIDE, namespace="shop", timeout=60),
-    )
+    (active,) = [pod for pod in _REPLICAS if "10.70.0.254/" in await inside(pod, "ip", "address")]
+    node = await lab.kubectl("get", "pod", "-n", "kube-system", active, "-o", "jsonpath={.spec.nodeName}")
+    entries = int(await inside(active, "conntrack", "-C"))
+    server = await _python(await lab.remote.in_machine("outside"), _SERVER)
+    client = await _python(await lab.pod_prefix("web", "shop"), _CLIENT)
+    command = ("ping", "-nD", "-i0.05", f"-w{_SECONDS}", _OUTSIDE)
+    ping = asyncio.create_task(lab.exec("web", *command, namespace="shop", timeout=60))
     await asyncio.sleep(2)
-    await lab.node_exec(node, "nft", f"table netdev cut {{ {_CUT} }}")
-    tcp, ping = await clients
+    await lab.node_exec("fabric", "nft", _cut(node))
+    tcp, _ = await client.communicate()
+    replies = [float(at) for at in re.findall(r"\[([\d.]+)\].*icmp_seq=\d+ ttl", (await ping).stdout)]
     await server.wait()
-    await lab.node_exec(node, "nft", "delete table netdev cut")
-    await lab.component("controller").start()
-    await asyncio.sleep(15)  # the node reconnects, and the status names the new active replica
-    replies = [float(at) for at in re.findall(r"\[([\d.]+)\].*icmp_seq=\d+ ttl", ping.stdout)]
-    gaps = {"ping": max(after - before for before, after in pairwise(replies)), "tcp": float(tcp.stdout)}
+    await lab.node_exec("fabric", "nft", "delete table netdev cut")
+    await asyncio.sleep(20)  # the node's ovn-controller must reconnect before the next round
+    gaps = {"ping": max(after - before for before, after in pairwise(replies)), "tcp": float(tcp)}
     return {"entries": entries, **{name: round(gap, 2) for name, gap in gaps.items()}, "load": _load()}
 
 
@@ -117,6 +127,7 @@ async def _failover(arguments: argparse.Namespace) -> Any:
     async with Lab(nodes=3, ovs_root=arguments.ovs_root or None) as lab:
         await lab.kubectl("label", "node", "node1", "node2", "gateway=true")
         await _set_up(lab, replicas=2, selector=["gateway: true"])
+        await lab.component("controller").stop()
         return [await _cut_once(lab, arguments.flows) for _ in range(arguments.rounds)]
 
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 
 class Heartbeat(NamedTuple):
-    """The state of one replica. `sender` is random. `term` increases with each takeover."""
+    """The state of one replica. `sender` is the time of its start, in ns. `term` increases with each takeover."""
 
     sender: int
     active: bool = False
@@ -21,8 +21,11 @@ class Heartbeat(NamedTuple):
 
     @property
     def rank(self) -> tuple[bool, bool, int, int]:
-        """The greatest rank wins among active replicas, and among standby replicas if none is active."""
-        return self.uplink, self.preferred, self.term, self.sender
+        """The greatest rank wins among active replicas, and among standby replicas if none is active.
+
+        The older replica wins a tie, because one that has just started may lack the connections.
+        """
+        return self.uplink, self.preferred, self.term, -self.sender
 
 
 def decide(own: Heartbeat, heard: Collection[Heartbeat], *, starting: bool) -> Heartbeat:
@@ -39,5 +42,6 @@ def decide(own: Heartbeat, heard: Collection[Heartbeat], *, starting: bool) -> H
     if rivals:
         wins = not starting and all(own.rank[:2] > one.rank[:2] for one in rivals)
     else:
-        wins = (not starting or bool(heard)) and all(own.rank > one._replace(term=newest).rank for one in others)
+        informed = not starting or bool(heard or newest)  # a term above 0 comes from another replica
+        wins = informed and all(own.rank > one._replace(term=newest).rank for one in others)
     return own._replace(active=True, term=newest + bool(newest or heard)) if wins else own

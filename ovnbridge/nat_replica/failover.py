@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import secrets
 import time
 from typing import Final
 
@@ -14,6 +13,7 @@ from ovnbridge.model.nat_gateway import Failover, Order, Standing
 from ovnbridge.nat_replica.conntrackd import Conntrackd
 from ovnbridge.nat_replica.election import Heartbeat, decide
 from ovnbridge.nat_replica.heartbeats import Heartbeats
+from ovnbridge.node.linux import packets
 from ovnbridge.node.nat_gateway import addressing
 from ovnbridge.observe.log import logger
 from ovnbridge.programs import ToolError
@@ -36,13 +36,14 @@ class Replica:
 
     def __init__(self, order: Order) -> None:
         self._order = order
-        self._own = Heartbeat(sender=secrets.randbits(64))
+        self._own = Heartbeat(sender=time.time_ns())
         self._elect, self._announce, self._moved, self._resync = (asyncio.Event() for _ in range(4))
         self._beats = Heartbeats(order.inner, order.outer, self._failover.key, self._elect.set)
         self._conntrackd = Conntrackd()
         self._committed = asyncio.Event()
         self._lock = asyncio.Lock()
         self._uplink_lost = float("-inf")
+        self._held = False
         self._problem = ""
 
     @property
@@ -155,14 +156,23 @@ class Replica:
     async def _hold(self, *, again: bool = False, outside: bool = False) -> None:
         """Add or remove the addresses. `again` announces `lanIp` even if it is not new, and `outside` the EIPs."""
         async with self._lock:
-            if self._own.active:
-                await _wait(self._committed, _COMMIT_SECONDS)
+            takes_over, self._held = self._own.active and not self._held, self._own.active
             try:
+                if takes_over:
+                    await _wait(self._committed, _COMMIT_SECONDS)
+                    await asyncio.to_thread(self._attract)
                 await asyncio.to_thread(_set_addresses, self._order, self._own.active, again, outside)
             except (ToolError, OSError) as error:
                 self._problem = f"cannot set the addresses: {error}"
             else:
                 self._problem = ""
+
+    def _attract(self) -> None:
+        """Announce the addresses before a busy node has run `ip`. Forwarding does not need them on the links."""
+        order = self._order
+        outside = [*self._failover.next_hops, *(text.partition("/")[0] for text in order.addresses)]
+        for link, hosts in ((order.inner, order.plan.lan), (order.outer, outside)):
+            packets.announce("", link, self._beats.mac(link), hosts)
 
 
 def _set_addresses(order: Order, active: bool, inside_again: bool, outside_again: bool) -> None:
@@ -171,7 +181,6 @@ def _set_addresses(order: Order, active: bool, inside_again: bool, outside_again
         raise ToolError("an interface is missing: delete the pod")
     failover = order.plan.failover
     outside = {*order.addresses, *_prefixes(failover.next_hops if failover else ())} if active else set()
-    # The EIPs come first: the inner announcement attracts packets whose replies need them.
     addressing.set_addresses(outside, links[order.outer], again=outside_again)
     addressing.set_addresses(_prefixes(order.plan.lan if active else ()), links[order.inner], again=inside_again)
 

@@ -60,6 +60,10 @@ class Heartbeats:
         asyncio.get_running_loop().add_reader(sock, self._read, link)
         return sock
 
+    def mac(self, link: str) -> str:
+        """Return the MAC address of a link."""
+        return mac_text(self._sockets[link].getsockname()[4])
+
     def close(self) -> None:
         """Close the sockets."""
         for sock in self._sockets.values():

@@ -79,14 +79,15 @@ async def nodes(lab: Lab) -> list[str]:
 
 @asynccontextmanager
 async def cut_off(lab: Lab, node: str, *links: str) -> AsyncIterator[None]:
-    """Drop what a node sends and what it receives."""
+    """Drop what a node sends and receives, at the lab's switch. The userspace datapath bypasses a node's hooks."""
+    ports = ({"eth0": f"u-{node}", "eth1": f"x-{node}"}[link] for link in links)
     chains = "".join(
-        f'chain {hook}-{link} {{ type filter hook {hook} device "{link}" priority 0; policy drop; }};'
-        for link in links
+        f'chain {hook}-{port} {{ type filter hook {hook} device "{port}" priority 0; policy drop; }};'
+        for port in ports
         for hook in ("ingress", "egress")
     )
-    await lab.node_exec(node, "nft", f"table netdev cut {{ {chains} }}")
+    await lab.node_exec("fabric", "nft", f"table netdev cut {{ {chains} }}")
     try:
         yield
     finally:
-        await lab.node_exec(node, "nft", "delete table netdev cut")
+        await lab.node_exec("fabric", "nft", "delete table netdev cut")

@@ -83,7 +83,6 @@ async def python(lab: Lab, place: str, *arguments: str) -> AsyncIterator[asyncio
 @asynccontextmanager
 async def connections(lab: Lab) -> AsyncIterator[Callable[[], Awaitable[None]]]:
     """Open connections through SNAT and DNAT in both families. Yield a check that all of them carry data."""
-    await ready(lab)
     async with AsyncExitStack() as stack:
         for place in ("web", "outside"):
             await stack.enter_async_context(python(lab, place, _SERVER))
@@ -117,7 +116,12 @@ async def held_by(lab: Lab, pod: str) -> None:
     async def alone() -> bool:
         return await holders(lab) == [pod]
 
-    await until(alone, f"only {pod} has the EIP", timeout=30)
+    try:
+        await until(alone, timeout=30)
+    except TimeoutError:
+        files = sorted(lab.directory.glob("logs/*vpc-nat-gw*"))
+        logs = (line for file in files for line in (file.name, *file.read_text().splitlines()[-25:]))
+        pytest.fail("\n".join((f"{await holders(lab)} have the EIP, not only {pod}", *logs)))
 
 
 async def ovnbridge(lab: Lab, *arguments: str) -> str:
@@ -141,6 +145,7 @@ async def test_trace_and_status_name_the_active_replica(lab: Lab) -> None:
 
 
 async def test_connections_survive_a_lost_node_without_the_controller_and_the_agents(lab: Lab) -> None:
+    await ready(lab)
     async with connections(lab) as carry:
         active, standby = await nodes(lab)
         old, new = await pod_on(lab, active), await pod_on(lab, standby)
@@ -151,7 +156,7 @@ async def test_connections_survive_a_lost_node_without_the_controller_and_the_ag
             assert await holders(lab) == [old]
             async with cut_off(lab, active, "eth0", "eth1"):
                 await carry()
-                assert new in await holders(lab)
+                assert await holders(lab) == list(REPLICAS)
                 assert [await source_of(lab, "web", family) for family in (0, 1)] == list(SHARED)
             await held_by(lab, new)
             await carry()
@@ -166,6 +171,7 @@ async def test_connections_survive_a_lost_node_without_the_controller_and_the_ag
 
 
 async def test_one_replica_stays_active_while_only_the_tunnel_is_cut(lab: Lab) -> None:
+    await ready(lab)
     async with connections(lab) as carry:
         active, standby = await nodes(lab)
         holder = await pod_on(lab, active)
@@ -181,7 +187,22 @@ async def test_one_replica_stays_active_while_only_the_tunnel_is_cut(lab: Lab) -
             await carry()
 
 
+async def test_a_standby_that_was_cut_off_gives_way(lab: Lab) -> None:
+    await ready(lab)
+    active, standby = await nodes(lab)
+    holder = await pod_on(lab, active)
+    async with AsyncExitStack() as stack:
+        async with cut_off(lab, standby, "eth0", "eth1"):
+            carry = await stack.enter_async_context(connections(lab))
+            await asyncio.sleep(6)  # the standby must notice that its uplink is lost
+            assert await holders(lab) == list(REPLICAS)
+        await held_by(lab, holder)
+        await ready(lab)
+        await carry()
+
+
 async def test_connections_survive_a_lost_uplink(lab: Lab) -> None:
+    await ready(lab)
     async with connections(lab) as carry:
         active, standby = await nodes(lab)
         successor = await pod_on(lab, standby)
@@ -191,6 +212,7 @@ async def test_connections_survive_a_lost_uplink(lab: Lab) -> None:
 
 
 async def test_connections_survive_the_replacement_of_both_pods(lab: Lab) -> None:
+    await ready(lab)
     async with connections(lab) as carry:
         for _ in range(2):
             active, standby = await nodes(lab)
@@ -206,6 +228,7 @@ async def test_connections_survive_the_replacement_of_both_pods(lab: Lab) -> Non
 
 
 async def test_connections_survive_a_killed_container(lab: Lab) -> None:
+    await ready(lab)
     async with connections(lab) as carry:
         active, standby = await nodes(lab)
         old, new = await pod_on(lab, active), await pod_on(lab, standby)

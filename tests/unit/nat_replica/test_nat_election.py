@@ -38,6 +38,14 @@ def test_the_standby_takes_over_with_a_higher_term(heard: list[Heartbeat]) -> No
     assert decide(STANDBY, heard, starting=False) == STANDBY._replace(active=True, term=5)
 
 
+def test_a_new_standby_takes_over_from_a_replica_that_it_has_heard() -> None:
+    assert decide(decide(Heartbeat(9), [ACTIVE], starting=True), [], starting=True).active
+
+
+def test_a_replica_that_restarts_within_the_detection_time_loses_against_the_standby() -> None:
+    assert [one.active for one in settled(STANDBY, Heartbeat(9))] == [True, False]
+
+
 def test_a_new_replica_listens_first_and_leaves_the_active_one_alone() -> None:
     new = Heartbeat(9)
     assert not decide(new, [], starting=True).active
