@@ -14,7 +14,14 @@ SOCKET = "/run/openvswitch/kube-ovn-daemon.sock"
 
 
 async def install_multus(lab: Lab, node: str) -> None:
-    """What Multus' DaemonSet does on a node (thin plug-in)."""
+    """Install Multus on a node whose agent the lab runs, with the agent's socket at its usual path."""
+    await lab.node_exec(node, "mkdir", "-p", "/run/openvswitch")
+    await lab.node_exec(node, "ln", "-sfn", str(lab.remote.paths.cni_socket(node)), SOCKET)
+    install_plugin(lab, node)
+
+
+def install_plugin(lab: Lab, node: str) -> None:
+    """Do what the DaemonSet of Multus' thin plug-in does on a node."""
     assert BINARIES is not None
     configuration, plugins = lab.cni_directories(node)
     shutil.copy(BINARIES / "multus", plugins / "multus")
@@ -25,6 +32,4 @@ async def install_multus(lab: Lab, node: str) -> None:
         "kubeconfig": str(lab.remote.paths.nodes_kubeconfig),
         "clusterNetwork": "/etc/cni/net.d/01-kube-ovn.conflist",
     }
-    await lab.node_exec(node, "mkdir", "-p", "/run/openvswitch")
-    await lab.node_exec(node, "ln", "-sfn", str(lab.remote.paths.cni_socket(node)), SOCKET)
     (configuration / "00-multus.conf").write_text(json.dumps(wrapped))
