@@ -217,6 +217,7 @@ async def test_what_would_be_written_to_southbound(
     assert "verdict: is up to date" in out.splitlines()
 
 
+@pytest.mark.slow
 async def test_a_plan_without_southbound(cluster: Path, northbound: ovsdb.Server) -> None:
     """It is made all the same, and says what it has not looked at; a remote that cannot be one is a mistake."""
     nowhere = f"tcp:127.0.0.1:{ovsdb.free_port()}"

@@ -16,6 +16,7 @@ BOUTIQUE = SHARED / "reference" / "apps" / "online-boutique.yaml"
 
 @pytest.mark.skipif(not BOUTIQUE.exists(), reason="no shared/reference/apps beside the checkout")
 @pytest.mark.parametrize("kubernetes", ["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes)])
+@pytest.mark.slow
 async def test_online_boutique(kubernetes: str) -> None:
     """As a user does it: one command, which says what it could not stand in for."""
     process = await asyncio.create_subprocess_exec(

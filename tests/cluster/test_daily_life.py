@@ -29,6 +29,7 @@ async def doctor(cluster: Cluster, machine: str, *arguments: str) -> str:
     return said.decode()
 
 
+@pytest.mark.slow
 async def test_nobody_is_warned_of_what_happens_every_day(cluster: Cluster) -> None:
     """Pods come, and their namespace goes while some of them still start."""
     lab = cluster.lab

@@ -34,6 +34,7 @@ async def lab() -> AsyncIterator[Lab]:
         yield lab
 
 
+@pytest.mark.slow
 async def test_the_way_out_follows_the_label(lab: Lab) -> None:
     await lab.kubectl("label", "node", "node1", f"{LABEL}=true")
     way_out = {"cidr": "0.0.0.0/0", "nextHopIP": WIRE, "policy": "policyDst"}

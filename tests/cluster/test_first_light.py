@@ -193,7 +193,7 @@ for words in json.loads(sys.argv[1]):
 print(json.dumps(printed))
 """
 WITHOUT_RESULT = {
-    *(f"ovn {daemon}" for daemon in ("db", "relay", "northd", "switch-db", "switch", "controller")),
+    *(f"ovn {daemon}" for daemon in ("db", "ic-db", "relay", "northd", "switch-db", "switch", "controller")),
     *(f"lab {verb}" for verb in ("up", "down", "run", "load", "exec", "logs", "node", "outside", "kubectl")),
     "lab kubevirt",
     "lab console",

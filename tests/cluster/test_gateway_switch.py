@@ -84,6 +84,7 @@ async def form(cluster: Cluster, *, per_node: bool) -> bool:
     return shared is per_node and own is not per_node
 
 
+@pytest.mark.slow
 async def test_no_packet_is_lost(cluster: Cluster) -> None:
     lab, central = cluster.lab, cluster.lab.options.central_addresses[0]
     found = await pods(cluster)

@@ -101,6 +101,7 @@ async def test_a_pod_with_its_neighbours_address(secure: Cluster) -> None:
     assert (await secure.get("pod", "thief", "-n", "bad"))["status"].get("podIP") is None
 
 
+@pytest.mark.slow
 async def test_the_node_where_a_pod_was_hangs(secure: Cluster) -> None:
     """A pod of the same name and address elsewhere gets every packet, and its predecessor none."""
     address = ovn(ip_address="10.16.0.77")

@@ -10,12 +10,21 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 import pytest_asyncio
-from nat_gateway_lab import INNER, SHARED, cut_off, dual_stack_example, install_multus, nodes, ready, source_of
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
 from tests.support.manifests import apply
+from tests.support.nat_gateway_lab import (
+    INNER,
+    SHARED,
+    cut_off,
+    dual_stack_example,
+    install_multus,
+    nodes,
+    ready,
+    source_of,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]

@@ -9,11 +9,20 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from echo import ECHO_PORT, echoing, megabyte
-from nat_gateway_lab import FLOATING, INNER, SHARED, dual_stack_example, install_multus, made, ready, source_of
 from ovnbridge_lab import Lab
 
 from tests.support import manifests
 from tests.support.manifests import apply
+from tests.support.nat_gateway_lab import (
+    FLOATING,
+    INNER,
+    SHARED,
+    dual_stack_example,
+    install_multus,
+    made,
+    ready,
+    source_of,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]

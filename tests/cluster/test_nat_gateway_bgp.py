@@ -11,12 +11,12 @@ import pytest_asyncio
 import yaml
 from cluster_harness import ROOT
 from echo import echoing, megabyte
-from nat_gateway_lab import INNER, cut_off, dual_stack_example, install_multus, nodes, ready, source_of
 from ovnbridge_lab import Lab
 
 from tests.support import manifests
 from tests.support.bgp_router import bgp_router
 from tests.support.manifests import apply
+from tests.support.nat_gateway_lab import INNER, cut_off, dual_stack_example, install_multus, nodes, ready, source_of
 from tests.support.waiting import until
 
 pytestmark = [

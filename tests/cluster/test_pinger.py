@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
 from ovnbridge_lab import Lab
 
 from tests.support.waiting import until
@@ -39,6 +40,7 @@ def test_a_thousand_nodes_are_asked_a_few_at_a_time() -> None:
     assert done.stdout == "[] 1000\n", done.stderr[-2000:]
 
 
+@pytest.mark.slow
 async def test_a_job_names_what_fails_and_ends_with_its_status() -> None:
     async with Lab(nodes=2) as lab:
         await lab.apply(POD)

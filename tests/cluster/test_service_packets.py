@@ -166,6 +166,7 @@ async def test_affinity(cluster: Cluster, addresses: dict[str, str]) -> None:
         assert found <= {addresses["s1"], addresses["s2"]}
 
 
+@pytest.mark.slow
 async def test_hosts_keep_their_backend_when_another_comes(cluster: Cluster, addresses: dict[str, str]) -> None:
     """And for no longer than the Service says."""
     few = {"sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 1}}}

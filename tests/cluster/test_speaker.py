@@ -153,6 +153,7 @@ spec:
 """
 
 
+@pytest.mark.slow
 async def test_every_kind_of_session(lab: Lab) -> None:
     """IPv6, a neighbour behind a router, BFD; one that waits to be connected to and takes both families."""
     await lab.apply(SERVICE)

@@ -270,6 +270,7 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     await moved(lab, "eth1")
 
 
+@pytest.mark.slow
 async def test_a_router_port_on_one_node_uses_its_mac_address_on_one_switch_port(lab: Lab) -> None:
     addresses = await interconnected_pods(lab)
     mac = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionMAC}")

@@ -388,6 +388,8 @@ class Harness(Trouble):
     async def snapshot(self) -> dict[str, list[str]]:
         """Everything of ours in NB, comparable."""
         found = await self.rows(*COMPARED)
+        for router in found["Logical_Router"]:
+            del router["_uuid"]  # It derives from that of NB_Global, so that it differs between clusters.
         return {
             table: sorted(
                 json.dumps({k: _plain(v) for k, v in row.items() if k != "_version"}, sort_keys=True) for row in rows

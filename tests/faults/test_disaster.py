@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any
 
+import pytest
 import pytest_asyncio
 
 from ovnbridge.model.ovn import NORTHBOUND
@@ -94,7 +95,7 @@ def _text(table: str, row: Mapping[str, Any], names: Mapping[str, str]) -> str:
     kept = {column: plain(value) for column, value in row.items() if column not in ("_uuid", "_version")}
     if table == "NB_Global":  # the row itself is the server's
         kept["external_ids"] = [pair for pair in kept["external_ids"] if pair[0] != EPOCH]
-    elif table in NORTHBOUND:
+    elif table in NORTHBOUND and table != "Logical_Router":  # A router's UUID derives from that of NB_Global.
         kept["_uuid"] = row["_uuid"][1]
     return json.dumps(kept, sort_keys=True)
 
@@ -119,6 +120,7 @@ async def test_an_emptied_database_is_rebuilt_from_kubernetes_alone(estate: Esta
     assert estate.controller_pid == pid, "the controller was restarted"
 
 
+@pytest.mark.slow
 async def test_an_older_backup_is_brought_up_to_date(estate: Estate) -> None:
     """What came after the backup is made again, what went after it is removed again."""
     pid = estate.controller_pid

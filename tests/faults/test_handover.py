@@ -5,6 +5,8 @@ from __future__ import annotations
 import signal
 import time
 
+import pytest
+
 from tests.faults.candidates import Field
 from tests.support.ovsdb import eventually
 
@@ -36,6 +38,7 @@ async def test_after_kill_9_the_lease_is_waited_for(field: Field) -> None:
     assert taken >= leader.kubernetes.renewals[-1] + lease
 
 
+@pytest.mark.slow
 async def test_a_leader_that_slept_through_its_lease_writes_nothing(field: Field) -> None:
     leader, standby = await field.pair(lease=10)
     begun = len(leader.written())

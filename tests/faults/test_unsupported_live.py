@@ -13,7 +13,7 @@ async def test_events_conditions_and_plan() -> None:
         meta = {"name": "ovn-vpc-nat-config", "namespace": "kube-system"}
         config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"image": "a"}}
         harness.create("", "v1", "configmaps", config)
-        vpc = {"kind": "Vpc", "metadata": {"name": "f", "annotations": {"ovn.kubernetes.io/vpc_lb": "on"}}, "spec": {}}
+        vpc = {"kind": "Vpc", "metadata": {"name": "f"}, "spec": {"bfdPort": {"enabled": True, "ip": "10.255.255.255"}}}
         harness.create("kubeovn.io", "v1", "vpcs", {"apiVersion": "kubeovn.io/v1", **vpc})
         harness.start()
         await harness.settle()

@@ -14,6 +14,7 @@ import pytest
 from ovn_harness import Member, cluster, until
 
 
+@pytest.mark.slow
 def test_a_lost_disk_and_a_replaced_node(tmp_path: Path) -> None:
     with cluster(tmp_path, 3, "91.1") as made:
         assert len(made.listed()) == 3, "they found one cluster, not several"
@@ -49,7 +50,8 @@ def test_a_lost_disk_and_a_replaced_node(tmp_path: Path) -> None:
         assert made.switches() == {"kept", "later"}
 
 
-@pytest.mark.parametrize("times", [5, pytest.param(20, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("times", [5, 20])
+@pytest.mark.slow
 def test_a_disk_lost_again_and_again_takes_no_quorum(tmp_path: Path, times: int) -> None:
     """A dead entry for each lost disk would soon outvote the living; and nobody else restarts (kube-ovn#7138)."""
     with cluster(tmp_path, 3, "91.21", OVN_RAFT_PATIENCE="60") as made:
@@ -156,6 +158,7 @@ def test_a_member_that_does_not_know_itself(tmp_path: Path) -> None:
         assert made.switches() == {"kept"}
 
 
+@pytest.mark.slow
 def test_northd_takes_a_cluster_that_begins_anew(tmp_path: Path) -> None:
     """It remembers how much the databases had, and takes less for a member that lags behind."""
     with cluster(tmp_path, 1, "91.24") as made:

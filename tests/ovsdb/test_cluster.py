@@ -84,6 +84,7 @@ async def test_leadership_is_followed_and_only_the_difference_comes(cluster: Clu
         assert len(names(db)) == 11
 
 
+@pytest.mark.slow
 async def test_a_cluster_that_has_lost_the_end_of_its_files(cluster: Cluster) -> None:
     """After a power cut nobody has what was known; at first that looks like members that lag behind."""
     db = database(cluster)

@@ -46,12 +46,12 @@ def keys(cluster: Cluster, table: str) -> set:
 
 def address_sets(cluster: Cluster) -> dict[str, set[str]]:
     """The address sets in SB: ovn-nb(5) derives two from each port group, and an Address_Set takes precedence."""
-    found = {}
+    found, rows = {}, {key: row for key, (row,) in cluster.memory.snapshot().items()}
     for group in keys(cluster, "Port_Group"):
-        ports = (cluster.row(*port)["addresses"] for port in cluster.row("Port_Group", group)["ports"])
+        ports = (rows[port]["addresses"] for port in rows["Port_Group", group]["ports"])
         hosts = {host for entries in ports for entry in entries for host in entry.split()[1:]}
         found[f"{group}_ip4"], found[f"{group}_ip6"] = {h for h in hosts if "." in h}, {h for h in hosts if ":" in h}
-    return found | {name: set(cluster.row("Address_Set", name)["addresses"]) for name in keys(cluster, "Address_Set")}
+    return found | {name: set(rows["Address_Set", name]["addresses"]) for name in keys(cluster, "Address_Set")}
 
 
 def of_nodes(cluster: Cluster) -> dict[str, set[str]]:

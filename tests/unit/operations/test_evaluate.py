@@ -48,9 +48,11 @@ def test_a_match_is_evaluated(text: str, expected: bool) -> None:
     assert compiled(text)(PACKET, Sets()) is expected
 
 
-@pytest.mark.parametrize(
-    "text", ["ip4 && ct.new", "ip.ttl == 1", "ip4.src[8..15] == 5", 'is_chassis_resident("a")', "ip4 &&", "!tcp"]
-)
+def test_every_port_is_resident_as_in_ovn_trace() -> None:
+    assert compiled('is_chassis_resident("a")')(PACKET, Sets())
+
+
+@pytest.mark.parametrize("text", ["ip4 && ct.new", "ip.ttl == 1", "ip4.src[8..15] == 5", "ip4 &&", "!tcp"])
 def test_an_unsupported_or_invalid_match_is_named(text: str) -> None:
     with pytest.raises(Unreadable) as raised:
         compiled(text)

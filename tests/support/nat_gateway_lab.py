@@ -5,14 +5,15 @@ from __future__ import annotations
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 
 import yaml
-from cluster_harness import ROOT
 from ovnbridge_lab import Lab
 
 from tests.support.waiting import until
 
+ROOT = Path(__file__).parents[2]
 INNER = {"web": "10.70.0.10,fd70::10", "db": "10.71.0.10,fd71::10"}
 SHARED, FLOATING = ("172.31.0.210", "fd00:172:31::210"), ("172.31.0.211", "fd00:172:31::211")
 RULES = "iptables-eips,iptables-snat-rules,iptables-dnat-rules,iptables-fip-rules"
