@@ -68,7 +68,7 @@ async def test_each_kind_of_rule_works_in_both_families_before_and_after_a_failo
         for one in objects:
             if one["kind"] == "VpcNatGateway":
                 one["spec"]["replicas"] = 2
-            elif one["metadata"]["name"] == "shop-lan":
+            elif one["kind"] == "Vpc" or one["metadata"]["name"] == "shop-lan":
                 one["spec"]["namespaces"].append("default")
         objects += [
             made("Subnet", "back", vpc="shop", cidrBlock="10.71.0.0/24,fd71::/64", namespaces=["default"]),
