@@ -146,6 +146,7 @@ async def active_node(lab, port):
 async def pinging(lab, place, host, result):
     """Ping every 50 ms. Afterwards `result` has the number of lost packets and the longest silence in seconds."""
     prefix = await (lab.remote.in_machine(place) if place == "outside" else lab.pod_prefix(place))
+    prefix = (*prefix, "setpriv", "--pdeathsig", "TERM")  # nsenter forks, and passes no signal on.
     ping = await asyncio.create_subprocess_exec(
         *prefix, "ping", "-nD", "-i0.05", f"-w{4 * PATIENCE}", host, stdout=asyncio.subprocess.PIPE
     )
