@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import ast
 import contextlib
+import enum
 import importlib
 import inspect
 import os
@@ -72,6 +73,8 @@ def signature(value: Any) -> str:
 
 def accepts(value: Any, old: str) -> bool:
     """Whether every call that fitted the signature `old` fits `value`."""
+    if isinstance(value, enum.EnumType):  # Python defines this signature, and has changed it in 3.12.
+        return True
     found = parameters(value)
     if found is None:
         return False

@@ -6,7 +6,7 @@ others.
 
 from __future__ import annotations
 
-import sys
+import re
 from typing import TypeVar
 
 import msgspec
@@ -14,9 +14,10 @@ import msgspec
 T = TypeVar("T")
 
 UNKNOWN = -1
-# The API server accepts JSON nested up to 10,000 levels where a schema preserves unknown fields. Skipping such a value
-# needs this recursion limit.
-DEEP = 32_000
+# The API server accepts JSON nested up to 10,000 levels where a schema preserves unknown fields. Python cannot skip
+# such a value, and from 3.12 on, its recursion limit does not change that. No field that ovnbridge reads is this deep.
+DEEP = 200
+_TOKEN = re.compile(rb'"(?:[^"\\]|\\.)*+"|[][{}]')
 
 UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
@@ -103,12 +104,23 @@ def decode(decoder: msgspec.json.Decoder[T], data: bytes | msgspec.Raw) -> T:
     try:
         return decoder.decode(data)
     except RecursionError:
-        limit = sys.getrecursionlimit()
-        sys.setrecursionlimit(DEEP)
-        try:
-            return decoder.decode(data)
-        finally:
-            sys.setrecursionlimit(limit)
+        return decoder.decode(_pruned(bytes(data)))
+
+
+def _pruned(data: bytes) -> bytes:
+    """Return JSON text with null in place of each array or object that is nested more than `DEEP` levels."""
+    parts, depth, start = [], 0, 0
+    for token in _TOKEN.finditer(data):
+        if token[0] in b"[{":
+            depth += 1
+            if depth == DEEP + 1:
+                parts += [data[start : token.start()], b"null"]
+                start = len(data)  # until the value ends
+        elif token[0] in b"]}":
+            depth -= 1
+            if depth == DEEP:
+                start = token.end()
+    return b"".join((*parts, data[start:]))
 
 
 pages = msgspec.json.Decoder(Page)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any, cast
 
 import aiohttp
@@ -57,6 +58,8 @@ async def test_nothing_is_sent_by_a_process_that_was_paused_in_the_midst_of_a_re
     go_on = getattr(place, paused)
 
     async def slowly(*arguments: Any) -> Any:
+        if paused == "send" and sys.version_info >= (3, 12):  # aiohttp then writes before `send` returns.
+            clock.now = 20.0
         done = await go_on(*arguments)
         clock.now = 20.0
         return done

@@ -516,14 +516,16 @@ async def test_a_list_keeps_what_it_cannot_read_and_what_is_equal() -> None:
     assert reflector.versions["default/same"] == 25
 
 
-async def test_a_deeply_nested_field_stops_nothing() -> None:
+@pytest.mark.parametrize("depth", [2000, 9999])
+async def test_a_deeply_nested_field_stops_nothing(depth: int) -> None:
     script = Scripted()
-    deep = orjson.dumps(pod_at("deep", 11)).replace(b'"spec":{', b'"spec":{"x":' + b"[" * 9000 + b"]" * 9000 + b",")
+    deep = orjson.dumps(pod_at("deep", 11)).replace(
+        b'"spec":{', b'"spec":{"x":' + b"[" * depth + rb'"]\"["' + b"]" * depth + b","
+    )
     script.lists = [page(10, pod_at("a", 3))]
     script.watches = [watch(b'{"type":"ADDED","object":' + deep + b"}\n" + event("ADDED", pod_at("b", 12)))]
-    _, reflector, _ = await scripted(script, "a", "b")
-    assert reflector.malformed == 1  # reported, and no reason to list again
-    assert reflector.lists == 1
+    _, reflector, _ = await scripted(script, "a", "b", "deep")
+    assert (reflector.malformed, reflector.lists) == (0, 1)
 
 
 async def test_null_items_are_no_items() -> None:

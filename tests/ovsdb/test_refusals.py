@@ -36,6 +36,7 @@ def without_bfd() -> dict[str, Any]:
     older = schema(version="5.0.0")
     del older["tables"]["BFD"]
     del older["tables"]["Logical_Router_Static_Route"]["columns"]["bfd"]
+    older["tables"]["Logical_Router_Policy"]["columns"].pop("bfd_sessions", None)
     return older
 
 

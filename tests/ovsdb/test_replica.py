@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import uuid
 from collections import defaultdict
 from collections.abc import Iterator
@@ -15,7 +16,7 @@ from hypothesis import strategies as st
 from ovnbridge.model.ovn import NORTHBOUND, OPEN_VSWITCH, Key, Ref
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.replica import Replica, RowKey, monitored_columns
-from tests.support.ovsdb import VSWITCH_SCHEMA, Server, directory, dump, eventually, nbctl, running
+from tests.support.ovsdb import NB_SCHEMA, VSWITCH_SCHEMA, Server, directory, dump, eventually, nbctl, running
 
 GROUPS = [str(uuid.uuid5(uuid.NAMESPACE_DNS, f"group{n}")) for n in range(3)]
 SWITCHES = [str(uuid.uuid5(uuid.NAMESPACE_DNS, f"switch{n}")) for n in range(2)]
@@ -156,8 +157,9 @@ async def test_the_hint_names_the_parent_of_a_port(nb: Server) -> None:
         missing = replica.uuid_of(Ref("Logical_Switch", "other"))
         assert missing == replica.uuid_of(Ref("Logical_Switch", "other")) != replica.uuid_of(Ref("Port_Group", "other"))
         assert replica.has_column("ACL", "match")
-        assert not replica.has_column("ACL", "tier"), "OVN 23.03"
-        assert "tier" not in replica.columns("ACL")
+        has_tiers = "tier" in json.loads(NB_SCHEMA.read_text())["tables"]["ACL"]["columns"]  # OVN 23.03 has none.
+        assert replica.has_column("ACL", "tier") is has_tiers
+        assert ("tier" in replica.columns("ACL")) is has_tiers
 
 
 async def test_ports_and_interfaces_of_a_node(short_tmp: Any) -> None:

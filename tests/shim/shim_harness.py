@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import subprocess
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -115,7 +114,7 @@ class FakeDaemon:
 
     async def __aexit__(self, *_: object) -> None:
         self.server.close()
-        os.unlink(self.path)
+        Path(self.path).unlink(missing_ok=True)  # Python 3.13 removes it itself.
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:

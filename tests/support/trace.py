@@ -314,6 +314,11 @@ def _elements(value: list[Any]) -> list[Any]:
     return list(value[1]) if value[0] == "set" else [value]
 
 
+def northd_version() -> tuple[int, ...]:
+    text = subprocess.run(["ovn-northd", "--version"], capture_output=True, text=True, check=True).stdout
+    return tuple(map(int, re.findall(r"(\d+)\.(\d+)", text)[0]))
+
+
 @contextlib.contextmanager
 def northd() -> Iterator[Ovn]:
     """OVN's central part in a temporary directory."""
@@ -321,7 +326,9 @@ def northd() -> Iterator[Ovn]:
     ovn = Ovn(directory)
     try:
         yield ovn
-        if found := [line for line in ovn.complaints() if not any(text in line for text in ovn.known)]:
+        # Newer versions of ovn-northd also name the router.
+        lines = [re.sub(r" on router \S+;", ";", line) for line in ovn.complaints()]
+        if found := [line for line in lines if not any(text in line for text in ovn.known)]:
             raise AssertionError("OVN complains:\n" + "\n".join(found))
     finally:
         ovn.stop()

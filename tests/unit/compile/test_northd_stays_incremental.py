@@ -6,8 +6,6 @@ as in `make test-image`, the counters of the real program are checked too. OVN 2
 
 from __future__ import annotations
 
-import re
-import subprocess
 from collections.abc import Callable
 
 import pytest
@@ -17,7 +15,7 @@ from ovnbridge.engine.diff import Change, Delete, Insert, Mutate
 from tests.support.cluster import Cluster, Json, namespace, node, pod, subnet
 from tests.support.scenarios.policies import policy
 from tests.support.scenarios.services import READY, endpoints, service
-from tests.support.trace import needs_ovn, northd
+from tests.support.trace import needs_ovn, northd, northd_version
 
 HANDLED = {
     ("Logical_Switch_Port", "insert"),
@@ -91,11 +89,6 @@ def test_ordinary_changes_write_only_what_northd_has_handlers_for(layout: str) -
         written = {kind_of(one) for one in cluster.run()}
         assert written, name
         assert written <= HANDLED, name
-
-
-def northd_version() -> tuple[int, ...]:
-    text = subprocess.run(["ovn-northd", "--version"], capture_output=True, text=True, check=True).stdout
-    return tuple(map(int, re.findall(r"(\d+)\.(\d+)", text)[0]))
 
 
 @needs_ovn

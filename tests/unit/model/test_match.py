@@ -17,7 +17,7 @@ from ovnbridge.engine.items import Event
 from ovnbridge.model import match
 from tests.support.cluster import Cluster, Json, subnet, vpc
 from tests.support.ovsdb import SB_SCHEMA, Server
-from tests.support.trace import needs_ovn
+from tests.support.trace import needs_ovn, northd_version
 
 _FIELDS = """
     inport outport reg0 reg9 reg10 xreg4 xxreg0 ct_label ct_mark ct_state ct.trk ct.new ct_mark.blocked ct_label.natted
@@ -143,6 +143,8 @@ def test_ovn_says_the_same(seed: int) -> None:
     matches += [damaged(pick, text) for text in pick.choices(matches, k=1000)]
     matches = list(dict.fromkeys(matches))
     theirs = unreadable(matches)
+    if len(theirs) < 100 and northd_version() > (23, 3):
+        pytest.skip("this ovn-trace limits the rate of its warnings")
     # Names that nobody has are no matter of the language.
     missing = {text for text, reason in theirs.items() if "set name" in reason or "port group name" in reason}
     ours = {text: match.problem(text) for text in matches}

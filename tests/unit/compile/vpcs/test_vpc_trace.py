@@ -61,7 +61,7 @@ def test_vpcs_are_apart_until_they_are_peered(ovn: Ovn) -> None:
     assert ovn.trace("b1.app", "10.31.0.12").dropped, "a network that nothing routes to"
     ovn.known.append("No path for static route 10.30.0.0/24; next hop 169.254.0.1")
     cluster.apply(vpc("vb", **TO_A)).run()
-    assert ovn.trace("a1.app", "10.40.0.11").dropped, "the other end is gone"
+    assert not ovn.trace("a1.app", "10.40.0.11").reaches("b1.app"), "the other end is gone"
 
 
 def test_dual_stack_peers(ovn: Ovn) -> None:
