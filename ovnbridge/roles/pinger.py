@@ -68,6 +68,7 @@ class JobEnded(Exception):
     """A job has printed its results, and the process should exit with this status."""
 
     reported = True
+    has_told = True  # The former name, kept for compatibility.
 
     def __init__(self, status: int) -> None:
         super().__init__(status)

@@ -15,6 +15,8 @@ import yaml
 from api_harness import Backend, embedded_backend, in_thread, unique
 from ovnbridge_lab.kubernetes import built
 
+pytestmark = pytest.mark.slow
+
 MANIFEST = """
 apiVersion: apps/v1
 kind: Deployment

@@ -20,7 +20,7 @@ from tests.support.attachments import ATTACHMENTS
 from tests.support.manifests import apply
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
 
 Json = dict[str, Any]
 PROVIDER = "storage.default.ovn"

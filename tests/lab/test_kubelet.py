@@ -20,6 +20,8 @@ from ovnbridge.model.resource import EVENT
 
 from .support import fake_calls, get_pod, install_fake_network, pod, until
 
+pytestmark = pytest.mark.slow
+
 SHELL = {"command": ["sh", "-c", "sleep 1000"]}
 
 

@@ -19,6 +19,8 @@ from ovnbridge_lab.paths import LabPaths, lab_names
 
 from .support import COMMAND, command, leftovers, pod, unique, until
 
+pytestmark = pytest.mark.slow
+
 BARE = ["--no-controller", "--no-cni"]
 
 

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any
 
+import pytest
 import pytest_asyncio
 import yaml
 from ovnbridge_lab import Lab
@@ -27,6 +28,8 @@ from ovnbridge.model.resource import (
 )
 
 from .support import install_fake_network, pod, until
+
+pytestmark = pytest.mark.slow
 
 
 @pytest_asyncio.fixture
