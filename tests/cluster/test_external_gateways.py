@@ -182,7 +182,11 @@ async def test_a_chassis_that_loses_the_gateway_gives_the_port_away(outside: Clu
     await becomes(outside, FABRIC, "up")
     await until(lambda: answered(outside), what="the way out")
     before = await first_chassis(outside)
-    assert await hosted(outside) == before
+
+    async def settled() -> bool:  # Until the BFD sessions between the nodes are up, another one may claim the port.
+        return await hosted(outside) == before
+
+    await until(settled, timeout=60, what="the chassis with the highest priority has the port")
     await lab.node_exec(before, "ip", "link", "set", "eth1", "down")
 
     async def moved() -> bool:
