@@ -113,7 +113,6 @@ async def answered(cluster: Cluster, count: int = 1) -> bool:
     return f"{count} received" in done.stdout
 
 
-@pytest.mark.slow
 async def test_a_static_route_is_used_while_its_session_is_up(outside: Cluster) -> None:
     """The machine that does not answer BFD has lost its address as well: who is sent there gets no answer."""
     sessions = {}
