@@ -51,7 +51,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Connections:
-    """Polls the agents while somebody looks, once for all viewers."""
+    """Polls the agents while a viewer requests flows, once for all viewers."""
 
     def __init__(self, reader: FlowReader) -> None:
         self._reader = reader

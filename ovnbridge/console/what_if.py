@@ -237,7 +237,7 @@ def _of_pairs(checker: Checker, viewer: Viewer, subjects: Set[str]) -> Iterator[
         for subject, other in itertools.product(chosen, every):
             if subject is other or (subject[0].partition("/")[0] == other[0].partition("/")[0]) != near:
                 continue
-            both_ways = other[1].port not in subjects  # otherwise the other's own turn yields the way back
+            both_ways = other[1].port not in subjects  # otherwise the reverse is yielded for that pod
             for (source, start), (target, end) in [(other, subject), (subject, other)][: 1 + both_ways]:
                 for protocol, port in end.ports or (("icmp", 0),):
                     text = f"{protocol}/{port}" if port else protocol

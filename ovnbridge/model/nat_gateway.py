@@ -255,7 +255,7 @@ def fingerprint(value: object) -> int:
 
 
 def plan_digest(plan: Plan) -> str:
-    """Hash a plan for a report. The BGP password is left out, because whoever reads Nodes could guess it."""
+    """Hash a plan for a report. The BGP password is left out, because a reader of Nodes could guess it."""
     speaker = plan.speaker and msgspec.structs.replace(plan.speaker, password="")
     return digest([fingerprint(msgspec.structs.replace(plan, speaker=speaker))])
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from typing import Final
 
@@ -17,6 +16,7 @@ from ovnbridge.node.linux import packets
 from ovnbridge.node.nat_gateway import addressing
 from ovnbridge.observe.log import logger
 from ovnbridge.programs import ToolError
+from ovnbridge.retry import wait_for_event
 
 log = logger(__name__)
 
@@ -122,7 +122,7 @@ class Replica:
             previous, roles = roles, {one.sender: one.active for one in (self._own, *heard)}
             if roles != previous or inside != was_inside:
                 self._announce.set()
-            await _wait(self._elect, min(due - now, self._beats.expiry(self._detection)))
+            await wait_for_event(self._elect, min(due - now, self._beats.expiry(self._detection)))
 
     async def _run_conntrackd(self) -> None:
         while True:
@@ -150,7 +150,7 @@ class Replica:
         while True:
             self._announce.clear()
             await self._hold(again=True, outside=pause < _LAST_SECONDS)
-            await _wait(self._announce, pause)
+            await wait_for_event(self._announce, pause)
             pause = _FIRST_SECONDS if self._announce.is_set() else min(2 * pause, _LAST_SECONDS)
 
     async def _hold(self, *, again: bool = False, outside: bool = False) -> None:
@@ -159,7 +159,7 @@ class Replica:
             takes_over, self._held = self._own.active and not self._held, self._own.active
             try:
                 if takes_over:
-                    await _wait(self._committed, _COMMIT_SECONDS)
+                    await wait_for_event(self._committed, _COMMIT_SECONDS)
                     await asyncio.to_thread(self._attract)
                 await asyncio.to_thread(_set_addresses, self._order, self._own.active, again, outside)
             except (ToolError, OSError) as error:
@@ -193,9 +193,3 @@ def _sync_ends(order: Order) -> tuple[str, str] | None:
     """Return the addresses of this replica and of the other one, or None while one has none."""
     own, peer = order.plan.own, order.plan.peer
     return (own.lan[0], peer.lan[0]) if peer is not None and own.lan and peer.lan else None
-
-
-async def _wait(event: asyncio.Event, seconds: float) -> None:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            await event.wait()

@@ -263,8 +263,8 @@ def _port(reader: Reader, me: _Pod, what: Asked, lease: IP, view: SubnetView) ->
         rerouted = not has_nat and bool(_north_gateway(me))
         barred = rerouted and reader.query(restricted, pod.metadata.namespace)
         # The annotations translate only the primary network. The pod's other ports must not use the node's address.
-        shut = not net.primary and me.opts.enable_eip_snat and pod_nat.requested(me.wishes)
-        if view.gateway_type == DISTRIBUTED and not has_nat and not shut and (barred or not rerouted):
+        excluded = not net.primary and me.opts.enable_eip_snat and pod_nat.requested(me.wishes)
+        if view.gateway_type == DISTRIBUTED and not has_nat and not excluded and (barred or not rerouted):
             group = me.opts.gateway_group(view.name, node)
             items += node_groups.members(me.opts, group, lease, port, keep_only=barred)
         if has_nat:

@@ -149,11 +149,11 @@ class Suggester:
     # -- manifests
 
     def _policy_names(self) -> dict[_Labels, str]:
-        wished = {labels: re.sub("[^a-z0-9]+", "-", min(names).lower())[:200] for labels, names in self._names.items()}
-        taken = [_DENY, *wished.values()]
+        wanted = {labels: re.sub("[^a-z0-9]+", "-", min(names).lower())[:200] for labels, names in self._names.items()}
+        taken = [_DENY, *wanted.values()]
         return {
             labels: f"{name}-{hashlib.sha256(repr(labels).encode()).hexdigest()[:6]}" if taken.count(name) > 1 else name
-            for labels, name in wished.items()
+            for labels, name in wanted.items()
         }
 
     def _policy(self, name: str, labels: _Labels, rules: Mapping[str, _Rules]) -> Json:
