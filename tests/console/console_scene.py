@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, datetime, timedelta
 
 import yaml
 
 from ovnbridge.console.access import Rejected
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.kube.connection import ApiError
 from ovnbridge.operations.flows.flow import EVERY_FLOW, Endpoint, Flow, FlowPage, NodeRecords, Policy
 
 SECRET = "hush"
@@ -130,3 +132,24 @@ class Tokens:
         if token not in ("operator", "tenant"):
             raise Rejected(401, "unknown token")
         return Viewer(token, frozenset({"shop"}) if token == "tenant" else None)
+
+
+class Reviews:
+    """An API server's reviews. `grants` has the namespaces of each valid token, with "" for the whole cluster."""
+
+    def __init__(self, **grants):
+        self.grants = grants
+        self.reachable = True
+
+    async def create(self, resource, namespace, body):
+        if not self.reachable:
+            raise ApiError(0, "Unreachable", "no reply")
+        spec = body["spec"]
+        if resource.kind == "TokenReview":
+            return {"status": {"authenticated": spec["token"] in self.grants, "user": {"username": spec["token"]}}}
+        asked = spec["resourceAttributes"]
+        is_flows = (asked["verb"], asked["resource"], asked["group"]) == ("get", "flows", "ovnbridge.io")
+        return {"status": {"allowed": is_flows and asked["namespace"] in self.grants[spec["user"]]}}
+
+    async def request(self, method, path):
+        return json.dumps({"items": [{"metadata": {"name": name}} for name in ("shop", SECRET)]})

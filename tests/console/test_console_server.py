@@ -10,10 +10,10 @@ import pytest_asyncio
 import yaml
 from aiohttp import CookieJar
 from aiohttp.test_utils import TestClient, TestServer
-from console_scene import ADDRESSES, SECRET, Recorded, Tokens, flow, manifests, policy
+from console_scene import ADDRESSES, SECRET, Recorded, Reviews, Tokens, flow, manifests, policy
 
 from ovnbridge.console import connections, what_if
-from ovnbridge.console.access import LocalAccess
+from ovnbridge.console.access import KubernetesAccess, LocalAccess, Rejected, Sessions
 from ovnbridge.console.connections import Connections
 from ovnbridge.console.server import Console
 from ovnbridge.console.snapshot import Snapshots
@@ -84,6 +84,55 @@ async def test_every_reply_forbids_foreign_and_inline_content(snapshots):
             sources = [part.split() for part in reply.headers["Content-Security-Policy"].split(";")]
             assert (reply.status, sources[0]) == (status, ["default-src", "'none'"])
             assert {word for _, *words in sources for word in words} == {"'none'", "'self'", "'script'"}
+
+
+async def outcome_of(access, token):
+    """Return a token's namespaces, None for the whole cluster, or the status of its rejection."""
+    try:
+        return (await access.viewer(token)).namespaces
+    except Rejected as rejection:
+        return rejection.status
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "seconds", "outcomes"),
+    [
+        ({"ann": {""}}, {}, 30, [None, None, 401]),
+        ({"ann": {""}}, {"ann": set()}, 30, [None, None, 403]),
+        ({"ann": {"shop"}}, {"ann": set()}, 30, [{"shop"}, {"shop"}, 403]),
+        ({"ann": {"shop", SECRET}}, {"ann": {"shop"}}, 30, [{"shop", SECRET}, {"shop", SECRET}, {"shop"}]),
+        ({"ann": set()}, {"ann": {"shop"}}, 300, [403, 403, {"shop"}]),
+        ({}, {"ann": {""}}, 30, [401, None, None]),
+    ],
+    ids=["revoked token", "lost cluster role", "lost role", "one role less", "new role", "new token"],
+)
+async def test_a_change_of_a_token_or_of_its_permissions_takes_effect_in_time(before, after, seconds, outcomes):
+    reviews, now = Reviews(**before), 1000
+    access = KubernetesAccess(reviews, clock=lambda: now)
+    assert await outcome_of(access, "ann") == outcomes[0]
+    reviews.grants, now = after, 1029
+    assert await outcome_of(access, "ann") == outcomes[1]
+    now = 1000 + seconds
+    assert await outcome_of(access, "ann") == outcomes[2]
+
+
+async def test_a_token_that_cannot_be_reviewed_again_stops_working():
+    reviews, now = Reviews(ann={""}, bob={"shop"}), 1000
+    access = KubernetesAccess(reviews, clock=lambda: now)
+    assert [await outcome_of(access, token) for token in ("ann", "bob", "eve")] == [None, {"shop"}, 401]
+    reviews.reachable, now = False, 1030
+    assert await outcome_of(access, "ann") == 503
+
+
+async def test_a_session_ends_after_twelve_hours_or_when_it_is_closed():
+    now = 1000
+    sessions = Sessions(clock=lambda: now)
+    kept, closed = sessions.open("ann"), sessions.open("bob")
+    sessions.close(closed)
+    now += 12 * 3600 - 1
+    assert [sessions.token(cookie) for cookie in (kept, closed, "ann")] == ["ann", "", ""]
+    now += 1
+    assert sessions.token(kept) == ""
 
 
 # -- an operator

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import os
+import socket
 from typing import Any
 
 import msgspec
 import pytest
-from rig import address_annotations, node_object, pod_object, subnet_object
+from rig import address_annotations, inside, node_object, pod_object, subnet_object
 
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.node.cni.attachment import Attachment, Pending, connected_routes, decide
+from ovnbridge.node.cni.migration import drop_resets
 from ovnbridge.node.cni.request import CniError, Request, Route
 
 DEFAULT = {"ovn-default": subnet_object()}
@@ -187,3 +190,20 @@ def test_gateway_checks_that_are_left_out() -> None:
 def test_what_is_not_supported_is_refused(fields: dict[str, str]) -> None:
     with pytest.raises(CniError, match="not supported yet"):
         ask(pod(), **fields)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+@pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM], ids=["tcp", "udp"])
+@pytest.mark.parametrize(("interface", "outcome"), [("lo", TimeoutError), ("eth0", ConnectionRefusedError)])
+def test_a_migration_target_rejects_no_connection_on_the_guests_interface(sandboxes, host, kind, interface, outcome):
+    target = sandboxes()
+    target.ip("link", "set", "lo", "up")
+    drop_resets(target.path, interface)
+    with inside(target.name):
+        client = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, kind)
+    client.settimeout(0.1)
+    with client, pytest.raises(outcome):
+        client.connect((host, 9))
+        client.send(b"x")
+        client.recv(1)

@@ -15,7 +15,21 @@ from msgspec.structs import replace
 from rig import Sandbox as Namespace
 from rig import inside, run
 
-from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Binding, Limit, Plan, Route, Translation
+from ovnbridge.model.nat_gateway import (
+    DNAT,
+    FIP,
+    SNAT,
+    Binding,
+    Failover,
+    Limit,
+    Order,
+    Plan,
+    Replica,
+    Route,
+    Translation,
+)
+from ovnbridge.nat_replica.failover import _set_addresses
+from ovnbridge.node.nat_gateway.orders import NotRunning
 from ovnbridge.node.nat_gateway.sandbox import Sandbox
 from ovnbridge.node.nat_gateway.wanted import Wanted
 from ovnbridge.programs import ToolError
@@ -344,3 +358,40 @@ def test_a_limit_changes_while_traffic_runs(net: Net, received: bool) -> None:
             net.apply(*rules, eips=limited(Limit(rate=rate * 10**6, received=received)))
             megabits(client, 1.5)
             assert megabits(client, 4) == pytest.approx(rate, rel=0.1)
+
+
+def with_peer(mac: str) -> Plan:
+    """Return the plan of a replica whose peer is the host a."""
+    replicas = (Replica(pod="own", lan=PLAN.lan), Replica(pod="peer", lan=(V4.a, V6.a), mac=mac))
+    failover = Failover(key="key", interval=100, multiplier=3, replicas=replicas)
+    return replace(PLAN, pod="own", lan=("10.0.1.250",), failover=failover)
+
+
+@both
+def test_only_the_other_replica_reaches_conntrackd(net: Net, f: Family) -> None:
+    mac = net.inside(net.vpc, "cat", "/sys/class/net/eth0/address").strip()
+    with pytest.raises(NotRunning):
+        net.apply(plan=with_peer(mac))
+    inner, outer = ("10.0.1.254", "198.51.100.2") if f is V4 else ("fd01::254", "2001:db8::2")
+    family = socket.AF_INET if f is V4 else socket.AF_INET6
+    with inside(net.pod.name):
+        conntrackd = socket.socket(family, socket.SOCK_DGRAM)
+    with conntrackd:
+        conntrackd.bind(("", 3780))
+        for place, source, target in ((net.outside, f.far, outer), (net.vpc, f.b, inner), (net.vpc, f.a, inner)):
+            net.inside(place, "ping", "-c1", "-I", source, target)  # resolves the neighbour
+            with inside(place.name), socket.socket(family, socket.SOCK_DGRAM) as sender:
+                sender.bind((source, 0))
+                sender.sendto(b"state", (target, 3780))
+        conntrackd.settimeout(5)
+        assert conntrackd.recvfrom(10)[1][0] == f.a
+
+
+@pytest.mark.parametrize("active", [True, False])
+def test_only_the_active_replica_holds_the_lan_address_and_the_eips(net: Net, active: bool) -> None:
+    order = Order(plan=with_peer(""), inner="eth0", outer="net1", addresses=(f"{V4.eip}/24",))
+    with inside(net.pod.name):
+        _set_addresses(order, True, False, False)
+        _set_addresses(order, active, False, False)
+    assert ("10.0.1.250/" in net.pod.ip("address", "show", "eth0")) == active
+    assert (f"{V4.eip}/" in net.pod.ip("address", "show", "net1")) == active

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import yaml
 
 from ovnbridge.cli import main
+from ovnbridge.operations.flows.flow import Endpoint
+from tests.support.scenarios.flows import flow, pod_end
 
 SHOP = """
 apiVersion: v1
@@ -86,3 +90,109 @@ def test_matrix_and_diff(shop: list[str], tmp_path: Path, capsys: pytest.Capture
     assert main(["policy", "diff", "--delete", str(tmp_path / "old.yaml"), *shop]) == 2
     opened = ("shop/db → shop/web-v2 tcp/8080", "shop/web-v2 → shop/client icmp", "shop/web-v2 → shop/db tcp/5432")
     assert capsys.readouterr().out.splitlines() == [f"opens  {flow}" for flow in opened]
+
+
+# -- policy suggest
+
+CLIENT = pod_end("shop/client", "10.16.0.2", app="client")
+WEB = pod_end("shop/web-v2", "10.16.0.3", 8080, app="web")
+DB = pod_end("shop/db", "10.16.0.4", 5432, app="db")
+DNS = pod_end("kube-system/dns", "10.16.0.5", 53, app="dns")
+KUBELET = Endpoint(address="192.168.0.11", port=40000, workload_kind="Node", workload="node1")
+HTTP = [{"protocol": "TCP", "port": 8080}]
+
+
+def pods_of(app):
+    return {"podSelector": {"matchLabels": {"app": app}}}
+
+
+@pytest.fixture
+def suggest(shop, tmp_path, capsys):
+    """Return a function that gives the exit status, the policies by name, and the warnings for some flows."""
+
+    def run(*flows, options=()):
+        path = tmp_path / "flows.jsonl"
+        path.write_bytes(b"".join(one.to_json() + b"\n" for one in flows))
+        status = main(["policy", "suggest", *shop, "--flows", str(path), *options])
+        output = capsys.readouterr()
+        policies = {policy["metadata"]["name"]: policy for policy in yaml.safe_load_all(output.out)}
+        return status, policies, output.err
+
+    return run
+
+
+def test_suggest_allows_a_connection_at_both_ends_and_isolates_the_namespace_last(suggest):
+    status, policies, warnings = suggest(flow(CLIENT, WEB))
+    both = {"policyTypes": ["Ingress", "Egress"]}
+    assert status == 0
+    assert [(name, policy["spec"]) for name, policy in policies.items()] == [
+        ("suggested-client", {**pods_of("client"), **both, "egress": [{"to": [pods_of("web")], "ports": HTTP}]}),
+        ("suggested-web-v2", {**pods_of("web"), **both, "ingress": [{"from": [pods_of("client")], "ports": HTTP}]}),
+        ("suggested-default-deny", {"podSelector": {}, **both}),
+    ]
+    assert not any("annotations" in policy["metadata"] for policy in policies.values())
+    assert "no connection of db was recorded" in warnings
+    assert "also has NetworkPolicy web, which" in warnings
+    assert "subnet ovn-default does not record all connections" in warnings
+    assert "also apply to" not in warnings
+
+
+@pytest.mark.parametrize(
+    ("destination", "protocol", "peer"),
+    [
+        (Endpoint(address="203.0.113.9", port=53), "tcp", {"ipBlock": {"cidr": "203.0.113.9/32"}}),
+        (Endpoint(address="2001:db8::9", port=53), "sctp", {"ipBlock": {"cidr": "2001:db8::9/128"}}),
+        (
+            DNS,
+            "udp",
+            {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}, **pods_of("dns")},
+        ),
+    ],
+)
+def test_suggest_selects_a_peer_outside_the_namespace(suggest, destination, protocol, peer):
+    source = replace(CLIENT, address="fd00:10:16::2") if ":" in destination.address else CLIENT
+    _, policies, _ = suggest(flow(source, destination, protocol=protocol))
+    assert list(policies) == ["suggested-client", "suggested-default-deny"]
+    ports = [{"protocol": protocol.upper(), "port": 53}]
+    assert policies["suggested-client"]["spec"]["egress"] == [{"to": [peer], "ports": ports}]
+
+
+@pytest.mark.parametrize(
+    ("flows", "has_rule"),
+    [
+        ([flow(CLIENT, DB, "would-drop")], True),
+        ([flow(CLIENT, DB, direction="egress"), flow(CLIENT, DB, "dropped")], False),
+        ([flow(CLIENT, DB, second=1), flow(CLIENT, DB, "dropped")], True),
+        ([flow(KUBELET, DB)], False),
+        ([flow(KUBELET, DB, node="node2")], True),
+        ([flow(Endpoint(address="10.96.0.7", port=40000), DB)], False),
+        ([flow(CLIENT, replace(DB, port=0), protocol="icmp")], False),
+    ],
+    ids=["dry run", "dropped on arrival", "retransmitted", "own node", "other node", "hairpin", "icmp"],
+)
+def test_suggest_has_rules_only_for_connections_that_passed_and_need_one(suggest, flows, has_rule):
+    _, policies, _ = suggest(flow(CLIENT, WEB), *flows)
+    assert ("suggested-db" in policies) == has_rule
+
+
+@pytest.mark.parametrize(
+    ("recorded", "status", "words"),
+    [
+        (flow(CLIENT, replace(WEB, port=0), protocol="icmp"), 1, "no connection of namespace shop was recorded"),
+        (flow(replace(CLIENT, labels={}), WEB), 1, "pod shop/client has no label"),
+        (flow(replace(CLIENT, labels={"app": "db"}), WEB), 0, "the rules for shop/client also apply to db"),
+        (flow(Endpoint(address="10.16.0.9", subnet="ovn-default"), WEB), 0, "its pod is unknown"),
+        (flow(replace(KUBELET, address="100.64.0.2", subnet="join"), WEB), 0, "the join address of node node1"),
+    ],
+)
+def test_suggest_says_what_it_cannot_express(suggest, recorded, status, words):
+    exit_status, _, messages = suggest(recorded)
+    assert exit_status == status
+    assert words in messages
+
+
+def test_suggest_gives_each_policy_its_own_name_and_marks_a_dry_run(suggest):
+    canary = replace(CLIENT, address="10.16.0.8", labels={"app": "canary"})
+    _, policies, _ = suggest(flow(CLIENT, DNS), flow(canary, DNS), options=["--dry-run"])
+    annotations = [policy["metadata"]["annotations"] for policy in policies.values()]
+    assert annotations == [{"ovn.kubernetes.io/dry_run": "true"}] * 3

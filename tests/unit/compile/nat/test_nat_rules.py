@@ -55,11 +55,13 @@ def test_a_floating_ip_of_a_vip():
     assert (row["logical_port"], row["external_mac"]) == ("shared", None)
 
 
-@pytest.mark.parametrize("why", ["other users", "no bridge"])
+@pytest.mark.parametrize("why", ["other users", "no bridge", "routes the OvnEip"])
 def test_the_gateway_node_translates_where_the_pods_node_cannot(why):
     cluster = tenant(eip("e", 20), fip("f", "e", type="distributed"))
     if why == "other users":
         cluster.apply(snat("s", "e"))
+    elif why == "routes the OvnEip":
+        cluster.api.patch("OvnEip", "e", {"metadata": {"annotations": {"ovn.kubernetes.io/bgp": "true"}}})
     else:
         cluster.api.patch("ProviderNetwork", "net1", {"spec": {"excludeNodes": ["n-1"]}})
     cluster.run()
