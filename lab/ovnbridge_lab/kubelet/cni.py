@@ -60,7 +60,11 @@ class Network:
         configuration = sandbox.attachments[interface]
         plugin = (configuration.get("plugins") or [configuration])[0]
         is_macvlan = plugin.get("type") == "macvlan"
-        program = (plugin.get("ipam") or {}) if is_macvlan else plugin
+        if is_macvlan and not (plugin.get("ipam") or {}).get("type"):
+            if command == "ADD":  # the interface gets no address, and ends with the sandbox
+                await self._macvlan(interface, sandbox, plugin, {})
+            return
+        program = plugin["ipam"] if is_macvlan else plugin
         binary = self._binary(program)
         if binary is None:
             if command == "ADD":
@@ -70,10 +74,13 @@ class Network:
         program["server_socket"] = self._configuration()["plugins"][0].get("server_socket")
         result = await self._execute(command, configuration, plugin, None, sandbox, pod, interface, binary)
         if is_macvlan and command == "ADD":
-            try:
-                await multus.macvlan(self._environment.name, sandbox.netns, interface, plugin["master"], result)
-            except (LabError, KeyError) as error:
-                raise CniError(f"macvlan interface {interface}: {error}") from None
+            await self._macvlan(interface, sandbox, plugin, result)
+
+    async def _macvlan(self, interface: str, sandbox: Sandbox, plugin: Object, ipam_result: Object) -> None:
+        try:
+            await multus.macvlan(self._environment.name, sandbox.netns, interface, plugin["master"], ipam_result)
+        except (LabError, KeyError) as error:
+            raise CniError(f"macvlan interface {interface}: {error}") from None
 
     async def _add(self, sandbox: Sandbox, pod: Object) -> None:
         configuration = self._configuration()
