@@ -62,7 +62,7 @@ demo: system $(VENV)/.installed $(SHIM)
 	@$(BIN)/ovnbridge lab run --nodes 3 examples/first-light.yaml
 
 test: system bytecode $(SHIM)
-	@$(PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes and not real_nodes"
+	@$(PYTEST) $(SIDE_BY_SIDE) -m "not features and not slow and not real_kubernetes and not real_nodes"
 
 # All parts use the image's programs. A part that fails does not stop the others.
 test-full:

@@ -30,6 +30,8 @@ class BuildPackage(build_py):
             return
         package = Path(self.build_lib, "ovnbridge").resolve()
         shutil.copytree(ROOT / "manifests" / "crds", package / "manifests" / "crds", dirs_exist_ok=True)
+        if "ovnbridge_lab" in PRESENT:  # the lab registers the webhook with the chart's rules
+            shutil.copy(ROOT / "manifests" / "webhook.yaml", package / "manifests")
         if LINUX:
             built = Path(self.build_lib).resolve().parent / "cni-shim-for-wheel"
             environment = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL"}}

@@ -56,6 +56,8 @@ class Client:
         self._headers = {"User-Agent": user_agent, "Accept": "application/json"}
         if "token" in user:
             self._headers["Authorization"] = f"Bearer {user['token']}"
+        if "as" in user:
+            self._headers["Impersonate-User"] = user["as"]
         self._session: aiohttp.ClientSession | None = None
 
     async def __aenter__(self) -> Client:

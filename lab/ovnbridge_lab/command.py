@@ -144,6 +144,12 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--tunnel", choices=("geneve", "vxlan"), default="geneve", help="the encapsulation")
     parser.add_argument("--bgp", action="store_true", help="run BGP on the nodes' router, and a speaker on each node")
     parser.add_argument(
+        "--chart-defaults",
+        action="store_true",
+        help="run as the chart does by default: with strict tenancy, port security and the admission webhook",
+    )
+    parser.add_argument("--no-webhook", action="store_true", help="with --chart-defaults, leave out the webhook")
+    parser.add_argument(
         "--flow-records", action="store_true", help="record all flows, for `ovnbridge flows`; needs OVN 24.09 or later"
     )
     parser.add_argument("--ovs-root", default="", metavar="DIR", help="take OVS and OVN from this root directory")
@@ -200,6 +206,8 @@ def _make(values: argparse.Namespace) -> Lab:
         datapath=values.datapath,
         tunnel=values.tunnel,
         bgp=values.bgp,
+        chart_defaults=values.chart_defaults,
+        webhook=not values.no_webhook,
         controller_args=[*(["--flow-records=all"] if values.flow_records else []), *values.controller_arg],
         cni_args=values.cni_arg,
         controller=not values.no_controller,

@@ -6,15 +6,22 @@ import os
 import socket
 from typing import Any
 
+from aiohttp import AddrInfoType
+
 from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.cluster import API_PORT, write_kubeconfig
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.machine import CENTRAL
-from ovnbridge_lab.namespaces import Namespaces
+from ovnbridge_lab.namespaces import Namespaces, _enter_and
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.paths import LabPaths
 
 API = "api"
+
+
+def _central_socket(address: AddrInfoType) -> socket.socket:
+    family, kind, protocol, _, _ = address
+    return _enter_and(CENTRAL, lambda: socket.socket(family, kind, protocol))
 
 
 class EmbeddedCluster:
@@ -28,7 +35,12 @@ class EmbeddedCluster:
         self._namespaces = namespaces
         self._port = 0
         self._running = False
-        self._server = ApiServer(service_cidrs=options.network.services.split(","), dial=self._dial)
+        self._server = ApiServer(
+            service_cidrs=options.network.services.split(","),
+            dial=self._dial,
+            calls_webhooks=options.chart_defaults and options.webhook,
+            webhook_sockets=_central_socket,
+        )
 
     async def _dial(self, node: str, port: int) -> socket.socket:
         if node not in self._options.node_names:

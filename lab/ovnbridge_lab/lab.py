@@ -102,6 +102,8 @@ class Lab:
         datapath: str = "userspace",
         tunnel: str = "geneve",
         bgp: bool = False,
+        chart_defaults: bool = False,
+        webhook: bool = True,
         progress: Callable[[dict[str, Any]], None] | None = None,
     ) -> None:
         self.options = LabOptions(
@@ -120,6 +122,8 @@ class Lab:
             datapath=datapath,
             tunnel=tunnel,
             bgp=bgp,
+            chart_defaults=chart_defaults,
+            webhook=webhook,
         )
         self._progress = progress
         self._logs = Complaints()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import ipaddress
 import re
 
@@ -48,6 +49,10 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     tunnel: str = "geneve"
     bgp: bool = False
     """Whether the nodes' router runs BGP, and each node a speaker."""
+    chart_defaults: bool = False
+    """Whether the roles get the chart's default values, and the webhook runs. `controller_args` take precedence."""
+    webhook: bool = True
+    """With `chart_defaults`, False leaves out the webhook."""
 
     @property
     def real_nodes(self) -> bool:
@@ -154,6 +159,13 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
             raise LabError("nodes that run containers need a real control plane (--kubernetes real)")
         if not self.real_nodes and (self.ovn == "none" or self.kube_proxy != "none"):
             raise LabError("--ovn none and --kube-proxy need nodes that run containers (--nodes-run containers)")
+        if self.chart_defaults and self.ovn == "none":
+            raise LabError("--chart-defaults has no effect with --ovn none; install the chart on the bare nodes")
+        if not self.chart_defaults and not self.webhook:
+            raise LabError("--no-webhook needs --chart-defaults; without that, a lab has no webhook")
+        needs_cel = self.chart_defaults and self.webhook and self.kubernetes == "embedded"
+        if needs_cel and importlib.util.find_spec("cel_expr_python") is None:
+            raise LabError("the webhook's matchConditions need CEL: pip install cel-expr-python, or pass --no-webhook")
         for label, value in msgspec.structs.asdict(self.network).items():
             for part in value.split(","):
                 try:

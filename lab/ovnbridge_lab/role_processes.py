@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 import aiohttp
 
+from ovnbridge_lab import _chart_flags
 from ovnbridge_lab.bgp import CLUSTER_AS, ROUTER_AS
 from ovnbridge_lab.machine import Holder
 from ovnbridge_lab.options import LabOptions
@@ -27,12 +29,30 @@ def controller(options: LabOptions, paths: LabPaths, holder: Holder) -> Componen
     arguments = (
         f"--ovn-nb-addr={options.remotes(NORTHBOUND_PORT)}",
         f"--ovn-sb-addr={options.remotes(SOUTHBOUND_PORT)}",
-        f"--kubeconfig={paths.nodes_kubeconfig}",
+        f"--kubeconfig={_controller_kubeconfig(options, paths)}",
         *(_patient_flags() if SLOWDOWN > 1 else ()),
         *network_flags(options),
     )
     environment = _environment("kube-ovn-controller-lab", "node1", (address,))
     return _role("controller", "controller", arguments, environment, paths, holder)
+
+
+def _controller_kubeconfig(options: LabOptions, paths: LabPaths) -> Path:
+    """The chart's matchConditions exempt the controller by its user name, so it needs credentials of its own."""
+    return paths.directory / "controller.kubeconfig" if options.chart_defaults else paths.nodes_kubeconfig
+
+
+def _webhook(options: LabOptions, paths: LabPaths, holder: Holder) -> Component:
+    """`ovnbridge --role=webhook` as the Deployment kube-ovn-webhook runs it, but on the port of its Service."""
+    arguments = (
+        f"--kubeconfig={paths.nodes_kubeconfig}",
+        f"--cert-dir={paths.central / 'serving-certs'}",
+        "--port=443",
+        "--health-probe-port=10663",
+        *_chart_flags.webhook_flags(network_flags(options)),
+    )
+    environment = _environment("kube-ovn-webhook-lab", "node1", options.central_addresses[:1])
+    return _role("webhook", "webhook", arguments, environment, paths, holder)
 
 
 def _patient_flags() -> list[str]:
@@ -55,6 +75,7 @@ def network_flags(options: LabOptions) -> tuple[str, ...]:
         "--image=localhost/ovnbridge/ovnbridge",
         "--vpc-source-routes=false",  # the distribution's OVN lacks Kube-OVN's patches
         *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
+        *(_chart_flags.CONTROLLER_DEFAULTS if options.chart_defaults else ()),
         *options.controller_args,
     )
 

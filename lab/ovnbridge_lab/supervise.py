@@ -23,7 +23,7 @@ import orjson
 import structlog
 
 from ovnbridge.model.resource import POD
-from ovnbridge_lab import bgp, machine, outside, power, role_processes
+from ovnbridge_lab import _users, _webhook, bgp, machine, outside, power, role_processes
 from ovnbridge_lab.client import Client
 from ovnbridge_lab.cluster import Cluster, RealCluster
 from ovnbridge_lab.control import ControlServer
@@ -115,7 +115,12 @@ class Supervisor:
         async with self._phase("kubernetes"):
             await cluster.start()
         async with self._phase("objects"):
-            client = await Client(self._paths.kubeconfig, "ovnbridge-lab").__aenter__()
+            kubeconfig = self._paths.kubeconfig
+            if self._options.chart_defaults:
+                _users.write_controller_kubeconfig(self._options, self._paths)
+                if cluster.stand_ins:
+                    kubeconfig = _users.write_stand_ins_kubeconfig(self._paths)
+            client = await Client(kubeconfig, "ovnbridge-lab").__aenter__()
             if self._options.ovn != "none":
                 await create_objects(client, self._options)
         informers = Informers(client)
@@ -189,11 +194,22 @@ class Supervisor:
             roles += bgp.router(options, paths, self._holders[machine.FABRIC])
             for number, name in enumerate(options.node_names, 1):
                 roles.append(role_processes.speaker(options, paths, name, number, self._holders[name]))
+        has_webhook = options.chart_defaults and options.webhook
+        if has_webhook:
+            assert self._client is not None
+            await _webhook.register(self._client, role_processes.network_flags(options))
+            roles.append(role_processes._webhook(options, paths, self._holders[machine.CENTRAL]))
         if not roles:
             return
         async with self._phase("roles"):
             await asyncio.gather(*(self._register(role).start() for role in roles))
             await wait_ready(lambda: self._missing_agents(roles), _ROLES_TIMEOUT, self._paths.logs)
+            if has_webhook:
+                await wait_ready(self._missing_webhook, _ROLES_TIMEOUT, self._paths.logs)
+
+    async def _missing_webhook(self) -> list[str]:
+        assert self._client is not None
+        return [] if await _webhook.is_called(self._client) else ["webhook"]
 
     async def _missing_agents(self, roles: list[Component]) -> list[str]:
         for role in roles:

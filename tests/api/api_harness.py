@@ -91,7 +91,7 @@ def in_thread(open_backend: Callable[[], AbstractAsyncContextManager[Backend]]) 
 
 @asynccontextmanager
 async def embedded_backend(directory: Path) -> AsyncIterator[Backend]:
-    server = ApiServer()
+    server = ApiServer(calls_webhooks=True)
     await server.start()
     path = directory / "kubeconfig"
     path.write_text(yaml.safe_dump(server.kubeconfig()))

@@ -1103,6 +1103,16 @@ async def test_custom_nullable(api: Client, ns: str, group: str) -> None:
     assert obj["spec"]["port"] == "http"
 
 
+async def test_a_status_that_a_write_discards_is_not_validated(api: Client, ns: str, group: str) -> None:
+    widgets = f"/apis/{group}/v1/namespaces/{ns}/widgets"
+    invalid = {"status": {"phase": 7}}
+    created = await api.post(widgets, {**widget(group, "w"), **invalid})
+    assert created.code == 201, created.body
+    assert "status" not in created.body
+    assert (await api.put(f"{widgets}/w", {**created.body, **invalid})).code == 200
+    assert (await api.patch(f"{widgets}/w/status", MERGE, invalid)).code == 422
+
+
 async def test_custom_status_subresource(api: Client, ns: str, group: str) -> None:
     body = {**widget(group, "w"), "status": {"phase": "Early"}}
     obj = await made(api, widgets(group, ns), body)

@@ -7,6 +7,7 @@ and the write. `requests` calls these methods. Deletion is in `lifecycle`.
 from __future__ import annotations
 
 import copy
+import re
 import secrets
 import uuid
 from collections.abc import Callable
@@ -45,6 +46,7 @@ GENERATIONS = {
 VERSION_REQUIRED = {("coordination.k8s.io", "leases"), ("apiextensions.k8s.io", "customresourcedefinitions")}
 CREATE_ON_UPDATE = {("coordination.k8s.io", "leases"), ("", "endpoints"), ("", "events"), ("events.k8s.io", "events")}
 NAME_CHARACTERS = "bcdfghjklmnpqrstvwxz2456789"
+_STATUS_FIELD = re.compile(r"status\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +102,8 @@ class Objects:
         if meta.get("resourceVersion"):
             raise ApiError(500, "resourceVersion should not be set on objects to be created")
         self._name(resource, meta)
-        self._decode(resource, obj, options)
+        keeps_status = "status" not in resource.subresources or (resource.builtin and resource.plural == "nodes")
+        self._decode(resource, obj, options, keeps_status=keeps_status)
         self._check_namespace(resource, namespace, meta["name"])
         for name in ("deletionTimestamp", "deletionGracePeriodSeconds", "selfLink", "managedFields", "generation"):
             meta.pop(name, None)
@@ -109,7 +112,7 @@ class Objects:
         meta["creationTimestamp"] = now()
         if not resource.builtin or (resource.group, resource.plural) in GENERATIONS:
             meta["generation"] = 1
-        if "status" in resource.subresources and not (resource.builtin and resource.plural == "nodes"):
+        if not keeps_status:
             self._reset_status(resource, obj)
         key = (namespace, meta["name"])
         self._finish(resource, obj, None)
@@ -233,7 +236,7 @@ class Objects:
         live = resource.decode(entry.data)
         before, meta = live["metadata"], obj["metadata"]
         self._check_preconditions(resource, entry, meta, before)
-        self._decode(resource, obj, options)
+        self._decode(resource, obj, options, keeps_status=sub == "status" or "status" not in resource.subresources)
         meta = obj["metadata"]
         for name in SYSTEM_FIELDS:
             if name in before:
@@ -367,8 +370,11 @@ class Objects:
             text = f"the name of the object ({meta['name']}) does not match the name on the URL ({name})"
             raise ApiError(400, text)
 
-    def _decode(self, resource: Resource, obj: Object, options: WriteOptions) -> None:
-        """Prune an object, apply the schema's defaults, and check types and required fields."""
+    def _decode(self, resource: Resource, obj: Object, options: WriteOptions, *, keeps_status: bool) -> None:
+        """Prune an object, apply the schema's defaults, and check types and required fields.
+
+        The real server does not validate a status that the write discards. Go clients always send one.
+        """
         report = Report()
         if resource.builtin:
             if resource.check is not None:
@@ -387,8 +393,8 @@ class Objects:
         if report.unknown:
             self._unknown(resource, report.unknown, options)
         causes = report.mistyped + report.broken
-        if resource.builtin:
-            causes = [cause for cause in causes if not cause.field.startswith(("status.", "status["))]
+        if resource.builtin or not keeps_status:
+            causes = [cause for cause in causes if not _STATUS_FIELD.match(cause.field)]
         if causes:
             raise errors.invalid(resource.group, resource.kind, name, causes)
 

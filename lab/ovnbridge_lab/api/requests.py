@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import parse_qsl
@@ -15,6 +16,7 @@ import yaml
 from aiohttp import web
 
 from . import actions, errors, tables
+from ._admission import Admission, Apply, Write, user_of
 from .documents import JSON, Documents, answer
 from .errors import ApiError, Cause, Object
 from .faults import Faults
@@ -62,7 +64,9 @@ class Requests:
         lifecycle: Lifecycle,
         faults: Faults,
         bookmark_interval: float,
+        admission: Admission | None = None,
     ) -> None:
+        self._admission = admission or Admission(store)
         self._store = store
         self._registry = registry
         self._objects = objects
@@ -255,21 +259,33 @@ class Requests:
         )
 
     async def _write(self, request: web.BaseRequest, resource: Resource, target: Target, query: Query) -> web.Response:
-        method, key = request.method, (target.namespace, target.name)
-        self._check_verb(resource, target, method)
+        self._check_verb(resource, target, request.method)
         options = self._write_options(query)
-        if method == "DELETE":
+        if request.method == "DELETE":
             return await self._delete(request, resource, target, query)
-        if method == "PATCH":
+        return await self._create_or_update(request, resource, target, options)
+
+    async def _create_or_update(
+        self, request: web.BaseRequest, resource: Resource, target: Target, options: WriteOptions
+    ) -> web.Response:
+        key = (target.namespace, target.name)
+        apply: Apply
+        if request.method == "PATCH":
             kind = self._patch_kind(request, resource)
-            patch = await self._body(request, yaml_too=kind == "application/apply-patch+yaml")
-            code, data = self._objects.patch(resource, key, kind, patch, options)
-        elif method == "PUT":
-            code, data = self._objects.update(resource, key, await self._object(request), options)
+            body = await self._body(request, yaml_too=kind == "application/apply-patch+yaml")
+            apply = functools.partial(self._objects.patch, resource, key, kind, sub=target.sub)
+        elif request.method == "PUT":
+            body = await self._object(request)
+            apply = functools.partial(self._objects.update, resource, key, sub=target.sub)
         else:
-            namespace = target.namespace
-            code, data = 201, self._objects.create(resource, namespace, await self._object(request), options)
+            body = await self._object(request)
+            apply = functools.partial(self._create, resource, target.namespace)
+        write = Write(resource, key, user_of(request.headers), options, target.sub)
+        code, data = await self._admission.write(write, body, apply)
         return warned(answer(data, code), options)
+
+    def _create(self, resource: Resource, namespace: str, obj: Object, options: WriteOptions) -> tuple[int, bytes]:
+        return 201, self._objects.create(resource, namespace, obj, options)
 
     async def _object(self, request: web.BaseRequest) -> Object:
         body = await self._body(request)
@@ -298,18 +314,24 @@ class Requests:
     async def _delete(self, request: web.BaseRequest, resource: Resource, target: Target, query: Query) -> web.Response:
         body = await self._body(request)
         options = delete_options(body if isinstance(body, dict) else {}, query)
+        user = user_of(request.headers)
+        write_options = WriteOptions(dry_run=options.dry_run)
         if target.name:
-            code, data = self._lifecycle.delete(resource, (target.namespace, target.name), options)
-            return answer(data, code)
+            key = (target.namespace, target.name)
+            await self._admission.check_deletion(Write(resource, key, user, write_options))
+            code, data = self._lifecycle.delete(resource, key, options)
+            return warned(answer(data, code), write_options)
         supported = {"metadata.name": None, "metadata.namespace": None, **resource.collection.field_readers}
         selector = parse_selector(query.get("labelSelector", ""), query.get("fieldSelector", ""), supported)
         items = []
         for entry in resource.collection.select(target.namespace, selector):
-            items.append(resource.text(entry.data))
-            self._lifecycle.delete(resource, entry.key, options)
+            await self._admission.check_deletion(Write(resource, entry.key, user, write_options))
+            if entry.key in resource.collection.objects:  # another request may have deleted it during a review
+                items.append(resource.text(entry.data))
+                self._lifecycle.delete(resource, entry.key, options)
         head = {"kind": resource.list_kind, "apiVersion": resource.group_version}
         start = orjson.dumps({**head, "metadata": {"resourceVersion": str(self._store.version)}})[:-1]
-        return answer(b'%s,"items":[%s]}' % (start, b",".join(items)))
+        return warned(answer(b'%s,"items":[%s]}' % (start, b",".join(items))), write_options)
 
     # -- subresources --------------------------------------------------------------------------------------
 
@@ -327,14 +349,9 @@ class Requests:
             return await self._scaled(request, resource, key, options)
         if request.method == "GET":
             return self._get(request, resource, target)
-        if request.method == "PATCH":
-            kind = self._patch_kind(request, resource)
-            patch = await self._body(request, yaml_too=kind == "application/apply-patch+yaml")
-            code, data = self._objects.patch(resource, key, kind, patch, options, target.sub)
-        elif request.method == "PUT":
-            code, data = self._objects.update(resource, key, await self._object(request), options, target.sub)
-        else:
-            code, data = self._action(resource, key, target.sub, await self._object(request), options)
+        if request.method != "POST":
+            return await self._create_or_update(request, resource, target, options)
+        code, data = self._action(resource, key, target.sub, await self._object(request), options)
         return warned(answer(data, code), options)
 
     async def _scaled(

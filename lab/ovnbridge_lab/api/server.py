@@ -13,9 +13,11 @@ from collections import Counter
 from collections.abc import Sequence
 
 import orjson
-from aiohttp import web
+from aiohttp import SocketFactoryType, web
 
 from . import proxy
+from ._admission import Admission
+from ._webhook_client import WebhookClient
 from .errors import ApiError, Object
 from .faults import Faults
 from .lifecycle import Lifecycle
@@ -39,7 +41,10 @@ class ApiServer:
         history: int = 100_000,
         bookmark_interval: float = 10.0,
         dial: proxy.Dial | None = None,
+        calls_webhooks: bool = False,
+        webhook_sockets: SocketFactoryType | None = None,
     ) -> None:
+        """With `calls_webhooks`, validating webhooks review writes. `webhook_sockets` creates the sockets for that."""
         self._dial = dial
         self._store = Store(history)
         self._registry = Registry(self._store)
@@ -48,8 +53,10 @@ class ApiServer:
         self._objects = Objects(self._store, self._registry, self._services)
         self._lifecycle = Lifecycle(self._store, self._registry, self._objects)
         self.faults = Faults(self._store.compact)
+        self._webhook_client = WebhookClient(self._store, webhook_sockets)
+        admission = Admission(self._store, self._webhook_client if calls_webhooks else None)
         self._requests = Requests(
-            self._store, self._registry, self._objects, self._lifecycle, self.faults, bookmark_interval
+            self._store, self._registry, self._objects, self._lifecycle, self.faults, bookmark_interval, admission
         )
         self.requests: Counter[tuple[str, str]] = Counter()
         """Request counts by (HTTP method, "group/plural[/subresource]"). The core group is "core"."""
@@ -75,6 +82,7 @@ class ApiServer:
         if self._runner is not None:
             self.faults.drop_watches()
             await self._runner.cleanup()
+            await self._webhook_client.close()
             self._runner = None
 
     def kubeconfig(self, url: str | None = None) -> Object:

@@ -1,0 +1,29 @@
+"""The one constructor of labs for tests. A lab has the chart's defaults unless the test gives a reason."""
+
+from __future__ import annotations
+
+import argparse
+
+from ovnbridge_lab import Lab
+
+
+def chart_lab(name=None, *, reason="", **options):
+    """Return a Lab with strict tenancy, port security and the webhook. It takes the arguments of `Lab`.
+
+    `reason` says why a test turns one of them off: with `controller_args`, `webhook=False` or `chart_defaults=False`.
+    """
+    has_bare_nodes = options.get("ovn") == "none"  # the test installs the chart itself
+    options.setdefault("chart_defaults", not has_bare_nodes)
+    departs = not has_bare_nodes and _departs_from_chart(options)
+    if departs and not reason:
+        raise ValueError("this lab departs from the chart's defaults: pass reason='…'")
+    return Lab(name, **options)
+
+
+def _departs_from_chart(options):
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--tenancy", default="strict")
+    parser.add_argument("--port-security", nargs="?", const="true", default="true")
+    flags, _ = parser.parse_known_args(list(options.get("controller_args", ())))
+    has_webhook = options["chart_defaults"] and options.get("webhook", True)
+    return not has_webhook or flags.tenancy != "strict" or flags.port_security != "true"
