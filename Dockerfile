@@ -1,6 +1,6 @@
 # The one image of ovnbridge, for all roles: `docker build .`, `podman build .` or `buildah bud .`, for any platform.
-# `make image` builds the same without a container engine. Both read image/packages, image/apt-preferences and
-# requirements.lock.
+# `make image` builds the same without a container engine. Both read image/packages, image/choose-packages,
+# image/apt-preferences and requirements.lock.
 FROM golang:1.26 AS plugins
 COPY kubernetes/cni-plugins /source
 WORKDIR /source
@@ -17,12 +17,14 @@ COPY . /source
 RUN pip install --no-deps --no-compile --no-build-isolation --target /site /source && rm -rf /site/bin
 
 FROM debian:trixie-slim
-COPY image/packages /tmp/packages
+ARG OVN_SUITE
+COPY image/packages image/choose-packages /tmp/
 COPY image/apt-preferences /etc/apt/preferences.d/ovnbridge
 RUN sed -i 's/^Suites: trixie trixie-updates$/& sid/' /etc/apt/sources.list.d/debian.sources \
     && apt-get update \
-    && sed 's/#.*//' /tmp/packages | xargs apt-get install -y --no-install-recommends \
-    && rm -rf /var/lib/apt/lists /var/cache/apt /tmp/packages /usr/share/doc /usr/share/man /etc/openvswitch/conf.db
+    && packages=$(sh /tmp/choose-packages /tmp/packages) \
+    && apt-get install -y --no-install-recommends $packages \
+    && rm -rf /var/lib/apt/lists /var/cache/apt /tmp/*packages /usr/share/doc /usr/share/man /etc/openvswitch/conf.db
 COPY --from=plugins /plugins /usr/lib/cni
 COPY --from=build /site /usr/lib/python3/dist-packages
 COPY --chmod=755 image/files /

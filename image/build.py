@@ -35,6 +35,8 @@ PLUGINS: Final = ("main/loopback", "meta/portmap", "main/macvlan", "main/ipvlan"
 """CNI plug-ins that the agent copies to the host; see `ovnbridge/node/cni/install.py`."""
 PLUGINS_MODULE: Final = SOURCE / "kubernetes" / "cni-plugins"
 PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
+PACKAGES: Final = SOURCE / "image" / "packages"
+CHOOSE_PACKAGES: Final = SOURCE / "image" / "choose-packages"
 
 
 class Processor(NamedTuple):
@@ -75,6 +77,7 @@ def main() -> None:
     write_archive(archive, layers, [values.name], values.arch)
     size = sum(layer.size for layer in layers)
     progress(f"{archive}: {archive.stat().st_size >> 20} MB, {size >> 20} MB unpacked, {values.name}")
+    progress(f"the image has OVN {ovn_version(work)}")
 
 
 def version() -> str:
@@ -139,13 +142,13 @@ def install(processor: Processor, site: Path) -> list[str | Path]:
 
 def debian(processor: Processor, work: Path) -> Path:
     """Return a root directory with the unpacked packages. It is rebuilt weekly and when the list changes."""
-    root, stamp, listed = work / "debian", work / "debian.stamp", (SOURCE / "image" / "packages").read_text()
-    state = f"{listed}{PREFERENCES.read_text()}{date.today():%G-W%V}\n"
+    root, stamp = work / "debian", work / "debian.stamp"
+    recipe = "".join(path.read_text() for path in (PACKAGES, PREFERENCES, CHOOSE_PACKAGES))
+    state = f"{recipe}{os.environ.get('OVN_SUITE', '')}{date.today():%G-W%V}\n"
     if stamp.exists() and stamp.read_text() == state:
         return root
-    names = re.sub(r"#.*", "", listed).split()
-    progress(f"downloading {len(names)} packages of Debian {SUITE} for {processor.debian}, and what they need")
-    archives = download(processor, work / "apt", names)
+    progress(f"downloading the packages of Debian {SUITE} for {processor.debian}")
+    archives = download(processor, work / "apt")
     shutil.rmtree(root, ignore_errors=True)
     for folder in ("bin", "sbin", "lib", "lib64"):  # these are symbolic links in Debian
         (root / "usr" / folder).mkdir(parents=True)
@@ -160,7 +163,7 @@ def debian(processor: Processor, work: Path) -> Path:
     return root
 
 
-def download(processor: Processor, apt: Path, names: list[str]) -> list[Path]:
+def download(processor: Processor, apt: Path) -> list[Path]:
     """Download the packages and their dependencies from the host's apt mirror. apt verifies the signatures."""
     shutil.rmtree(apt / "cache", ignore_errors=True)  # it may hold older versions, which would be unpacked too
     for folder in ("state/lists/partial", "cache/archives/partial", "parts"):
@@ -183,10 +186,20 @@ def download(processor: Processor, apt: Path, names: list[str]) -> list[Path]:
         "Dir::State": apt / "state",
         "Dir::State::status": apt / "status",
     }
-    command = ["apt-get", "-qq", "-y", *(f"-o{name}={value}" for name, value in settings.items())]
-    subprocess.run([*command, "update"], check=True)
-    subprocess.run([*command, "--download-only", "install", *names], check=True, stdout=subprocess.DEVNULL)
+    options = [f"-o{name}={value}" for name, value in settings.items()]
+    subprocess.run(["apt-get", "-qq", *options, "update"], check=True)
+    chosen = subprocess.run([CHOOSE_PACKAGES, PACKAGES, *options], stdout=subprocess.PIPE, text=True)
+    if chosen.returncode:
+        sys.exit("image/build.py: no OVN can be installed")
+    fetch = ["apt-get", "-qq", "-y", *options, "--download-only", "install", *chosen.stdout.split()]
+    subprocess.run(fetch, check=True, stdout=subprocess.DEVNULL)
     return sorted((apt / "cache" / "archives").glob("*.deb"))
+
+
+def ovn_version(work: Path) -> str:
+    """Return the Debian version of the OVN that `download` took."""
+    (archive,) = (work / "apt" / "cache" / "archives").glob("ovn-central_*.deb")
+    return archive.name.split("_")[1]
 
 
 def mirror(archive: str) -> str:
