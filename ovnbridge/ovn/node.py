@@ -256,7 +256,9 @@ class OvnController:
         sockets = (directory / "ovn-controller.ctl", *directory.glob("ovs-vswitchd.*.ctl"))
         if not any(map(_listens, sockets)):
             _version(directory / "ovs-vswitchd.ctl")
-            if _vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}"):
+            # The setting alone says nothing: on a gateway node, ovn-controller 26.03 keeps it for the next boot.
+            waits = _vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}")
+            if waits and SavedFlows(directory).usable():
                 raise ToolError("it is restoring its flows")
             return
         problem = "an older ovs-ovn pod still runs its own ovn-controller"

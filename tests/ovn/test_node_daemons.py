@@ -133,6 +133,16 @@ def test_a_switch_without_saved_flows_does_not_wait_for_them(node):
     until("the setting of an interrupted restore is gone", lambda: not node.setting("other_config:flow-restore-wait"))
 
 
+def test_ovn_controller_starts_although_its_predecessor_left_flow_restore_wait(node):
+    """On a gateway node, ovn-controller 26.03 sets the option on a running switch and keeps it."""
+    node.start_southbound()
+    node.container("switch")
+    node.add_pipeline()
+    node.vsctl("set", "Open_vSwitch", ".", "other_config:flow-restore-wait=true")
+    node.container("controller")
+    until("ovn-controller starts", (node.directory / "ovn-controller.pid").exists)
+
+
 def test_a_daemon_may_open_more_files_than_the_soft_limit_of_its_container(node):
     pid = int((node.directory / "ovsdb-server.pid").read_text())
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
