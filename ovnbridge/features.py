@@ -8,13 +8,13 @@ from __future__ import annotations
 from importlib.metadata import entry_points
 from typing import Final
 
-from ovnbridge.compile import announcement, grants, problem, unsupported
+from ovnbridge.compile import _ovn_defects, announcement, grants, problem, unsupported
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, guest, migration, pod, reservation
-from ovnbridge.compile.policies import admin_policy, flow_records, match_names, network_policy, security_group
+from ovnbridge.compile.policies import _denials, admin_policy, flow_records, match_names, network_policy, security_group
 from ovnbridge.compile.qos import policy, shared_rate
 from ovnbridge.compile.services import (
     external_address,
@@ -43,13 +43,19 @@ from ovnbridge.compile.vpcs import (
 from ovnbridge.compile.workloads import namespace, sticky, vip
 from ovnbridge.engine.feature import Feature, Features
 
+
+def _with_acls(feature: Feature) -> Feature:
+    """Return a feature that yields ACLs, with what all ACLs need. Those that `_denials` adds are not sampled."""
+    return _denials.completed(flow_records.sampled(feature))
+
+
 BUILT_IN: Final[tuple[Feature, ...]] = (
     defaults.FEATURE,
     router.FEATURE,
     mirrored.FEATURE,
     external.FEATURE,
     u2o.FEATURE,
-    flow_records.sampled(switch.FEATURE),
+    _with_acls(switch.FEATURE),
     status.FEATURE,
     vlan.FEATURE,
     provider_network.FEATURE,
@@ -60,9 +66,9 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     namespace.FEATURE,
     grants.FEATURE,
     pod.FEATURE,
-    flow_records.sampled(network_policy.FEATURE),
-    flow_records.sampled(security_group.FEATURE),
-    flow_records.sampled(admin_policy.FEATURE),
+    _with_acls(network_policy.FEATURE),
+    _with_acls(security_group.FEATURE),
+    _with_acls(admin_policy.FEATURE),
     flow_records.FEATURE,
     sticky.FEATURE,
     migration.FEATURE,
@@ -97,6 +103,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     match_names.FEATURE,
     tunnel_keys.FEATURE,
     unsupported.FEATURE,
+    _ovn_defects.FEATURE,
 )
 
 FEATURES: Final = Features((*BUILT_IN, *(point.load() for point in entry_points(group="ovnbridge.features"))))

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
+import secrets
 from collections.abc import Callable, Iterable, Mapping, Set
 from functools import partial
 from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile._ovn_defects import Deletions
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
@@ -56,6 +58,7 @@ class ControllerState:
         self.overdue = Overdue(world=self.world, wake=self.reactor.wake, now=now)
         self.replica = Replica(database, NORTHBOUND)
         self.memberships = Memberships(self.engine, self.replica)
+        self._deletions = Deletions(self.replica, new_token=partial(secrets.token_hex, 8))
         self._touched: set[RowKey] = set()
         self._schema: DatabaseSchema | None = None
         self._database = database
@@ -135,6 +138,8 @@ class ControllerState:
             self.reactor.wake()
         if not self.reactor.writing:  # All rows are compared when this controller starts writing.
             return
+        if "NB_Global" in changes:
+            whole |= self._deletions.take_waiting()
         for table, rows in changes.items():
             for uuid, change in rows.items():
                 key = self.replica.key_of(table, uuid) if change.new is not None else None
@@ -193,10 +198,13 @@ class ControllerState:
             if members is not None:
                 members = self.memberships.there(members)
             changes = self.compare(table, key, members)
-            return self._record_comparison(table, key, members, list(self.memberships.without_coming(changes)))
+            changes = self._record_comparison(table, key, members, list(self.memberships.without_coming(changes)))
+            return self._deletions.rewritten(changes)
         changes = self.diff(table, key)
-        if table != "Logical_Switch_Port" or not changes:
+        if not changes:
             return changes
+        if table != "Logical_Switch_Port":
+            return self._deletions.rewritten(changes)
         if self.engine.desired.early(table, key):
             changes = [change for change in changes if not isinstance(change, Insert)]
         return self.memberships.with_port(changes)

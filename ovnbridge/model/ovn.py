@@ -63,11 +63,18 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
 VENDOR: Final = "kube-ovn"
 """The vendor mark: the value of `external_ids:vendor` in the rows that ovnbridge owns."""
 
+RECOMPUTE_OPTION: Final = "controller_event"
+"""The option of NB_Global that the controller changes to make ovn-northd recompute.
+
+It must be one that ovn-northd knows. This one is deprecated, and every value but `true` means that it is off.
+"""
+
 _NB: Final = (
     TableFacts(
         name="NB_Global",
         key=(),
-        columns=("name", "external_ids", "options", "ipsec", "nb_cfg"),
+        columns=("name", "external_ids", "options", "ipsec", "nb_cfg", "sb_cfg"),
+        own_entries={"options": (RECOMPUTE_OPTION,)},
         inserted=False,
         rank=0,
     ),

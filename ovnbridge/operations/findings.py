@@ -55,6 +55,7 @@ Check = Literal[
     "old-prefix",
     "ovn-controller-disconnected",
     "ovn-version-mismatch",
+    "ovn-workaround",
     "ovs-down",
     "ovs-port-error",
     "ovs-port-without-pod",

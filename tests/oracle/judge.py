@@ -9,7 +9,7 @@ from dataclasses import replace
 from ovnbridge.compile.options import Options
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
 from ovnbridge.settings import parse
-from tests.oracle import addresses, database, ecmp, ledger, left, node_acls, pods, subnets, vpcs
+from tests.oracle import added_acls, addresses, database, ecmp, ledger, left, pods, subnets, vpcs
 from tests.oracle.northbound import rows
 from tests.oracle.statement import statement
 from tests.oracle.world import OVN, PLURALS, Drawn, Flags, Json, Lease, World, name, notes, spec, status
@@ -59,7 +59,7 @@ def problems(cluster: Cluster, users: World, *, untouched: bool = False, before:
     expected = left.leave(users, mine)
     found += _objects(cluster, expected)
     want = database.texts(_without_flush(database.content(rows(expected, mine))))
-    have = database.texts(_without_flush(node_acls.without(ecmp.folded(cluster.database.content))))
+    have = database.texts(_without_flush(added_acls.without(ecmp.folded(cluster.database.content))))
     found += database.differences(have.values(), want.values())
     return found + (list(_not_lowest(users, mine)) if untouched else [])
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.cli import main
-from tests.oracle import database, ecmp, edits, history, judge, ledger, left, node_acls, others
+from tests.oracle import added_acls, database, ecmp, edits, history, judge, ledger, left, others
 from tests.oracle.generate import world
 from tests.oracle.northbound import rows
 from tests.oracle.rows import Row
@@ -65,7 +65,7 @@ def plan(objects: Json, nb: Path, flags: list[str], capsys: pytest.CaptureFixtur
     assert out, err
     report = json.loads(out)
     operations = [o for o in report["operations"] if "corrected_once" not in o]
-    report["operations"] = node_acls.other_operations(ecmp.other_operations(operations))
+    report["operations"] = added_acls.other_operations(ecmp.other_operations(operations))
     return report
 
 

@@ -215,7 +215,11 @@ class Cluster:
         database: MemoryDatabase | None = None,
         options: Options | None = None,
         southbound: MemoryDatabase | None = None,
+        *,
+        as_committer: bool = False,
     ) -> None:
+        """With `as_committer`, a transaction also has the changes that only the controller's committer adds."""
+        self._as_committer = as_committer
         self.api = api or Api()
         self.database = database or MemoryDatabase()
         self.southbound = southbound
@@ -311,7 +315,8 @@ class Cluster:
             keys = list(self.touched.rows)
             self.touched.rows.clear()
             northern = [key for key in keys if key[0] not in SOUTHBOUND]
-            changes += self.memory.commit(self.state.diff, northern, batch=batch, each=each)
+            differ = self.state.to_write if self._as_committer else self.state.diff
+            changes += self.memory.commit(differ, northern, batch=batch, each=each)
             if self.south is not None:
                 southern = [key for key in keys if key[0] in SOUTHBOUND]
                 changes += self.south.commit(self.state.diff, southern, batch=batch, each=each)

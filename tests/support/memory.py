@@ -38,7 +38,7 @@ _SS, _SM, _SO = _typed("string", **_SET), _typed("string", **_MAP), _typed("stri
 
 # OVN_Northbound 7.11 (ovn-nb.ovsschema), reduced to `model.ovn.NORTHBOUND`. Second entry: whether it is a root table.
 _SCHEMA: dict[str, tuple[dict[str, Any], bool]] = {
-    "NB_Global": ({"external_ids": _SM, "options": _SM, "ipsec": _B, "nb_cfg": _I}, True),
+    "NB_Global": ({"external_ids": _SM, "options": _SM, "ipsec": _B, "nb_cfg": _I, "sb_cfg": _I}, True),
     "Load_Balancer": (
         {
             "name": _S,
@@ -529,3 +529,14 @@ class Memory:
                 if where(table, row):
                     found.setdefault(names[uuid], []).append({c: plain(v) for c, v in row.items()})
         return {key: sorted(rows, key=repr) for key, rows in found.items()}
+
+
+def publish_release(database: MemoryDatabase, release: str, uuid: str = "00000000-0000-4000-8000-00000000000a") -> None:
+    """Write a release into NB_Global as ovn-northd does, and create the row if it is missing."""
+
+    def write(content: dict[str, dict[str, dict[str, Any]]]) -> None:
+        columns = database._known().tables["NB_Global"].columns
+        row = content["NB_Global"].setdefault(uuid, {name: column.default for name, column in columns.items()})
+        row["options"] = {**row["options"], "northd_internal_version": f"{release}-21.8.0-82.14"}
+
+    database.edit(write)

@@ -18,6 +18,7 @@ import ipaddress
 import json
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import tempfile
@@ -32,7 +33,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.ovsdb.schema import DatabaseSchema
 from tests.support.cluster import Cluster, Json, ip, mac_of, namespace, node, pod
-from tests.support.memory import _SCHEMA, MemoryDatabase
+from tests.support.memory import _SCHEMA, MemoryDatabase, publish_release
 from tests.support.ovsdb import NB_SCHEMA, SB_SCHEMA, dump, spawn, wait_until
 
 _TOOLS = ("ovsdb-server", "ovsdb-tool", "ovn-northd", "ovn-nbctl", "ovn-sbctl", "ovn-trace")
@@ -126,6 +127,8 @@ class Ovn:
         self._start("ovn-northd", "northd", *remotes)
         self._nbctl("init")
         self.database = Mirror(self._path("nb"))
+        (nb_global,) = dump(f"unix:{self._path('nb')}", "OVN_Northbound", "NB_Global")
+        publish_release(self.database, northd_release(), uuid=nb_global["_uuid"][1])
 
     def _start(self, program: str, name: str, *arguments: str) -> None:
         control = self._directory / f"{name}.ctl"
@@ -163,6 +166,23 @@ class Ovn:
             "recompute",
         ]
         return int(subprocess.run(command, capture_output=True, check=True).stdout)
+
+    @contextlib.contextmanager
+    def lagging(self) -> Iterator[None]:
+        """Stop ovn-northd while the block lasts, so that it processes all of the block's changes in one iteration."""
+        self.sync()
+        northd = self._processes[-1]
+        northd.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            northd.send_signal(signal.SIGCONT)
+
+    def recompute(self) -> None:
+        """Make ovn-northd compute SB from nothing but NB."""
+        self.sync()
+        subprocess.run(["ovs-appctl", "-t", str(self._directory / "northd.ctl"), "inc-engine/recompute"], check=True)
+        self._nbctl("--wait=sb", "sync")
 
     def stop(self) -> None:
         self.database.close()
@@ -314,9 +334,13 @@ def _elements(value: list[Any]) -> list[Any]:
     return list(value[1]) if value[0] == "set" else [value]
 
 
+def northd_release() -> str:
+    """Return the release of the host's ovn-northd, such as 26.03.1."""
+    return subprocess.run(["ovn-northd", "--version"], capture_output=True, text=True, check=True).stdout.split()[1]
+
+
 def northd_version() -> tuple[int, ...]:
-    text = subprocess.run(["ovn-northd", "--version"], capture_output=True, text=True, check=True).stdout
-    return tuple(map(int, re.findall(r"(\d+)\.(\d+)", text)[0]))
+    return tuple(map(int, northd_release().split(".")[:2]))
 
 
 @contextlib.contextmanager

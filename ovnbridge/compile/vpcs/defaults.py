@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ovnbridge.compile import _ovn_defects
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.vpcs.interconnection import interconnection
 from ovnbridge.engine.engine import Reader, Unit
@@ -126,6 +127,7 @@ def _encrypting(node: Node) -> tuple[str, ...]:
 def _global(reader: Reader, opts: Options) -> Iterator[Item]:
     """Yield the controller's columns and options of NB_Global. All other content of the row is left unchanged."""
     columns: dict[str, Value] = {"ipsec": opts.encrypted and _can_encrypt(reader)}
+    columns.update(_ovn_defects.global_columns(reader))
     connected = reader.query(interconnection)
     if connected is not None and connected.zone:
         columns["name"] = connected.zone

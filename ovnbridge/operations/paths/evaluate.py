@@ -159,6 +159,8 @@ def _field(name: str) -> Callable[[Packet], int | None]:
         return lambda packet: echo[packet.reply] if (packet.protocol, packet.version) == ("icmp", version) else None
     if name == "flags.loopback":
         return lambda packet: 0  # connections of a pod to itself are not evaluated
+    if name == "ct_mark.blocked":
+        return lambda packet: 0  # only new connections and their replies are evaluated
     if name == "ip.proto":
         return lambda packet: _PROTOCOL_NUMBERS.get(packet.protocol, 1 if packet.version == 4 else 58)
     raise Unreadable(name)

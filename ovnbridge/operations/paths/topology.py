@@ -10,6 +10,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from ovnbridge.compile._ovn_defects import is_placeholder
 from ovnbridge.compile.gateways import egress_replicas, egress_rows, nat_progress, nat_routes
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import options, service_cidrs
@@ -151,6 +152,8 @@ class Topology:
 
     def _index_router_ports(self, uplinks: Mapping[str, Port]) -> None:
         for key, columns, router in self.rows("Logical_Router_Port"):
+            if is_placeholder(router):
+                continue
             name, table = str(key), (columns.get("options") or {}).get("route_table", "")
             networks, peer = tuple(sorted(columns.get("networks") or ())), columns.get("peer") or ""
             port = RouterPort(name, router, columns["mac"], networks, table, peer, uplinks.get(name))

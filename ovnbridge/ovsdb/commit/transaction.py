@@ -206,18 +206,18 @@ class Transaction:
         self.operations.append(operation)
         self.owners.append(owners)
 
-    def _row(self, key: RowKey, columns: Mapping[str, Any]) -> dict[str, Any]:
+    def _row(self, key: RowKey, change: Insert | Update) -> dict[str, Any]:
         self._key = key
-        encoders, resolve = self._encoders.table(key[0]), self._resolve
+        encoders, resolve = self._encoders.table(change.table), self._resolve
         return {
             name: value if (encode := encoders[name]) is None else encode(value, resolve)
-            for name, value in columns.items()
+            for name, value in change.columns.items()
             if name in encoders
         }
 
     def _insert(self, key: RowKey, change: Insert) -> None:
         uuid = self.inserted[key]
-        row = self._row(key, change.columns)
+        row = self._row(key, change)
         self.operations.append({"op": "insert", "table": change.table, "uuid": uuid, "row": row})
         self.owners.append((key,))
         if change.parent is not None:
@@ -226,7 +226,7 @@ class Transaction:
 
     def _update(self, key: RowKey, change: Update) -> None:
         try:
-            row = self._row(key, change.columns)
+            row = self._row(key, change)
         except MissingReference:
             return  # recorded in `missing`
         if row:

@@ -38,7 +38,8 @@ class TestOffline:
     def test_what_kube_ovn_wrote_is_healthy(self, scenario: str, capsys: pytest.CaptureFixture[str]) -> None:
         status, document = run(capsys, *self.inputs(scenario))
         assert (status, checks(document)) == (0, set())
-        assert {f["check"] for f in document["findings"]} <= {"foreign-rows", "foreign-entries", "not-supported"}
+        notes = {"foreign-rows", "foreign-entries", "not-supported", "ovn-workaround"}
+        assert {f["check"] for f in document["findings"]} <= notes
 
     def test_addresses(self, capsys: pytest.CaptureFixture[str]) -> None:
         """Vips count as used addresses, which is all that may be found."""

@@ -29,7 +29,7 @@ def with_external(made, address):
     return made
 
 
-def node_acls(cluster, direction):
+def added_acls(cluster, direction):
     keys = (key for table, key in cluster.memory.row_keys() if table == "ACL" and key[0] == "node.n.1")
     return [text for key in keys if direction in key for text in key if "node.n.1_ip4" in str(text)]
 
@@ -43,25 +43,25 @@ def routed(cluster):
 def test_a_subnet_that_drops_packets_exempts_the_node(spec):
     cluster = Cluster().apply(node("n-1", "192.168.0.1"), namespace("app"), pod("app/a", "n-1"))
     cluster.run()
-    assert not node_acls(cluster, "to-lport")
+    assert not added_acls(cluster, "to-lport")
     cluster.apply(subnet("s", cidrBlock="10.17.0.0/24", **spec)).run()
-    assert node_acls(cluster, "to-lport")
+    assert added_acls(cluster, "to-lport")
     cluster.delete("Subnet", "s").run()
-    assert not node_acls(cluster, "to-lport")
+    assert not added_acls(cluster, "to-lport")
 
 
 def test_the_exemption_stays_while_an_invalid_edit_keeps_the_subnet_private():
     cluster = Cluster().apply(node("n-1", "192.168.0.1"), subnet("s", cidrBlock="10.17.0.0/24", private=True))
     cluster.run()
     cluster.apply(subnet("s", cidrBlock="10.17.0.0/24", gateway="192.0.2.1")).run()
-    assert node_acls(cluster, "to-lport")
+    assert added_acls(cluster, "to-lport")
 
 
 def test_ingress_exempts_every_address_of_the_node_but_not_forwarded_connections():
     made = with_external(node("n-1", "192.168.0.1", "192.168.1.1"), "198.51.100.1")
     cluster = Cluster().apply(made, namespace("app"), pod("app/a", "n-1"), DENY)
     cluster.run()
-    (ingress,), (egress,) = node_acls(cluster, "to-lport"), node_acls(cluster, "from-lport")
+    (ingress,), (egress,) = added_acls(cluster, "to-lport"), added_acls(cluster, "from-lport")
     assert "{192.168.0.1, 192.168.1.1, 198.51.100.1}" in ingress
     assert "{192.168.0.1, 192.168.1.1, 198.51.100.1, 100.64.0.2}" in egress
 
@@ -69,7 +69,7 @@ def test_ingress_exempts_every_address_of_the_node_but_not_forwarded_connections
 def test_a_node_without_an_internal_ip_is_its_join_address():
     cluster = Cluster().apply(node("n-1"), namespace("app"), pod("app/a", "n-1"), DENY)
     cluster.run()
-    assert "{100.64.0.2}" in node_acls(cluster, "to-lport")[0]
+    assert "{100.64.0.2}" in added_acls(cluster, "to-lport")[0]
 
 
 def test_a_secondary_address_is_routed_to_its_node_unless_two_nodes_have_it():

@@ -338,6 +338,8 @@ def test_a_private_subnet() -> None:
 
 
 ACL_SPEC: Json = {"direction": "to-lport", "priority": 1010, "match": "ip4.src == 10.0.0.0/8", "action": "drop"}
+TRACKING = ("to-lport", 0, "0")
+"""The ACL that turns on connection tracking beside a drop."""
 
 
 @pytest.mark.parametrize("tiers", [True, False])
@@ -350,8 +352,9 @@ def test_acls_of_the_user(tiers: bool) -> None:
         ("to-lport", 1010, "ip4.src == 10.0.0.0/8"): ("drop", tier),
         ("to-lport", 1900, own): ("allow", tier),
         ("from-lport", 1900, own): ("allow", tier),
+        TRACKING: ("allow-related", 0),
     }
-    for key in acls(cluster, "s1"):
+    for key in acls(cluster, "s1").keys() - {TRACKING}:
         ids = cluster.row("ACL", ("s1", *key, tier))["external_ids"]
         assert ids == {**VENDOR, "parent": "s1", "subnet": "s1"}
     cluster.apply(subnet("s1", **S1, allowEWTraffic=True)).run()
@@ -389,7 +392,7 @@ def test_a_bad_acl_changes_none(bad: Json) -> None:
     assert conditions(cluster, "s1")["Ready"] == ("False", "SetLogicalSwitchAclsFailed")
     assert next(iter(bad)) in message(cluster, "s1")
     cluster.apply(subnet("s1", **S1, acls=[{**ACL_SPEC, "priority": 7}])).run()
-    assert {priority for _, priority, _ in acls(cluster, "s1")} == {7}
+    assert {priority for _, priority, _ in acls(cluster, "s1").keys() - {TRACKING}} == {7}
 
 
 # -- DHCP, IPv6 RA, MTU

@@ -16,7 +16,7 @@ import pytest
 
 from ovnbridge.cli import main
 from ovnbridge.operations.plans import corrections
-from tests.oracle import ecmp, node_acls
+from tests.oracle import added_acls, ecmp
 from tests.support.scenarios.takeover import Site
 
 Json = dict[str, Any]
@@ -465,7 +465,7 @@ def plan(site: Built, where: Path, capsys: pytest.CaptureFixture[str]) -> list[J
     out, err = capsys.readouterr()
     assert out, err
     found: list[Json] = json.loads(out)["operations"]
-    found = node_acls.other_operations(found)
+    found = added_acls.other_operations(found)
     return ecmp.other_operations([o for o in found if o.get("corrected_once") != corrections.UNSUPPORTED])
 
 

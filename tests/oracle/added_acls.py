@@ -1,0 +1,43 @@
+"""The ACLs that Kube-OVN does not write, and that the oracle therefore does not describe.
+
+Some exempt a pod's own node. The others accompany an ACL that drops: see `tests/cluster/test_denials.py`.
+"""
+
+from __future__ import annotations
+
+import copy
+from typing import Any
+
+from tests.oracle.world import Json
+
+_COMPANION_MATCHES = ("0", "ct_mark.blocked == 1")
+
+
+def _is_added(parent: str, priority: int, match: str) -> bool:
+    return parent.startswith("node.") or (priority == 0 and match in _COMPANION_MATCHES)
+
+
+def without(tables: Any) -> Any:
+    """Return a database without these ACLs."""
+    tables = copy.deepcopy(tables)
+    acls = tables["ACL"]
+    for parent in (*tables["Port_Group"].values(), *tables["Logical_Switch"].values()):
+        added = {
+            uuid for uuid in parent["acls"] if _is_added(parent["name"], acls[uuid]["priority"], acls[uuid]["match"])
+        }
+        parent["acls"] = frozenset(parent["acls"]) - added
+        for uuid in added:
+            del acls[uuid]
+    return tables
+
+
+def other_operations(operations: list[Json]) -> list[Json]:
+    """Return a plan's operations without those that insert these ACLs."""
+
+    def inserts(operation: Json) -> bool:
+        if (operation.get("table"), operation["operation"]) != ("ACL", "insert"):
+            return False
+        parent, _direction, priority, match, _tier = operation["key"]
+        return _is_added(parent, priority, match)
+
+    return [operation for operation in operations if not inserts(operation)]

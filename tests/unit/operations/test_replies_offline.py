@@ -1,0 +1,28 @@
+"""`policy check` lets the replies of an isolated pod's own connections pass, as Kubernetes requires."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from ovnbridge.cli import main
+from tests.support.cluster import namespace, pod, subnet, vpc
+from tests.support.scenarios.policies import policy
+
+OWN_VPC = [vpc("own", namespaces=["app"]), subnet("own-net", vpc="own", cidrBlock="10.44.0.0/24", namespaces=["app"])]
+
+
+@pytest.mark.parametrize("network", [[], OWN_VPC], ids=["default VPC", "custom VPC"])
+def test_a_pod_that_admits_nothing_reaches_another(network, tmp_path, capsys):
+    isolated = pod("app/isolated")
+    isolated["metadata"]["labels"] = {"isolated": "true"}
+    deny = policy("deny", "app", {"podSelector": {"matchLabels": {"isolated": "true"}}, "policyTypes": ["Ingress"]})
+    core = [{"apiVersion": "v1", **obj} for obj in (namespace("app"), isolated, pod("app/other"))]
+    objects = [*core, *({"apiVersion": "kubeovn.io/v1", **obj} for obj in network), deny]
+    (tmp_path / "objects.json").write_text(json.dumps({"kind": "List", "items": objects}))
+
+    def check(source, target):
+        return main(["policy", "check", "--from-dir", str(tmp_path), "-n", "app", source, target, "80"])
+
+    assert (check("isolated", "other"), check("other", "isolated")) == (0, 2), capsys.readouterr()
