@@ -98,6 +98,7 @@ nav:
       - CHANGELOG.md
   - Develop:
       - develop/lab.md
+      - develop/combinations.md
       - develop/architecture.md
       - develop/features.md
       - develop/extending.md

@@ -1,0 +1,1 @@
+"""One generated test for all features together. docs/develop/combinations.md describes it."""

@@ -1,0 +1,171 @@
+"""Waits until a cluster's objects are in force, as their statuses, `doctor` and OVN report it.
+
+A packet that must be blocked is sent only once, so everything that carries it must have the edits by then.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from pathlib import Path
+
+from ovnbridge_lab.errors import LabError
+
+from ovnbridge.model import resource as kinds
+from tests.combinations.addresses import NODES
+from tests.combinations.expectations import losing_rules, overridden_rules
+from tests.combinations.forwarding import backends_of
+from tests.combinations.manifests import manifests_of
+from tests.combinations.model import Attachment, LostUplink, Service
+from tests.combinations.violations import CannotContinue, Symptom, Violation
+
+SECONDS = 90
+_WITH_READY_CONDITION = (kinds.POD, kinds.SUBNET, kinds.VPC_EGRESS_GATEWAY)
+_WITH_READY_FIELD = (
+    *(kinds.OVN_EIP, kinds.OVN_FIP, kinds.OVN_SNAT_RULE, kinds.OVN_DNAT_RULE, kinds.VPC_NAT_GATEWAY),
+    *(kinds.IPTABLES_EIP, kinds.IPTABLES_FIP_RULE, kinds.IPTABLES_SNAT_RULE, kinds.IPTABLES_DNAT_RULE),
+)
+
+log = logging.getLogger(__name__)
+
+
+async def converge(lab, commands, cluster, deleted):
+    """Wait for a cluster from which the objects `deleted` go. Raises CannotContinue."""
+    await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _pending_objects(lab, cluster, deleted))
+    await _until_none(lab, Symptom.DOCTOR_DISAGREES, lambda: _unexpected_findings(commands, cluster))
+    await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _busy_agents(lab))
+    await synchronize(lab)
+
+
+async def synchronize(lab):
+    """Wait until every node has the flows of OVN's databases, also in its datapath's cache."""
+
+    async def nodes_behind():
+        await _check_daemons(lab)
+        try:
+            await lab.nbctl("--wait=hv", "sync")
+        except LabError as error:
+            return [("OVN", str(error))]
+        return []
+
+    await _until_none(lab, Symptom.NOT_CONVERGED, nodes_behind)
+    await asyncio.gather(*(lab.appctl(node, "ovs-vswitchd", "revalidator/purge") for node in NODES))
+
+
+async def stored_objects(lab, keys):
+    """Return the stored object of each key that has one."""
+    resources = {key.resource for key in keys}
+    stored = {}
+    for resource in resources:
+        for item in await lab.items(resource):
+            stored[resource, item["metadata"].get("namespace", ""), item["metadata"]["name"]] = item
+    return {key: stored[key] for key in keys if key in stored}
+
+
+def is_ready(key, stored):
+    status = stored.get("status") or {}
+    if key.resource in _WITH_READY_FIELD:
+        return bool(status.get("ready"))
+    return any(entry["type"] == "Ready" and entry["status"] == "True" for entry in status.get("conditions") or ())
+
+
+async def _until_none(lab, symptom, problems_of):
+    """Poll until there is no problem. Each is a pair of a subject and a description."""
+    deadline = asyncio.get_running_loop().time() + SECONDS
+    pause = 0.05
+    while problems := await problems_of():
+        await _check_daemons(lab)
+        if asyncio.get_running_loop().time() > deadline:
+            details = "; ".join(description for _, description in problems)
+            raise CannotContinue(Violation(symptom, problems[0][0], details))
+        if pause == 1:
+            log.info("waiting: %s", problems[0][1])
+        await asyncio.sleep(pause)
+        pause = min(1.5 * pause, 1)
+
+
+async def _check_daemons(lab):
+    """The lab restarts no daemon, so nothing converges after a crash."""
+    for component in (await lab.status())["components"]:
+        if component["state"] != "running":
+            log_tail = lab.remote.paths.log(component["name"]).read_text(errors="replace")[-2000:]
+            daemon = component["name"].partition("-node")[0]
+            raise CannotContinue(Violation(Symptom.DAEMON_EXITED, daemon, f"{component['state']}\n{log_tail}"))
+
+
+async def _pending_objects(lab, cluster, deleted):
+    not_in_force = losing_rules(cluster) | overridden_rules(cluster)
+    keys = [key for key in manifests_of(cluster) if key.resource in (*_WITH_READY_CONDITION, *_WITH_READY_FIELD)]
+    stored = await stored_objects(lab, [*keys, *deleted])
+    problems = [(key.resource.kind, f"{key} is not deleted") for key in deleted if key in stored]
+    for key in keys:
+        if key.name not in not_in_force and not _is_in_force(key, stored.get(key, {})):
+            problems.append((key.resource.kind, f"{key} is not ready: {_reasons(stored.get(key, {}))}"))
+    return problems + await _pending_endpoints(lab, cluster)
+
+
+def _reasons(stored):
+    conditions = (stored.get("status") or {}).get("conditions") or ()
+    return [entry.get("message") or entry["type"] for entry in conditions if entry["status"] == "False"]
+
+
+def _is_in_force(key, stored):
+    if not is_ready(key, stored):
+        return False
+    if key.resource in (kinds.VPC_NAT_GATEWAY, kinds.VPC_EGRESS_GATEWAY):
+        return stored["status"].get("replicas") == stored["spec"]["replicas"]
+    return True
+
+
+async def _pending_endpoints(lab, cluster):
+    listed = {}
+    for endpoint_slice in await lab.items(kinds.ENDPOINT_SLICE):
+        service = endpoint_slice["metadata"]["labels"].get("kubernetes.io/service-name")
+        for endpoint in endpoint_slice.get("endpoints") or ():
+            if endpoint["conditions"].get("ready"):
+                listed.setdefault(service, set()).update(endpoint["addresses"])
+    problems = []
+    for service in cluster.all(Service):
+        families = cluster.subnet_of(service).families
+        wanted = {str(cluster.address_of(pod, family)) for pod in backends_of(cluster, service) for family in families}
+        if listed.get(service.name, set()) != wanted:
+            problems.append(("EndpointSlice", f"Service {service.name} has the endpoints {listed.get(service.name)}"))
+    return problems
+
+
+async def _unexpected_findings(commands, cluster):
+    """Return what `doctor` finds. That includes each write that the controller has yet to make."""
+    report = await commands.run("doctor")
+    if "error" in report:
+        return [("doctor", report["error"])]
+    faulty = losing_rules(cluster) | overridden_rules(cluster)
+    if cluster.all(LostUplink):
+        faulty |= {attachment.vpc for attachment in cluster.all(Attachment, bfd=True)}
+    problems = []
+    for finding in report["findings"]:
+        names = {text.rpartition(" ")[2] for text in finding["objects"]}
+        expected = finding["check"] != "drift" and not names.isdisjoint(faulty)
+        if finding["severity"] != "note" and not expected:
+            problems.append((finding["check"], f"{', '.join(finding['objects'])}: {finding['message']}"))
+    return problems
+
+
+async def _busy_agents(lab):
+    """Return the agents that have work. An agent reports no progress, but an unread event makes it runnable."""
+    problems = []
+    for component in (await lab.status())["components"]:
+        is_agent = component["name"].startswith("cni-") and component["pid"]
+        if is_agent and _has_work(lab.remote.outer_pid(component["pid"])):
+            problems.append(("agent", f"{component['name']} is busy"))
+    return problems
+
+
+def _has_work(pid):
+    """Return whether a thread of a process runs or waits for a processor."""
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            state = (thread / "stat").read_text().rpartition(")")[2].split()[0]
+            if state in "RD":
+                return True
+    return False

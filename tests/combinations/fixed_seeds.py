@@ -1,0 +1,3 @@
+"""The scenarios that CI runs."""
+
+FIXED_SEEDS = (395, 245, 113, 310)

@@ -1,0 +1,52 @@
+"""What a check reports."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+from tests.combinations.expectations import Probe
+
+
+class Symptom(enum.StrEnum):
+    """Each begins with the name of its check."""
+
+    ARRIVED = "isolation: a packet arrives where it must not"
+    PRIVATE_ADDRESS_OUTSIDE = "isolation: a private address appears on the physical network"
+    TENANT_POD_CONNECTED = "isolation: a pod gets what its namespace has no grant for"
+    UNANSWERED = "no side effects: an allowed connection fails"
+    WRONG_SOURCE = "no side effects: the server sees another source address"
+    FULL_SIZE_LOST = "no side effects: a full-size packet is lost without an ICMP error"
+    CONNECTION_BROKEN = "open connections: an allowed connection stops"
+    CONNECTION_CONTINUES = "open connections: a denied connection continues"
+    NO_RECOVERY = "recovery: an allowed connection fails after a fault"
+    DAEMON_EXITED = "recovery: a daemon exits"
+    NOT_CONVERGED = "truth: the cluster does not reach the state of its objects"
+    LOSER_IS_READY = "truth: a rule that is not in force is ready"
+    DOCTOR_DISAGREES = "truth: doctor reports a fault that is none"
+    TRACE_DISAGREES = "truth: trace and the packets disagree"
+    VALID_OBJECT_REJECTED = "truth: the webhook rejects a valid object"
+    TENANT_POD_ADMITTED = "truth: the webhook admits a pod that the controller refuses"
+    OVN_COMPLAINS = "truth: OVN logs a defect"
+
+
+@dataclass(frozen=True)
+class Violation:
+    symptom: Symptom
+    subject: str
+    """The features that the packet crosses, or the kind of the object. It is the same in every cluster."""
+    detail: str = ""
+    probe: Probe | None = None
+
+    @property
+    def signature(self):
+        """Violations with one signature are reported and reduced as one failure."""
+        return f"{self.symptom} ({self.subject})"
+
+
+class CannotContinue(Exception):
+    """A violation after which the cluster's state is unknown."""
+
+    def __init__(self, violation):
+        super().__init__(f"{violation.signature}: {violation.detail}")
+        self.violation = violation
