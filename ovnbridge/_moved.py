@@ -79,10 +79,25 @@ MOVED = {
     "ovnbridge.compile.vpc_routes": "ovnbridge.compile.vpcs.routes",
     "ovnbridge.compile.workload": "ovnbridge.compile.workloads.sticky",
     "ovnbridge.controller.figures": "ovnbridge.controller.metrics",
+    "ovnbridge.egress.election": "ovnbridge._former_gateway",
+    "ovnbridge.egress.failover": "ovnbridge._former_gateway",
+    "ovnbridge.egress.kernel": "ovnbridge._former_gateway",
+    "ovnbridge.egress.pod": "ovnbridge._gateway.egress.pod",
+    "ovnbridge.egress.routing": "ovnbridge._former_gateway",
+    "ovnbridge.egress.rules": "ovnbridge._gateway.egress.rules",
+    "ovnbridge.egress.sessions": "ovnbridge._gateway.egress.failover",
+    "ovnbridge.egress.uplink": "ovnbridge._gateway.common.uplink",
+    "ovnbridge.egress.vpn": "ovnbridge._gateway.egress.vpn",
     "ovnbridge.kube.admission": "ovnbridge.webhook.server",
     "ovnbridge.kube.backoff": "ovnbridge.retry",
     "ovnbridge.kube.figures": "ovnbridge.kube.metrics",
     "ovnbridge.lab": "ovnbridge_lab",
+    "ovnbridge.nat_replica.conntrackd": "ovnbridge._gateway.nat.conntrackd",
+    "ovnbridge.nat_replica.election": "ovnbridge._gateway.nat.election",
+    "ovnbridge.nat_replica.failover": "ovnbridge._former_gateway",
+    "ovnbridge.nat_replica.heartbeats": "ovnbridge._former_gateway",
+    "ovnbridge.nat_replica.pod": "ovnbridge._gateway.nat.pod",
+    "ovnbridge.nat_replica.speaker": "ovnbridge._former_gateway",
     "ovnbridge.node.announcer": "ovnbridge.node.dataplane.announcer",
     "ovnbridge.node.attachment": "ovnbridge.node.cni.attachment",
     "ovnbridge.node.collect": "ovnbridge.node.cni.gc",
@@ -102,6 +117,17 @@ MOVED = {
     "ovnbridge.node.links": "ovnbridge.node.linux.links",
     "ovnbridge.node.machine": "ovnbridge.node.dataplane.machine",
     "ovnbridge.node.name_servers": "ovnbridge.node.probes.dns",
+    "ovnbridge.node.nat_gateway.addressing": "ovnbridge._former_gateway",
+    "ovnbridge.node.nat_gateway.commands": "ovnbridge.node.linux._commands",
+    "ovnbridge.node.nat_gateway.connections": "ovnbridge._gateway.nat.connections",
+    "ovnbridge.node.nat_gateway.gateways": "ovnbridge._gateway.nat.agent",
+    "ovnbridge.node.nat_gateway.orders": "ovnbridge._gateway.nat.sandbox",
+    "ovnbridge.node.nat_gateway.queues": "ovnbridge._gateway.nat.sandbox",
+    "ovnbridge.node.nat_gateway.ruleset": "ovnbridge._gateway.nat.ruleset",
+    "ovnbridge.node.nat_gateway.sandbox": "ovnbridge._gateway.nat.sandbox",
+    "ovnbridge.node.nat_gateway.table": "ovnbridge._gateway.nat.table",
+    "ovnbridge.node.nat_gateway.wanted": "ovnbridge._gateway.nat.wanted",
+    "ovnbridge.node.nat_gateway.watch": "ovnbridge._gateway.nat.watch",
     "ovnbridge.node.netlink": "ovnbridge.node.linux.netlink",
     "ovnbridge.node.netns": "ovnbridge.node.linux.netns",
     "ovnbridge.node.nftables": "ovnbridge.node.dataplane.nftables",
@@ -111,6 +137,7 @@ MOVED = {
     "ovnbridge.node.predecessor": "ovnbridge.node.kube_ovn_cleanup",
     "ovnbridge.node.probe": "ovnbridge.node.linux.reachability",
     "ovnbridge.node.probe_relay": "ovnbridge.node.probes.relay",
+    "ovnbridge.node.provider.bfd": "ovnbridge.node.linux._bfd",
     "ovnbridge.node.routing": "ovnbridge.node.dataplane.routing",
     "ovnbridge.node.shaping.division": "ovnbridge.node.shaping.fair_share",
     "ovnbridge.node.shaping.queues": "ovnbridge.node.linux.tc",
@@ -176,6 +203,8 @@ MOVED = {
     "ovnbridge.roles.tunnel_authority": "ovnbridge.pki.ipsec",
 }
 """Old name to new name. The entry of a package also covers its submodules."""
+_DISSOLVED = ("ovnbridge.egress", "ovnbridge.nat_replica", "ovnbridge.node.nat_gateway")
+"""Packages whose modules went to different places. Each is imported as an empty package."""
 
 
 def new_name(name: str) -> str | None:
@@ -209,6 +238,8 @@ class _Finder:
     """Finds the old names of `MOVED`."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        if name in _DISSOLVED:
+            return ModuleSpec(name, None, is_package=True)
         new = new_name(name)
         if new is None:
             return None

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from ovnbridge._gateway.nat.watch import KINDS as NAT_KINDS
 from ovnbridge.bgp.announce import FEATURE as ANNOUNCED
 from ovnbridge.compile import unsupported
 from ovnbridge.compile.pods import guest
@@ -22,7 +23,6 @@ from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import IP, NODE, OTHER_VERSIONS, POD, SUBNET, Resource
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY as NODE_FEATURES
 from ovnbridge.node.ipsec.keys import SIGNER as TUNNELS_SIGNER
-from ovnbridge.node.nat_gateway.watch import KINDS as NAT_KINDS
 from ovnbridge.ovn.certificate import SIGNER
 
 FILES: Final = Path(__file__).parent.parent / "charts" / "ovnbridge" / "files"

@@ -28,7 +28,7 @@ from ovnbridge.settings import Flag, duration, with_unsupported  # noqa: E402
 CHART = ROOT / "charts" / "ovnbridge"
 METRIC_SECTIONS = {
     "Controller": ("controller.", "roles.controller", "compile."),
-    "Node agent": ("node.", "roles.cni"),
+    "Node agent": ("node.", "roles.cni", "_gateway.nat."),
     "Pinger": ("probe.", "roles.pinger", "monitor.ovs"),
     "Monitor": ("monitor.",),
     "Speaker": ("bgp.",),

@@ -7,11 +7,13 @@ therefore restarts nothing, and the pod needs no access to the API server.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Annotated, Final
 
 import msgspec
 
 from ovnbridge.model import address
+from ovnbridge.model.crd.egress_gateway import FlowLog
 
 ANNOTATION: Final = "ovnbridge.io/egress-plan"
 GATEWAY_LABEL: Final = "ovn.kubernetes.io/vpc-egress-gateway"
@@ -20,6 +22,9 @@ DIRECTORY: Final = "/etc/ovnbridge-egress"
 FILE: Final = "plan.json"
 READY_PORT: Final = 10669
 """The pod listens on this loopback port while it is ready."""
+METRICS_PORT: Final = 10666
+VRF: Final = "vrf-vpn"
+"""The pod's VRF for EVPN."""
 
 LARGEST_VNI: Final = 2**24 - 1
 
@@ -80,6 +85,25 @@ class Bgp(_Part, frozen=True, kw_only=True):
     graceful_restart: bool = False
     evpn: Evpn | None = None
 
+    def validate(self) -> None:
+        """Raise ValueError unless all text is safe in FRR's commands."""
+        _check_addresses((self.router_id, *self.neighbours), self.prefixes)
+        if not is_password(self.password):
+            raise ValueError("the BGP password is not one word")
+        if self.evpn is not None and address.host_family(self.evpn.endpoint) != 4:
+            raise ValueError(f"{self.evpn.endpoint!r} is not an IPv4 address")
+        if self.evpn is not None and not all(map(is_route_target, self.evpn.route_targets)):
+            raise ValueError("a route target is not valid")
+
+
+class Observer(_Part, frozen=True, kw_only=True):
+    """What the container `observability` reports. `identity` has the labels of its metrics and records."""
+
+    identity: dict[str, str]
+    interface_metrics: bool = False
+    flow_metrics: bool = False
+    flow_log: FlowLog | None = None
+
 
 class Plan(_Part, frozen=True, kw_only=True):
     """Everything that a gateway pod does.
@@ -94,6 +118,7 @@ class Plan(_Part, frozen=True, kw_only=True):
     router_mac: str = ""
     failover: Failover | None = None
     bgp: Bgp | None = None
+    observer: Observer | None = None
 
     @property
     def evpn(self) -> Evpn | None:
@@ -128,25 +153,22 @@ def decode(text: bytes) -> Plan:
     sides = (plan.internal, plan.external)
     hosts = [host for side in sides for host in (*side.addresses, *side.gateways)]
     cidrs = [*plan.routed, *(cidr for side in sides for cidr in side.cidrs)]
-    for member in (plan.failover.own, *plan.failover.peers) if plan.failover else ():
-        hosts += (member.address, *member.next_hops)
-    if plan.bgp is not None:
-        hosts += (plan.bgp.router_id, *plan.bgp.neighbours)
-        cidrs += plan.bgp.prefixes
-    if plan.evpn is not None:
-        if address.host_family(plan.evpn.endpoint) != 4:
-            raise ValueError(f"{plan.evpn.endpoint!r} is not an IPv4 address")
-        if not all(map(is_route_target, plan.evpn.route_targets)):
-            raise ValueError("a route target is not valid")
-    wrong = [host for host in hosts if not address.host_family(host)]
-    wrong += [cidr for cidr in cidrs if not address.family(cidr)]
-    wrong += [one for one in (*hosts, *cidrs) if one.strip("0123456789abcdef.:/")]
-    if wrong:
-        raise ValueError(f"{wrong[0]!r} is not an address or a CIDR")
+    if plan.failover is not None:
+        for member in (plan.failover.own, *plan.failover.peers):
+            hosts += (member.address, *member.next_hops)
+    _check_addresses(hosts, cidrs)
     if not all(side.addresses for side in sides):
         raise ValueError("a network has no address")
     if plan.router_mac and not address.valid_mac(plan.router_mac):
         raise ValueError(f"{plan.router_mac!r} is not a MAC address")
-    if plan.bgp is not None and not is_password(plan.bgp.password):
-        raise ValueError("the BGP password is not one word")
+    if plan.bgp is not None:
+        plan.bgp.validate()
     return plan
+
+
+def _check_addresses(hosts: Sequence[str], cidrs: Sequence[str]) -> None:
+    wrong = [host for host in hosts if not address.host_family(host)]
+    wrong += [cidr for cidr in cidrs if not address.family(cidr)]
+    wrong += [text for text in (*hosts, *cidrs) if text.strip("0123456789abcdef.:/")]
+    if wrong:
+        raise ValueError(f"{wrong[0]!r} is not an address or a CIDR")

@@ -4,7 +4,8 @@ The controller writes a `Plan` on the VpcNatGateway and a `Binding` on each Ipta
 in the rule's status, as Kube-OVN does. EIPs and rules carry the label `GATEWAY`, so that an agent watches only those of
 its own gateways. The agent answers with a `Report` on its Node.
 
-With two replicas or a speaker, the pods run a program. The agent sends it an `Order`, and gets a `Standing`.
+With two replicas or a speaker, the pods run a program. The agent sends it a `ReplicaConfig`, and gets a
+`ReplicaStatus`.
 """
 
 from __future__ import annotations
@@ -107,10 +108,12 @@ class Plan(_Message, frozen=True, kw_only=True):
     limits: tuple[Limit, ...] = ()
     failover: Failover | None = None
     speaker: Bgp | None = None
+    nodes: tuple[_Prefix, ...] = ()
+    """The addresses of the nodes, which the default VPC reaches without the gateway."""
 
     @property
     def has_program(self) -> bool:
-        """Whether the pods take orders."""
+        """Whether the pods run a program, to which the agent sends a `ReplicaConfig`."""
         return self.failover is not None or self.speaker is not None
 
     @property
@@ -156,7 +159,7 @@ class Translation(msgspec.Struct, frozen=True, order=True, gc=False):
     internal_port: int = 0
 
 
-class Order(_Message, frozen=True, kw_only=True):
+class ReplicaConfig(_Message, frozen=True, kw_only=True):
     """What the program in a pod must do. `inner` and `outer` are interfaces, and `addresses` are the EIPs."""
 
     plan: Plan
@@ -166,8 +169,8 @@ class Order(_Message, frozen=True, kw_only=True):
     announced: tuple[_Address, ...] = ()
 
 
-class Standing(_Message, frozen=True, kw_only=True):
-    """The state of the program in a pod. With a `problem` it did not carry out the order, with a `warning` it did."""
+class ReplicaStatus(_Message, frozen=True, kw_only=True):
+    """The state of the program in a pod. With a `problem` it lacks its configuration, with a `warning` not."""
 
     active: bool = False
     term: int = 0
@@ -183,7 +186,11 @@ class Report(_Message, frozen=True, kw_only=True):
     plan: str = ""
     entries: str = ""
     problem: str = ""
-    standing: Standing | None = None
+    standing: ReplicaStatus | None = None
+    applied: tuple[int, ...] = ()
+    """The fingerprints of applied entries whose objects are not ready yet. The digest can lag for ever under churn."""
+    released: tuple[str, ...] = ()
+    """The addresses of the EIPs that were taken off the pod last."""
 
 
 def encode(value: object) -> str:
@@ -255,11 +262,19 @@ def fingerprint(value: object) -> int:
 
 
 def plan_digest(plan: Plan) -> str:
-    """Hash a plan for a report. The BGP password is left out, because a reader of Nodes could guess it."""
+    """Hash a plan for a report.
+
+    The BGP password is left out, because a reader of Nodes could guess it. So are the nodes, which change all the time.
+    """
     speaker = plan.speaker and msgspec.structs.replace(plan.speaker, password="")
-    return digest([fingerprint(msgspec.structs.replace(plan, speaker=speaker))])
+    return digest([fingerprint(msgspec.structs.replace(plan, speaker=speaker, nodes=()))])
 
 
 def digest(fingerprints: Iterable[int]) -> str:
     """Combine distinct fingerprints in any order."""
     return f"{sum(fingerprints) % 2**64:016x}"
+
+
+# Former names, kept for compatibility.
+Order = ReplicaConfig
+Standing = ReplicaStatus

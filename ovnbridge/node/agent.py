@@ -12,6 +12,8 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge._gateway.nat.agent import NatGateways
+from ovnbridge._gateway.nat.watch import Watch
 from ovnbridge.node import kube_ovn_cleanup
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni import chain, install
@@ -26,8 +28,6 @@ from ovnbridge.node.host import GatewayWatch, Host, HostOptions
 from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.nat_gateway.gateways import NatGateways
-from ovnbridge.node.nat_gateway.watch import Watch
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.probes.dns import NameServers
 from ovnbridge.node.probes.relay import ProbeRelay

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from ovnbridge._gateway.nat.watch import watch
 from ovnbridge.engine.feature import Kind
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.kube.guard import Guard
@@ -29,7 +30,6 @@ from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.flows import serving as flow_serving
 from ovnbridge.node.flows.recorder import FlowLimits
 from ovnbridge.node.host import HostOptions
-from ovnbridge.node.nat_gateway.watch import watch
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.http import Observation

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.egress import pod
+from ovnbridge._gateway.egress import pod
 from ovnbridge.model.egress_plan import DIRECTORY, FILE
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, boolean

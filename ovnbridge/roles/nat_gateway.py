@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterable
 
-from ovnbridge.nat_replica import pod
+from ovnbridge._gateway.nat import pod
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag
 
@@ -15,7 +15,7 @@ class _Role:
     flags: tuple[Flag, ...] = ()
 
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
-        """Accept any place: the role changes nothing until a node agent gives it an order."""
+        """Accept any place: the role changes nothing until a node agent configures it."""
         return ()
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:

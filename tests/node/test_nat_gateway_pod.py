@@ -1,20 +1,23 @@
-"""A gateway's network namespace between a VPC and an external host, with real packets. The outer link is a macvlan."""
+"""What the node agent makes of a NAT gateway's network namespace, with real packets."""
 
 from __future__ import annotations
 
 import os
 import socket
-import subprocess
-import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack
 
+import gateway_net
 import pytest
+from gateway_net import LOST, PORT, V4, V6, Family, both, echoes
 from msgspec.structs import replace
-from rig import Sandbox as Namespace
-from rig import inside, run
+from rig import inside
 
+from ovnbridge._gateway.nat.failover import held_addresses
+from ovnbridge._gateway.nat.sandbox import NotRunning, Sandbox
+from ovnbridge._gateway.nat.wanted import Wanted
+from ovnbridge.model import address
 from ovnbridge.model.nat_gateway import (
     DNAT,
     FIP,
@@ -22,23 +25,16 @@ from ovnbridge.model.nat_gateway import (
     Binding,
     Failover,
     Limit,
-    Order,
     Plan,
     Replica,
+    ReplicaConfig,
     Route,
     Translation,
 )
-from ovnbridge.nat_replica.failover import _set_addresses
-from ovnbridge.node.nat_gateway.orders import NotRunning
-from ovnbridge.node.nat_gateway.sandbox import Sandbox
-from ovnbridge.node.nat_gateway.wanted import Wanted
 from ovnbridge.programs import ToolError
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
-PORT = 7000
-LOST = 0.2
-"""Seconds after which an unanswered packet counts as dropped."""
 PLAN = Plan(
     workload="kube-system/vpc-nat-gw-g",
     lan=("10.0.1.254", "fd01::254"),
@@ -52,108 +48,15 @@ PLAN = Plan(
 EIPS = tuple(Binding(subnet="e", addresses=(f"198.51.100.{n}/24", f"2001:db8::{n}/64")) for n in (10, 11, 12))
 
 
-class Family:
-    """The addresses of the test network in one family."""
-
-    def __init__(self, inner: str, outer: str, length: int) -> None:
-        self.a, self.b, self.cidr = f"{inner}5", f"{inner}6", f"{inner}0/{length}".replace("::0/", "::/")
-        self.far, self.eip, self.eip2, self.eip3 = (f"{outer}{n}" for n in (1, 10, 11, 12))
-
-
-V4, V6 = Family("10.0.1.", "198.51.100.", 24), Family("fd01::", "2001:db8::", 64)
-both = pytest.mark.parametrize("f", [V4, V6], ids=["ipv4", "ipv6"])
-
-
-class Net:
-    """Three namespaces. `vpc` has the hosts a and b, and `outside` has a route to them."""
+class Net(gateway_net.Net):
+    """The network, with the node agent's part for the pod."""
 
     def __init__(self, stack: ExitStack) -> None:
-        self.stack = stack
-        self.vpc, self.pod, self.outside = (stack.enter_context(Namespace()) for _ in range(3))
-        self.script(
-            self.outside,
-            "link add wire type veth peer name parent",
-            f"link add link parent name net1 netns {self.pod.name} type macvlan mode bridge",
-            *("link set wire up", "link set parent up", "link set lo up"),
-            *("address add 198.51.100.1/24 dev wire", "address add 2001:db8::1/64 dev wire nodad"),
-            *("route add 10.0.1.0/24 via 198.51.100.2", "route add fd01::/64 via 2001:db8::2"),
-        )
-        self.script(
-            self.pod,
-            f"link add eth0 type veth peer name eth0 netns {self.vpc.name}",
-            *("link set eth0 up", "link set net1 up", "link set lo up"),
-            *("address add 10.0.1.254/24 dev eth0", "address add fd01::254/64 dev eth0 nodad"),
-            *("address add 198.51.100.2/24 dev net1", "address add 2001:db8::2/64 dev net1 nodad"),
-            *("route add default via 10.0.1.5", "route add ::/0 via fd01::5"),
-        )
-        self.script(
-            self.vpc,
-            *("link set eth0 up", "link set lo up"),
-            *(f"address add 10.0.1.{n}/24 dev eth0" for n in (5, 6)),
-            *(f"address add fd01::{n}/64 dev eth0 nodad" for n in (5, 6)),
-            *("route add default via 10.0.1.254", "route add ::/0 via fd01::254"),
-        )
-        # Neighbour solicitations for forwarded packets need a link-local address that is not tentative.
-        self.script(self.pod, "address add fe80::1/64 dev eth0 nodad", "address add fe80::1/64 dev net1 nodad")
-        self.inside(self.outside, "sysctl", "-w", "net.ipv4.conf.parent.arp_ignore=8")
+        super().__init__(stack)
         self.sandbox = Sandbox(self.pod.path)
-        for place in (self.vpc, self.outside):
-            self.serve(place)
-
-    def inside(self, place: Namespace, *command: str) -> str:
-        return run("ip", "netns", "exec", place.name, *command)
-
-    def script(self, place: Namespace, *lines: str) -> None:
-        subprocess.run(["ip", "-n", place.name, "-batch", "-"], input="\n".join(lines), text=True, check=True)
 
     def apply(self, *translations: Translation, plan: Plan = PLAN, eips: tuple[Binding, ...] = EIPS) -> None:
         self.sandbox.apply(Wanted(plan, eips, translations), "net1")
-
-    def serve(self, place: Namespace) -> None:
-        with inside(place.name):
-            server = socket.create_server(("", PORT), family=socket.AF_INET6, dualstack_ipv6=True)
-        self.stack.enter_context(server)
-        self.stack.callback(server.shutdown, socket.SHUT_RDWR)
-        threading.Thread(target=_accept, args=(server,), daemon=True).start()
-
-    @contextmanager
-    def connection(self, source: str, target: str, port: int = PORT, timeout: float = 5) -> Iterator[socket.socket]:
-        with inside((self.outside if source in (V4.far, V6.far) else self.vpc).name):
-            client = socket.create_connection((target, port), timeout, source_address=(source, 0))
-        with client:
-            yield client
-
-    def ask(self, source: str, target: str, port: int = PORT, timeout: float = 5) -> tuple[str, ...]:
-        """Return the client's address and the server's own, as the server sees them."""
-        with self.connection(source, target, port, timeout) as client:
-            return tuple(client.recv(200).decode().split())
-
-    def fails(self, source: str, target: str, port: int = PORT) -> bool:
-        with suppress(OSError):
-            return not self.ask(source, target, port, LOST)
-        return True
-
-
-def _accept(server: socket.socket) -> None:
-    with suppress(OSError):
-        while True:
-            threading.Thread(target=_answer, args=(server.accept()[0],), daemon=True).start()
-
-
-def _answer(client: socket.socket) -> None:
-    with client, suppress(OSError):
-        ends = (client.getpeername()[0], client.getsockname()[0])
-        client.sendall(" ".join(end.removeprefix("::ffff:") for end in ends).encode())
-        while data := client.recv(100):
-            client.sendall(bytes(50_000_000) if data == b"bulk" else data)
-
-
-def echoes(client: socket.socket, timeout: float = 5) -> bool:
-    client.settimeout(timeout)
-    with suppress(OSError):
-        client.sendall(b"x")
-        return client.recv(1) == b"x"
-    return False
 
 
 @pytest.fixture
@@ -256,11 +159,22 @@ def test_a_pod_without_an_own_address_uses_its_eips(net: Net) -> None:
     assert f"{V4.eip}/" not in net.pod.ip("address")
 
 
-def test_a_smaller_outer_mtu_is_reported_to_the_sender(net: Net) -> None:
-    net.script(net.pod, "link set net1 mtu 1300")
-    net.apply(snat(V4))
-    ping = ["ip", "netns", "exec", net.vpc.name, "ping", "-c1", "-Mdo", "-s1400", V4.far]
-    assert "mtu = 1300" in subprocess.run(ping, capture_output=True, text=True, check=False).stdout
+@both
+@pytest.mark.parametrize("kind", [SNAT, FIP])
+@pytest.mark.parametrize("side", ["inner", "outer"])
+def test_a_sender_learns_a_smaller_mtu_behind_the_gateway(net: Net, f: Family, kind: str, side: str) -> None:
+    net.set_mtu(side, 1400)
+    net.apply(Translation(kind, f.eip, f.cidr if kind == SNAT else f.a))
+    assert net.full_size_datagram(f, inbound=side == "inner") == 1450
+
+
+@both
+def test_a_node_gets_the_eip_as_its_source_so_that_the_reply_returns_through_the_gateway(net: Net, f: Family) -> None:
+    for nodes, seen_as in ((f.remote, f.eip), (f.eip3, f.remote)):
+        net.apply(dnat(f, f.a), plan=replace(PLAN, nodes=(str(address.network(nodes)),)))
+        assert net.ask(f.remote, f.eip, 80) == (seen_as, f.a)
+        assert net.ask(f.far, f.eip, 80) == (f.far, f.a)
+        assert net.fails(f.remote, f.a)
 
 
 def test_drift_is_repaired_and_a_restart_keeps_connections_and_counters(net: Net) -> None:
@@ -387,11 +301,10 @@ def test_only_the_other_replica_reaches_conntrackd(net: Net, f: Family) -> None:
         assert conntrackd.recvfrom(10)[1][0] == f.a
 
 
-@pytest.mark.parametrize("active", [True, False])
-def test_only_the_active_replica_holds_the_lan_address_and_the_eips(net: Net, active: bool) -> None:
-    order = Order(plan=with_peer(""), inner="eth0", outer="net1", addresses=(f"{V4.eip}/24",))
-    with inside(net.pod.name):
-        _set_addresses(order, True, False, False)
-        _set_addresses(order, active, False, False)
-    assert ("10.0.1.250/" in net.pod.ip("address", "show", "eth0")) == active
-    assert (f"{V4.eip}/" in net.pod.ip("address", "show", "net1")) == active
+@pytest.mark.parametrize(
+    ("active", "held"),
+    [(True, {"eth0": {"10.0.1.250/32"}, "net1": {f"{V4.eip}/24"}}), (False, {"eth0": set(), "net1": set()})],
+)
+def test_only_the_active_replica_holds_the_lan_address_and_the_eips(active: bool, held: dict) -> None:
+    config = ReplicaConfig(plan=with_peer(""), inner="eth0", outer="net1", addresses=(f"{V4.eip}/24",))
+    assert held_addresses(config, active=active) == held

@@ -6,10 +6,9 @@ the pod for a moment before `activation-strategy` takes effect, and the kernel h
 
 from __future__ import annotations
 
-import subprocess
 from typing import Final
 
-from ovnbridge.node.linux import netns
+from ovnbridge.node.linux import _nft, netns
 
 _SECONDS: Final = 120
 """The lifetime of the filter, which exceeds the timeout of an ADD. The kernel ends it, also if the agent restarts."""
@@ -37,11 +36,5 @@ def drop_resets(path: str, interface: str) -> None:
     """
     if '"' in interface:
         raise OSError(f"nftables cannot match the interface name {interface!r}")
-    rules = _RULES.format(interface=interface, seconds=_SECONDS)
-    try:
-        with netns.entered(path):
-            done = subprocess.run(("nft", "-f", "-"), input=rules, capture_output=True, text=True, timeout=20)
-    except subprocess.TimeoutExpired as error:
-        raise OSError(str(error)) from None
-    if done.returncode:
-        raise OSError(f"nft: {done.stderr.strip()}")
+    with netns.entered(path):
+        _nft.load(_RULES.format(interface=interface, seconds=_SECONDS))

@@ -6,7 +6,6 @@ only in memory and does not report their loss, so `machine` polls every few seco
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -15,6 +14,7 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import BRIDGE_FLOW, FLOW_COOKIE
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
+from ovnbridge.node.linux import _commands
 from ovnbridge.node.names import INTEGRATION_BRIDGE
 from ovnbridge.node.ovs import LocalSwitch
 
@@ -60,11 +60,7 @@ class BridgeFlows:
 
 async def _ofctl(*arguments: str, text: str = "") -> str:
     """Run `ovs-ofctl` with `text` as its input, and return its output. Raises OSError."""
-    pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(
-        "ovs-ofctl", "-t30", "-O", "OpenFlow15", "--no-names", *arguments, stdin=pipe, stdout=pipe, stderr=pipe
-    )
-    output, error = await process.communicate(text.encode())
-    if process.returncode:
-        raise OSError(error.decode().strip() or "ovs-ofctl: no answer")
-    return output.decode()
+    done = await _commands.complete("ovs-ofctl", "-t30", "-O", "OpenFlow15", "--no-names", *arguments, stdin=text)
+    if done.status:
+        raise OSError(done.error.strip() or "ovs-ofctl: no answer")
+    return done.output.decode()

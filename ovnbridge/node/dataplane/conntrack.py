@@ -22,6 +22,7 @@ from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import ANY_ADDRESS, UDP_SERVICE
 from ovnbridge.model.service import Backend
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
+from ovnbridge.node.linux import _commands
 from ovnbridge.node.ovs import appctl
 
 _FLOW: Final = re.compile(
@@ -128,11 +129,7 @@ async def again(changed: asyncio.Event, look: Callable[[], None]) -> None:
 
 async def _run(*command: str) -> str:
     """Run a program and return its output. Raises OSError."""
-    process = await asyncio.create_subprocess_exec(
-        *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
-    )
-    output, _ = await process.communicate()
-    return output.decode()
+    return (await _commands.complete(*command)).output.decode()
 
 
 def stale(

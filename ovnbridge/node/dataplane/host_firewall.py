@@ -6,7 +6,6 @@ Chains of iptables-nft and firewalld are changed with `nft`. Legacy chains, if i
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -17,6 +16,7 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import HOST_CHAIN
 from ovnbridge.node.dataplane.tables import Rows
+from ovnbridge.node.linux import _commands
 
 _COMMENT: Final = "ovnbridge"
 _LEGACY: Final = {"legacy ip": ("iptables-legacy", "ip"), "legacy ip6": ("ip6tables-legacy", "ip6")}
@@ -30,7 +30,9 @@ class HostFirewall:
 
     async def read(self, desired: DesiredStore) -> Rows:
         """Read the desired chains that exist. Raises OSError."""
-        listed = msgspec.json.decode((await _run("nft", "-j", "list", "chains"))[1] or b'{"nftables": []}')["nftables"]
+        listed = msgspec.json.decode(
+            (await _commands.complete("nft", "-j", "list", "chains"))[1] or b'{"nftables": []}'
+        )["nftables"]
         existing = {(c["family"], c["table"], c["name"]) for entry in listed if (c := entry.get("chain"))}
         rows: Rows = {}
         for table, key in desired.row_keys():
@@ -56,7 +58,7 @@ class HostFirewall:
             before: Any = getattr(change, "before", {}).get("accepted") or frozenset()
             wanted: Any = row.columns["accepted"]
             for match in sorted(wanted - before):
-                code, _, error = await _run(*_insertion(change.key, match))  # type: ignore[arg-type]
+                code, _, error = await _commands.complete(*_insertion(change.key, match))  # type: ignore[arg-type]
                 if code:
                     failed[change.table, change.key] = " ".join(error.split())[:300]
         return failed
@@ -74,7 +76,7 @@ def _insertion(key: tuple[str, str, str], match: str) -> list[str]:
 
 async def _rules(family: str, table: str, chain: str) -> list[str]:
     """Return the matches of ovnbridge's rules in an nftables chain."""
-    _, output, _ = await _run("nft", "-j", "list", "chain", family, table, chain)
+    _, output, _ = await _commands.complete("nft", "-j", "list", "chain", family, table, chain)
     listed = msgspec.json.decode(output or b'{"nftables": []}')["nftables"]
     rules = [entry["rule"] for entry in listed if "rule" in entry]
     return [_match(rule["expr"][0]) for rule in rules if rule.get("comment") == _COMMENT]
@@ -102,7 +104,7 @@ async def _legacy_rules(family: str, table: str, chain: str) -> list[str] | None
     program, _ = _LEGACY[family]
     if table not in _legacy_tables(family):
         return None
-    code, output, _ = await _run(program, "-w", "5", "-t", table, "-S", chain)
+    code, output, _ = await _commands.complete(program, "-w", "5", "-t", table, "-S", chain)
     lines = output.decode().splitlines()
     found = [
         f'{name} "{line.split()[3]}"'
@@ -111,11 +113,3 @@ async def _legacy_rules(family: str, table: str, chain: str) -> list[str] | None
         if line.startswith(f"-A {chain} {option} ") and line.endswith("-j ACCEPT") and len(line.split()) == 6
     ]
     return None if code else found
-
-
-async def _run(*command: str) -> tuple[int, bytes, str]:
-    process = await asyncio.create_subprocess_exec(
-        *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
-    )
-    output, error = await process.communicate()
-    return process.returncode or 0, output, error.decode(errors="replace")

@@ -6,7 +6,6 @@ its comment, which identifies it even after a restart of the agent. A rule that 
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -19,6 +18,7 @@ from ovnbridge.engine.diff import Change, Delete, Insert, Mutate, Update
 from ovnbridge.engine.items import Row
 from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET, NFTABLES
 from ovnbridge.node.dataplane.tables import Rows
+from ovnbridge.node.linux import _commands
 
 TABLE: Final = "ovnbridge"
 """The name of ovnbridge's table in the `inet` family."""
@@ -93,18 +93,12 @@ class Nftables:
             raise NftError(" ".join(error.split())[:500])
 
     async def _run(self, arguments: Sequence[str], text: str = "") -> tuple[int, bytes, str]:
-        process = await asyncio.create_subprocess_exec(
-            self._program,
-            *arguments,
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.PIPE,
-        )
-        self.own[process.pid] = None
+        return await _commands.complete(self._program, *arguments, stdin=text, started=self._remember)
+
+    def _remember(self, pid: int) -> None:
+        self.own[pid] = None
         if len(self.own) > 16:
             del self.own[next(iter(self.own))]
-        output, error = await process.communicate(text.encode())
-        return process.returncode or 0, output, error.decode(errors="replace")
 
 
 # ---- writing

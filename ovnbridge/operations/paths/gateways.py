@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple
 
 from msgspec.structs import replace
 
+from ovnbridge._gateway.nat.wanted import Wanted
 from ovnbridge.compile.gateways import egress_sources, nat_progress, nat_workload
 from ovnbridge.compile.gateways.egress_replicas import Replica, replicas
 from ovnbridge.compile.gateways.egress_rows import address_of
@@ -14,7 +15,6 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway
 from ovnbridge.model.nat_gateway import DNAT, FIP, GATEWAY, SNAT, Binding, Plan, Translation, entries
-from ovnbridge.node.nat_gateway.wanted import Wanted
 from ovnbridge.operations.paths.path import Flow, Path, Place
 from ovnbridge.operations.paths.topology import Port, Topology
 
@@ -28,7 +28,7 @@ class Passed(NamedTuple):
 
 
 class _NatGateway:
-    """Follows the order of the table in `node/nat_gateway/ruleset.py`."""
+    """Follows the order of the table in `_gateway/nat/ruleset.py`."""
 
     def __init__(self, topology: Topology, name: str, plan: Plan) -> None:
         self.name, self._plan, reader = name, plan, topology.reader

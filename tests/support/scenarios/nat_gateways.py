@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from ovnbridge._gateway.nat.wanted import Wanted
+from ovnbridge._gateway.nat.watch import KINDS, Objects
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.items import Event
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.nat_gateway import PLAN, REPORTS, Plan, Report, decode, encode, plan_digest
-from ovnbridge.node.nat_gateway.wanted import Wanted
-from ovnbridge.node.nat_gateway.watch import KINDS, Objects
 from tests.support.cluster import Cluster, Json, merged, namespace, subnet, vpc
 from tests.support.everything import attachment, made
 from tests.support.scenarios.nodes import ready

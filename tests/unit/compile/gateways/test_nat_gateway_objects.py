@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from ovnbridge._gateway.nat.agent import outer_interface
 from ovnbridge.compile.options import STRICT, Options
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.nat_gateway import Translation
-from ovnbridge.node.nat_gateway.gateways import outer_interface
 from tests.support.cluster import Api, Cluster, Json, merged, namespace, subnet
 from tests.support.everything import attachment, made
 from tests.support.scenarios.nat_gateways import (

@@ -1,0 +1,1 @@
+"""The pods of a VpcEgressGateway. All replicas forward, and each configures itself from an annotation."""

@@ -1,1 +1,0 @@
-"""The program in the pods of a VpcEgressGateway: forwarding, failover between replicas, and BGP."""

@@ -1,1 +1,0 @@
-"""The program in the pods of a VpcNatGateway: failover between two replicas, and BGP."""

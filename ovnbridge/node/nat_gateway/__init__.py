@@ -1,1 +1,0 @@
-"""Configures the network namespaces of the NAT gateway pods on this node."""
