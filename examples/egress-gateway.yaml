@@ -3,6 +3,9 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: billing
+  labels:
+    # With strict tenancy, only such a namespace can have a gateway in the default VPC.
+    ovnbridge.io/network-admin: "true"
 ---
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
@@ -30,7 +33,6 @@ metadata:
   name: partners
   namespace: billing
 spec:
-  image: localhost/ovnbridge/ovnbridge
   replicas: 2
   externalSubnet: uplink
   externalIPs:

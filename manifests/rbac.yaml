@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (16c1a6174c72f23f) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (10191811dff6693d) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -50,6 +50,9 @@ rules:
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances, virtualmachines]
     verbs: [get, list, watch]
+  - apiGroups: [monitoring.coreos.com]
+    resources: [servicemonitors]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list, watch]

@@ -29,6 +29,7 @@ CHART = ROOT / "charts" / "ovnbridge"
 METRIC_SECTIONS = {
     "Controller": ("controller.", "roles.controller", "compile."),
     "Node agent": ("node.", "roles.cni", "_gateway.nat."),
+    "Egress gateway": ("_egress_observer.",),
     "Pinger": ("probe.", "roles.pinger", "monitor.ovs"),
     "Monitor": ("monitor.",),
     "Speaker": ("bgp.",),

@@ -57,6 +57,9 @@ class _Context:
         owners = found.metadata.owner_references or () if found and not is_owned(found.metadata) else ()
         return any(owner.uid == meta.uid for owner in owners)
 
+    def image(self) -> str:
+        return options(self._reader).image
+
     def ignores_local_policy(self) -> bool:
         return options(self._reader).service_topology == TOPOLOGY_OFF
 

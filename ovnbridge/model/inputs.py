@@ -74,7 +74,12 @@ ANNOTATIONS: Final = (
     *_of(
         "Pod",
         (f"{_OVN}vpc_nat_gw", _IN, "The VpcNatGateway of a gateway pod", _BY_OWNER),
-        ("k8s.v1.cni.cncf.io/network-status", _IN, "From Multus: names a gateway's external interface", _BY_OWNER),
+        (f"{_OVN}vpc_nat_gw_init", _OUT, "`true` once the node agent has configured a NAT gateway's pod", _RESTORED),
+        (f"{_OVN}vpc_nat_gw_activated", _OUT, "Whether a NAT gateway's pod holds its addresses", _RESTORED),
+        (f"{_EACH}vpc_cidrs", _OUT, "On a NAT gateway's pod: the CIDRs that it routes into the VPC, as JSON",
+         _RESTORED),
+        ("k8s.v1.cni.cncf.io/network-status", _IN, "From Multus: names a gateway's external interface",
+         "anyone: it counts only for a gateway's pod"),
         (f"{_EACH}logical_switch", _RECORD, "Requests a subnet, and records the allocated one", _SUBNET),
         (f"{_EACH}ip_address", _RECORD, "Requests and records the pod's addresses. Restores a lost IP object",
          _STATIC),
@@ -188,6 +193,12 @@ ANNOTATIONS: Final = (
         *_WORKLOAD_HASHES,
         ("ovnbridge.io/adopted-hash", _RECORD, "Hash of the VpcEgressGateway with which Kube-OVN's pods keep running",
          "anyone: the controller replaces that Deployment"),
+        ("ovnbridge.io/image-from-spec", _RECORD, "The image is a VpcEgressGateway's `spec.image`, not the default",
+         "anyone: the controller sets the current image"),
+    ),
+    *_of(
+        "ServiceMonitor",
+        (f"{_OVN}generate-hash", _RECORD, "Hash of a VpcEgressGateway's object", "anyone: the controller recreates it"),
     ),
     *_of(
         "StatefulSet",
@@ -403,6 +414,11 @@ LABELS: Final = (
     ),
     *(Entry(kind, f"{_OVN}vpc-nat-gw-name", _RECORD, "The gateway that has the rule") for kind in _IPTABLES_RULES),
     *(Entry(kind, f"{_OVN}eip_v4_ip", _OUT, "The external address") for kind in ("IptablesEIP", *_IPTABLES_RULES)),
+    *(
+        Entry(kind, f"{_OVN}eip_v6_ip", _OUT, "The external IPv6 address, with dashes for colons")
+        for kind in ("IptablesEIP", *_IPTABLES_RULES)
+    ),
+    *_of("VpcNatGateway", (f"{_OVN}vpc", _OUT, "The gateway's VPC"), (f"{_OVN}subnet", _OUT, "The gateway's subnet")),
     *_of("IptablesDnatRule", (f"{_OVN}vpc_dnat_eport", _OUT, "The external port")),
     *(Entry(kind, f"{_OVN}qos", _OUT, "The QoSPolicy in force") for kind in ("IptablesEIP", "VpcNatGateway")),
 )
@@ -481,7 +497,8 @@ FIELDS: Final = (
         ("spec.replicas spec.prefix spec.trafficPolicy spec.podAntiAffinity spec.bfd spec.nodeSelector"
          " spec.tolerations spec.resources spec.bandwidth", _IN, "The number, placement and limits of the gateway pods",
          _ANYONE),
-        ("spec.observability", _IN, "[Not supported](unsupported.md)", "anyone: they create nothing"),
+        ("spec.observability", _IN, "The metrics and the flow log of the gateway pods",
+         "anyone: the Service and the ServiceMonitor are in this namespace"),
         ("status", _OUT, "The pods that are next hops, and the conditions", _RBAC),
     ),
 )

@@ -516,11 +516,25 @@ class ConfigMap(Struct, frozen=True, kw_only=True):
     data: dict[str, str] | None = None
 
 
+class _Image(Struct, frozen=True, kw_only=True):
+    image: str = ""
+
+
+class _Images(Struct, frozen=True, kw_only=True):
+    containers: tuple[_Image, ...] = ()
+
+
+class _DeploymentTemplate(PodTemplate, frozen=True, kw_only=True):
+    """`spec.template` of a Deployment, with the images of its containers."""
+
+    spec: _Images = _Images()
+
+
 class DeploymentSpec(Struct, frozen=True, kw_only=True):
     """`spec` of a Deployment."""
 
     replicas: int = 1
-    template: PodTemplate = PodTemplate()
+    template: _DeploymentTemplate = _DeploymentTemplate()
 
 
 class DeploymentStatus(Struct, frozen=True, kw_only=True):

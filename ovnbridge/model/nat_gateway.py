@@ -108,8 +108,8 @@ class Plan(_Message, frozen=True, kw_only=True):
     limits: tuple[Limit, ...] = ()
     failover: Failover | None = None
     speaker: Bgp | None = None
-    nodes: tuple[_Prefix, ...] = ()
-    """The addresses of the nodes, which the default VPC reaches without the gateway."""
+    direct: tuple[_Prefix, ...] = ()
+    """The outside hosts that the VPC reaches without the gateway, such as nodes. The CIDRs do not overlap."""
 
     @property
     def has_program(self) -> bool:
@@ -264,10 +264,10 @@ def fingerprint(value: object) -> int:
 def plan_digest(plan: Plan) -> str:
     """Hash a plan for a report.
 
-    The BGP password is left out, because a reader of Nodes could guess it. So are the nodes, which change all the time.
+    The BGP password is left out, because a reader of Nodes could guess it. So is `direct`, which each node changes.
     """
     speaker = plan.speaker and msgspec.structs.replace(plan.speaker, password="")
-    return digest([fingerprint(msgspec.structs.replace(plan, speaker=speaker, nodes=()))])
+    return digest([fingerprint(msgspec.structs.replace(plan, speaker=speaker, direct=()))])
 
 
 def digest(fingerprints: Iterable[int]) -> str:

@@ -42,6 +42,9 @@ class Context(Protocol):
     def runs_kube_ovn_pods(self, gateway: Any) -> bool:
         """Return whether a VpcEgressGateway still has the Deployment that Kube-OVN created."""
 
+    def image(self) -> str:
+        """Return the controller's flag `--image`."""
+
     def ignores_local_policy(self) -> bool:
         """Return whether the controller runs with `--service-topology=off`."""
 
@@ -100,6 +103,13 @@ def has_replicas_of_kube_ovn(gateway: Any) -> bool:
     return bool(gateway.spec.replicas > 1 and gateway.status.workload.kind == "Deployment")
 
 
+def _has_unused_nat_settings(config: Any, context: Any) -> bool:
+    if config.metadata.name != "ovn-vpc-nat-config":
+        return False
+    unused = {key: value for key, value in (config.data or {}).items() if key != "natGwNamePrefix"}
+    return unused not in ({}, {"image": context.image()})
+
+
 def _configures_router(spec: Any) -> bool:
     return bool(
         spec.static_routes or spec.policy_routes or spec.vpc_peerings or spec.enable_external or spec.enable_bfd
@@ -145,7 +155,7 @@ SETTINGS: Final = (
         "ovn-vpc-nat-config",
         "only natGwNamePrefix is used; gateway pods run the image of --image, and load balancer pods run on any node",
         "Remove the other keys",
-        lambda value, _: value.metadata.name == "ovn-vpc-nat-config" and {*(value.data or ())} - {"natGwNamePrefix"},
+        _has_unused_nat_settings,
     ),
     # External gateways
     Setting(
@@ -163,20 +173,6 @@ SETTINGS: Final = (
         lambda subnet, c: subnet.spec.enable_ecmp and c.lacks_bfd(subnet.spec.vpc),
     ),
     # Egress gateways
-    Setting(
-        "VpcEgressGateway",
-        "spec.observability",
-        "the controller creates no observer container, Service or ServiceMonitor",
-        "Remove the field",
-        lambda gateway, _: gateway.spec.observability is not None,
-    ),
-    Setting(
-        "VpcEgressGateway",
-        "spec.resources.claims",
-        "the gateway pods get no resource claims",
-        "Remove the field",
-        lambda gateway, _: gateway.spec.resources is not None and gateway.spec.resources.claims,
-    ),
     Setting(
         "VpcEgressGateway",
         "spec.bfd",

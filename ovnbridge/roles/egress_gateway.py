@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from ovnbridge._egress_observer import observer
 from ovnbridge._gateway.egress import pod
 from ovnbridge.model.egress_plan import DIRECTORY, FILE
 from ovnbridge.roles.shared import Shared
@@ -15,6 +16,7 @@ from ovnbridge.settings import Flag, boolean
 FLAGS: Final = (
     Flag("plan-file", f"{DIRECTORY}/{FILE}", "file with the pod's configuration, which the controller writes"),
     Flag("prepare", False, "configure the pod's network namespace, turn on forwarding, and exit", boolean),
+    Flag("observe", False, "serve the pod's metrics and write its flow log, in place of forwarding", boolean),
 )
 
 
@@ -28,9 +30,14 @@ class _Role:
             yield f"the directory of --plan-file {settings.plan_file} does not exist: only a gateway pod runs this role"
 
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
-        """Prepare the pod, or serve until cancelled."""
+        """Prepare the pod, or else serve or observe it until cancelled."""
         file = pod.PlanFile(Path(settings.plan_file))
-        await (pod.prepare(file) if settings.prepare else pod.serve(file))
+        if settings.prepare:
+            await pod.prepare(file)
+        elif getattr(settings, "observe", False):
+            await observer.serve(file)
+        else:
+            await pod.serve(file)
 
 
 role = _Role()

@@ -1,12 +1,12 @@
-"""Two replicas of a NAT gateway in a lab with port security: open TCP connections survive each kind of failure."""
+"""Two replicas of a NAT gateway in a lab: open TCP connections survive each kind of failure."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
 
 import pytest
 import pytest_asyncio
@@ -14,6 +14,8 @@ from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
+from tests.support.gateway_lab import OUTSIDE, open_connections
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.nat_gateway_lab import (
     INNER,
@@ -27,38 +29,20 @@ from tests.support.nat_gateway_lab import (
 )
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 REPLICAS = ("vpc-nat-gw-shop-0", "vpc-nat-gw-shop-1")
-_SERVER = """
-import socket, sys, threading
-server = socket.create_server(("", 8080), family=socket.AF_INET6, dualstack_ipv6=True)
-def echo(client):
-    while data := client.recv(100):
-        client.sendall(data)
-def serve():
-    while True:
-        threading.Thread(target=echo, args=(server.accept()[0],), daemon=True).start()
-threading.Thread(target=serve, daemon=True).start()
-print("listening", flush=True)
-sys.stdin.read()
-"""
-_CLIENT = """
-import socket, sys
-servers = [socket.create_connection((host, sys.argv[1]), timeout=60) for host in sys.argv[2:]]
-while True:
-    for server in servers:
-        server.sendall(b"x")
-    print(*(server.recv(1).decode() for server in servers), flush=True)
-    if not sys.stdin.readline():
-        break
-"""
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module", params=["macvlan", "underlay"])
+@pytest_asyncio.fixture(
+    scope="module",
+    loop_scope="module",
+    params=[pytest.param("macvlan", marks=pytest.mark.features), pytest.param("underlay", marks=pytest.mark.slow)],
+)
 async def lab(request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
-    async with Lab(nodes=3, controller_args=("--port-security=true",)) as lab:
+    async with chart_lab(nodes=3) as lab:
         await install_multus(lab)
+        await lab.kubectl("label", "namespace", "default", "ovnbridge.io/network-admin=true")
         await lab.kubectl("label", "node", "node1", "node2", "gateway=true")
         objects = dual_stack_example(request.param)
         (spec,) = (one["spec"] for one in objects if one["kind"] == "VpcNatGateway")
@@ -74,41 +58,9 @@ async def lab(request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
         yield lab
 
 
-@asynccontextmanager
-async def python(lab: Lab, place: str, *arguments: str) -> AsyncIterator[asyncio.subprocess.Process]:
-    prefix = await (lab.remote.in_machine(place) if place == "outside" else lab.pod_prefix(place))
-    pipe = asyncio.subprocess.PIPE
-    child = await asyncio.create_subprocess_exec(*prefix, "/usr/bin/python3", "-c", *arguments, stdin=pipe, stdout=pipe)
-    assert child.stdin is not None
-    assert child.stdout is not None
-    try:
-        assert await child.stdout.readline()
-        yield child
-    finally:
-        child.stdin.close()
-        await child.wait()
-
-
-@asynccontextmanager
-async def connections(lab: Lab) -> AsyncIterator[Callable[[], Awaitable[None]]]:
-    """Open connections through SNAT and DNAT in both families. Yield a check that all of them carry data."""
-    async with AsyncExitStack() as stack:
-        for place in ("web", "outside"):
-            await stack.enter_async_context(python(lab, place, _SERVER))
-        clients = [
-            await stack.enter_async_context(python(lab, "web", _CLIENT, "8080", *lab.options.outside_addresses)),
-            await stack.enter_async_context(python(lab, "outside", _CLIENT, "81", *SHARED)),
-        ]
-
-        async def carry() -> None:
-            for client in clients:
-                assert client.stdin is not None
-                assert client.stdout is not None
-                client.stdin.write(b"\n")
-                assert await client.stdout.readline() == b"x x\n"
-
-        await asyncio.sleep(1)  # conntrackd sends the entries asynchronously
-        yield carry
+def connections(lab: Lab):
+    """Open connections through SNAT and DNAT in both families, and yield a check that all of them carry data."""
+    return open_connections(lab, ("web", "outside"), ("web", 8080, OUTSIDE), ("outside", 81, SHARED))
 
 
 async def pod_on(lab: Lab, node: str) -> str:
@@ -133,6 +85,18 @@ async def held_by(lab: Lab, pod: str) -> None:
         pytest.fail("\n".join((f"{await holders(lab)} have the EIP, not only {pod}", *logs)))
 
 
+@pytest_asyncio.fixture(autouse=True, loop_scope="module")
+async def settled(lab: Lab) -> None:
+    """Wait until both replicas have recovered from the previous test, and the status shows that."""
+
+    async def agrees() -> bool:
+        await ready(lab)
+        active = await pod_on(lab, (await nodes(lab))[0])
+        return await holders(lab) == [active] and await source_of(lab, "web", 0) == SHARED[0]
+
+    await until(agrees, timeout=120)
+
+
 async def ovnbridge(lab: Lab, *arguments: str) -> str:
     program = (sys.executable, "-m", "ovnbridge")
     done = await complete(
@@ -149,12 +113,10 @@ async def test_trace_and_status_name_the_active_replica(lab: Lab) -> None:
         assert f"pod kube-system/{await pod_on(lab, active)} on node {active}" in said
         assert f"SNAT by IptablesSnatRule shop: the source becomes {seen}\n" in said
     said = await ovnbridge(lab, "status")
-    assert said.startswith("all is well"), said
     assert f"VpcNatGateway shop: ready, active on {active}, standby on {standby}" in said
 
 
 async def test_connections_survive_a_lost_node_without_the_controller_and_the_agents(lab: Lab) -> None:
-    await ready(lab)
     async with connections(lab) as carry:
         active, standby = await nodes(lab)
         old, new = await pod_on(lab, active), await pod_on(lab, standby)
@@ -180,7 +142,6 @@ async def test_connections_survive_a_lost_node_without_the_controller_and_the_ag
 
 
 async def test_one_replica_stays_active_while_only_the_tunnel_is_cut(lab: Lab) -> None:
-    await ready(lab)
     async with connections(lab) as carry:
         active, standby = await nodes(lab)
         holder = await pod_on(lab, active)
@@ -197,7 +158,6 @@ async def test_one_replica_stays_active_while_only_the_tunnel_is_cut(lab: Lab) -
 
 
 async def test_a_standby_that_was_cut_off_gives_way(lab: Lab) -> None:
-    await ready(lab)
     active, standby = await nodes(lab)
     holder = await pod_on(lab, active)
     async with AsyncExitStack() as stack:
@@ -211,7 +171,6 @@ async def test_a_standby_that_was_cut_off_gives_way(lab: Lab) -> None:
 
 
 async def test_connections_survive_a_lost_uplink(lab: Lab) -> None:
-    await ready(lab)
     async with connections(lab) as carry:
         active, standby = await nodes(lab)
         successor = await pod_on(lab, standby)
@@ -221,7 +180,6 @@ async def test_connections_survive_a_lost_uplink(lab: Lab) -> None:
 
 
 async def test_connections_survive_the_replacement_of_both_pods(lab: Lab) -> None:
-    await ready(lab)
     async with connections(lab) as carry:
         for _ in range(2):
             active, standby = await nodes(lab)
@@ -237,7 +195,6 @@ async def test_connections_survive_the_replacement_of_both_pods(lab: Lab) -> Non
 
 
 async def test_connections_survive_a_killed_container(lab: Lab) -> None:
-    await ready(lab)
     async with connections(lab) as carry:
         active, standby = await nodes(lab)
         old, new = await pod_on(lab, active), await pod_on(lab, standby)

@@ -1,4 +1,4 @@
-"""A NAT gateway in a lab with port security: packets between a VPC and the outside host, in both families."""
+"""A NAT gateway in a lab: packets between a VPC and the outside host, in both families."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Lab
 
 from tests.support import manifests
+from tests.support.gateway_lab import DUAL_STACK
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.nat_gateway_lab import (
     FLOATING,
@@ -25,15 +27,20 @@ from tests.support.nat_gateway_lab import (
 )
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 GATEWAY_POD = "vpc-nat-gw-shop-0"
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module", params=["macvlan", "underlay"])
+@pytest_asyncio.fixture(
+    scope="module",
+    loop_scope="module",
+    params=[pytest.param("macvlan", marks=pytest.mark.features), pytest.param("underlay", marks=pytest.mark.slow)],
+)
 async def lab(request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
-    async with Lab(nodes=2, controller_args=("--port-security=true",)) as lab:
+    async with chart_lab(nodes=2, network=DUAL_STACK) as lab:
         await install_multus(lab)
+        await lab.kubectl("label", "namespace", "default", "ovnbridge.io/network-admin=true")
         await apply(
             lab,
             *dual_stack_example(request.param),
@@ -118,3 +125,23 @@ async def test_a_new_pod_and_a_restarted_agent_have_the_rules_and_export_counter
         return float(page.partition(sample)[2].partition("\n")[0] or 0)
 
     assert await until(sent, timeout=60) >= 6  # two connections, each with at least SYN, ACK and a request
+
+
+async def test_a_node_reaches_a_pod_of_the_default_vpc_through_an_eip(lab: Lab) -> None:
+    """The router sends packets for a node to its join port, so the reply must not have the node's address."""
+    inside, eip = "10.16.0.50,fd00:10:16::50", ("172.31.0.212", "fd00:172:31::212")
+    spec = {"vpc": "ovn-cluster", "subnet": "ovn-default", "externalSubnets": ["uplink"]}
+    objects = (
+        made("VpcNatGateway", "cluster", internalCIDRs=inside.split(","), **spec),
+        made("IptablesEIP", "cluster", natGwDp="cluster", v4ip=eip[0], v6ip=eip[1]),
+        made("IptablesFIPRule", "cluster", eip="cluster", internalIp=inside),
+    )
+    await apply(lab, *objects, manifests.pod("server", "node1", manifests.ovn(ip_address=inside)))
+    await lab.wait_pods("default")
+    await ready(lab)
+    async with echoing(lab, "server"):
+        for family, host in enumerate(eip):
+            assert await megabyte(lab, "outside", host) == lab.options.outside_addresses[family]
+            for node in lab.node_names:
+                assert await megabyte(lab, node, host) == host
+    await lab.kubectl("delete", "iptables-fip-rules,iptables-eips,vpc-nat-gateways", "cluster")

@@ -15,6 +15,7 @@ from ovnbridge_lab import Lab
 
 from tests.support import manifests
 from tests.support.bgp_router import bgp_router
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.nat_gateway_lab import INNER, cut_off, dual_stack_example, install_multus, nodes, ready, source_of
 from tests.support.waiting import until
@@ -36,8 +37,9 @@ async def lab() -> AsyncIterator[Lab]:
     eip["spec"]["v6ip"], rule["spec"]["internalIp"] = ROUTED[1], INNER["web"]
     others = [one for one in dual_stack_example("macvlan") if one["kind"] != "VpcNatGateway"]
     web = manifests.pod("web", "node3", manifests.ovn(ip_address=INNER["web"]), subnet="shop-lan")
-    async with Lab(nodes=3) as lab:
+    async with chart_lab(nodes=3) as lab:
         await install_multus(lab)
+        await lab.kubectl("label", "namespace", "default", "ovnbridge.io/network-admin=true")
         await lab.kubectl("label", "node", "node1", "node2", "gateway=true")
         await apply(lab, *others, gateway, subnet, eip, rule, web)
         await lab.wait_pods("default")

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 import json
+from dataclasses import replace
 
 import pytest
 import pytest_asyncio
 import yaml
 from aiohttp import CookieJar
 from aiohttp.test_utils import TestClient, TestServer
-from console_scene import ADDRESSES, SECRET, Recorded, Reviews, Tokens, flow, manifests, policy
+from console_scene import ADDRESSES, SECRET, Recorded, Reviews, Tokens, custom, flow, manifests, policy
 
 from ovnbridge.console import connections, what_if
 from ovnbridge.console.access import KubernetesAccess, LocalAccess, Rejected, Sessions
@@ -275,3 +276,83 @@ async def test_a_tenant_cannot_ask_about_others(ask):
         await ask("tenant", "trace", 403, source=source, target=target, port="tcp/8080")
     await ask("tenant", "what-if", 403, manifest=yaml.safe_dump(policy("hush/mine", "hush-vault")))
     await ask("tenant", "what-if", 403, manifest="kind: SecurityGroup\nmetadata: {name: a, namespace: shop}")
+
+
+async def test_a_tenants_topology_has_their_workloads_inside_bare_networks(ask):
+    graph = await ask("tenant", "topology")
+    shown = {item["id"]: (item.get("parent"), item.get("summary"), item.get("details")) for item in graph["items"]}
+    pods = {f"Pod shop/{name} in ovn-default": ("Subnet ovn-default", None, None) for name in ("api", "db", "web")}
+    networks = {"Vpc ovn-cluster": (None, None, None), "Subnet ovn-default": ("Vpc ovn-cluster", "10.16.0.0/16", None)}
+    assert shown == networks | pods
+    assert graph["links"] == []
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "ends", "notes"),
+    [
+        ("shop/api", "shop/db", ("delivered", "shop/api", "shop/db"), ["NetworkPolicy shop/only-api"]),
+        ("shop/web", ADDRESSES["hush/hush-vault"], ("dropped", "shop/web", ""), ["a rule outside your namespaces"]),
+        (ADDRESSES["hush/hush-client"], "shop/db", ("dropped", "", "shop/db"), ["NetworkPolicy shop/only-api"]),
+    ],
+)
+async def test_a_tenants_trace_names_only_their_pods_and_policies(ask, source, target, ends, notes):
+    port = "tcp/5432" if target == "shop/db" else "tcp/8080"
+    trace = await ask("tenant", "trace", source=source, target=target, port=port, vpc="ovn-cluster")
+    assert (trace["verdict"], trace["sender"], trace["receiver"]) == ends
+    shown = [note for hop in trace["hops"] for note in hop["notes"]]
+    assert all(words in note for words, note in zip(notes, shown, strict=True))
+    assert trace["command"] == f"kubectl ko policy check {source} {target} {port}"
+
+
+async def test_an_address_that_passes_to_another_pod_starts_a_new_count():
+    first = flow("shop/web", "shop/db", "dropped")
+    later = replace(first, source=replace(first.source, namespace=SECRET))
+    for flows, packets in (([first, first], 2), ([first, later], 1)):
+        assert [row.flow.packets for row in await Connections(Recorded(flows)).recent(Viewer(""))] == [packets]
+
+
+async def test_the_topology_shows_gateways_underlays_and_one_sided_peerings(tmp_path):
+    objects = [
+        custom("ProviderNetwork", "net1", defaultInterface="eth1"),
+        custom("Vlan", "ten", id=10, provider="net1"),
+        custom(
+            "Subnet", "wire", vlan="ten", cidrBlock="172.31.0.0/24", provider="wire.default.ovn", logicalGateway=True
+        ),
+        custom("Subnet", "macvlan", cidrBlock="172.32.0.0/24", provider="macvlan.default"),
+        custom("Vpc", "red", vpcPeerings=[{"remoteVpc": "ovn-cluster", "localConnectIP": "169.254.0.1/30"}]),
+        custom("Subnet", "lan", vpc="red", cidrBlock="10.1.0.0/24"),
+        custom("VpcNatGateway", "nat", vpc="red", subnet="lan", lanIp="10.1.0.254", externalSubnets=["wire"]),
+        custom("IptablesEIP", "used", natGwDp="nat"),
+        custom("IptablesEIP", "orphan", natGwDp="absent"),
+        custom("IptablesSnatRule", "all", eip="used", internalCIDR="10.1.0.0/24"),
+        {
+            **custom("VpcEgressGateway", "", externalSubnet="macvlan"),
+            "metadata": {"name": "out", "namespace": "default"},
+        },
+    ]
+    (tmp_path / "objects.yaml").write_text(yaml.safe_dump_all(objects))
+    snapshots = Snapshots(
+        argparse.Namespace(command="console", from_dir=tmp_path, nb=None, sb="", rest=[], namespace="")
+    )
+    async with client_of(Tokens(), snapshots) as client:
+        graph = await (await client.get("/api/topology", headers={"Authorization": "Bearer operator"})).json()
+    snapshots.close()
+    items = {item["id"]: item for item in graph["items"]}
+    parents = {
+        "Subnet wire": "ProviderNetwork net1",
+        "Subnet macvlan": "Networks outside OVN",
+        "Subnet lan": "Vpc red",
+        "IptablesEIP used": "VpcNatGateway nat",
+        "IptablesEIP orphan": None,
+    }
+    assert {name: items[name].get("parent") for name in parents} == parents
+    assert ["VLAN", "ten, tag 10"] in items["Subnet wire"]["details"]
+    assert ["IptablesSnatRule", "all"] in items["IptablesEIP used"]["details"]
+    assert {tuple(link.values()) for link in graph["links"]} == {
+        ("Vpc red", "Vpc ovn-cluster", "peering, declared on one side only"),
+        ("Vpc ovn-cluster", "ProviderNetwork net1", "routes wire"),
+        ("Vpc red", "VpcNatGateway nat", "lan"),
+        ("VpcNatGateway nat", "ProviderNetwork net1", "wire"),
+        ("Vpc ovn-cluster", "VpcEgressGateway default/out", "egress"),
+        ("VpcEgressGateway default/out", "Networks outside OVN", "macvlan"),
+    }

@@ -171,7 +171,7 @@ def test_a_sender_learns_a_smaller_mtu_behind_the_gateway(net: Net, f: Family, k
 @both
 def test_a_node_gets_the_eip_as_its_source_so_that_the_reply_returns_through_the_gateway(net: Net, f: Family) -> None:
     for nodes, seen_as in ((f.remote, f.eip), (f.eip3, f.remote)):
-        net.apply(dnat(f, f.a), plan=replace(PLAN, nodes=(str(address.network(nodes)),)))
+        net.apply(dnat(f, f.a), plan=replace(PLAN, direct=(str(address.network(nodes)),)))
         assert net.ask(f.remote, f.eip, 80) == (seen_as, f.a)
         assert net.ask(f.far, f.eip, 80) == (f.far, f.a)
         assert net.fails(f.remote, f.a)

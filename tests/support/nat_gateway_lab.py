@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -69,7 +70,15 @@ async def source_of(lab: Lab, pod: str, family: int) -> str:
 async def install_multus(lab: Lab) -> None:
     await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
     await lab.kubectl("wait", "--for=condition=Established", "crd", "network-attachment-definitions.k8s.cni.cncf.io")
-    await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
+    running = {component["name"] for component in (await lab.status())["components"]}
+    roles = [role for role in ("controller", "webhook") if role in running]
+    await asyncio.gather(*(lab.component(role).restart() for role in roles))  # they look for a new CRD only every 30 s
+    if "webhook" in roles:
+        await until(lambda: _webhook_listens(lab), timeout=60)
+
+
+async def _webhook_listens(lab: Lab) -> bool:
+    return bool((await lab.central_exec("ss", "-Hlnt", "sport", "=", ":443")).stdout)
 
 
 async def nodes(lab: Lab) -> list[str]:

@@ -34,7 +34,7 @@ _SETS: Final = {
     "ports": ("map", "type ADDRESS . inet_proto . inet_service : ADDRESS . inet_service"),
     "ingress": ("set", "type ADDRESS; counter"),
     "egress": ("set", "type ADDRESS; counter"),
-    "nodes": ("set", "type ADDRESS; flags interval"),
+    "direct": ("set", "type ADDRESS; flags interval"),
 }
 """The sets and maps, each of which exists once for each family."""
 _FROM_VPC: Final = 1
@@ -79,8 +79,8 @@ def _elements(wanted: Wanted, targets: _Targets) -> dict[str, dict[str, str]]:
         for host in eip.hosts:
             elements[f"ingress_{_ip(host)}"][host] = ""
             elements[f"egress_{_ip(host)}"][host] = ""
-    for cidr in wanted.plan.nodes:
-        elements[f"nodes_{_ip(cidr)}"][cidr] = ""
+    for cidr in wanted.plan.direct:
+        elements[f"direct_{_ip(cidr)}"][cidr] = ""
     for rule in wanted.translations:
         if rule.kind == FIP:  # The older of two rules for one address wins.
             elements[f"floating_in_{_ip(rule.external)}"].setdefault(rule.external, rule.internal)
@@ -129,7 +129,7 @@ def _forwarding(inner: str, outer: str) -> Iterator[str]:
     # Before Linux 5.5, the postrouting hook does not know the input interface.
     yield f'iifname "{inner}" ct mark set {_FROM_VPC}'
     for ip in _FAMILIES:
-        yield f"{ip} saddr @nodes_{ip} ct mark set {_FROM_VPC}"
+        yield f"{ip} saddr @direct_{ip} ct mark set {_FROM_VPC}"
     yield "ct status dnat accept"
     yield f'iifname "{inner}" oifname {{ "{inner}", "{outer}" }} accept'
 

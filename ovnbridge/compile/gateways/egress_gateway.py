@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
+from ovnbridge.compile.gateways import _egress_observability as observability
 from ovnbridge.compile.gateways import egress_bgp, egress_replicas, egress_rows, egress_sources, egress_workload
 from ovnbridge.compile.gateways.egress_plans import plans
 from ovnbridge.compile.gateways.egress_replicas import Replica, replicas, serving
@@ -28,16 +29,17 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model.crd.bgp import BgpConf, EvpnConf
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
-from ovnbridge.model.kube import Pod, ReplicaSet
+from ovnbridge.model.kube import Pod, ReplicaSet, Service
 from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.ovn import Key, Ref
-from ovnbridge.model.resource import BGP_CONF, EVPN_CONF, POD, REPLICA_SET, VPC_EGRESS_GATEWAY
+from ovnbridge.model.resource import BGP_CONF, EVPN_CONF, POD, REPLICA_SET, SERVICE, VPC_EGRESS_GATEWAY
 
 _ALL: Final = "egress-gateways"
 """The hold scope of the rows of all gateways."""
 _NAMED_SETS: Final = "EgressPolicySet"
 """World table: the set that a gateway's policy in NB names. Key: the policy's UUID."""
 _SET: Final = re.compile(r"\$(VEG\.[0-9a-f]{12})(\.ipv[46]|_ip[46])")
+_LABELLED: Final = f"app={egress_workload.APP}"
 _TABLES: Final = ("Port_Group", "Address_Set", "Logical_Router_Policy", "Logical_Switch_Port")
 
 
@@ -68,6 +70,8 @@ def _gateway(reader: Reader, key: str) -> list[Item]:
     bgp = egress_bgp.settings(reader, gateway.spec)
     if not isinstance(nets, Fault) and not isinstance(bgp, Fault):
         items += egress_workload.deployment(reader, gateway, nets)
+    if not outcome.adopted:  # Kube-OVN's pods keep its Service.
+        items += observability.objects(reader, gateway, egress_workload.labels(gateway))
     # The plan has the BGP password, which a restricted namespace must not read.
     if not outcome.adopted and not isinstance(bgp, Fault) and not (bgp and isinstance(nets, Fault)):
         items += plans(reader, gateway, found, bgp, next_hops)
@@ -84,7 +88,9 @@ def _next_hops(
     everyone = reader.query(replicas, key)
     found: dict[Replica, Lease | None] = dict.fromkeys(everyone)
     static = frozenset(host for entry in gateway.spec.internal_ips for host in entry.split(","))
-    for replica in everyone if gateway.spec.bfd.enabled and not outcome.adopted else ():
+    if not gateway.spec.bfd.enabled or outcome.adopted:
+        return found
+    for replica in everyone:
         owner, subnet = replica.next_hop_owner, replica.internal.subnet
         request = AddressRequest(
             subnets=(subnet,), skip=static, mode=Mode.AMEND, pod=owner, namespace=gateway.metadata.namespace
@@ -132,8 +138,10 @@ FEATURE: Final = Feature(
         Kind(VPC_EGRESS_GATEWAY, VpcEgressGateway, optional=True),
         Kind(BGP_CONF, BgpConf, optional=True),
         Kind(EVPN_CONF, EvpnConf, optional=True),
-        Kind(REPLICA_SET, ReplicaSet, optional=True, labels=f"app={egress_workload.APP}"),
+        Kind(REPLICA_SET, ReplicaSet, optional=True, labels=_LABELLED),
         Kind(POD, Pod),
+        Kind(SERVICE, Service),
+        Kind(observability.SERVICE_MONITOR, observability.ServiceMonitor, optional=True, labels=_LABELLED),
         DEPLOYMENTS,
     ),
     units=(
@@ -148,5 +156,10 @@ FEATURE: Final = Feature(
     facts=(Fact("Logical_Router_Policy", _NAMED_SETS, _named_set),),
     owns=dict.fromkeys(_TABLES, marked_with(MARK)),
     scopes=dict.fromkeys(_TABLES, _scopes),
-    writes=(Write(DEPLOYMENTS.resource, ("create", "patch", "delete")), Write(POD, ("patch",))),
+    writes=(
+        Write(DEPLOYMENTS.resource, ("create", "patch", "delete")),
+        Write(POD, ("patch",)),
+        Write(SERVICE, ("create", "delete")),
+        Write(observability.SERVICE_MONITOR, ("create", "delete")),
+    ),
 )

@@ -6,29 +6,32 @@ import hashlib
 from typing import Final, NamedTuple
 
 from ovnbridge.compile.gateways.egress_sources import KIND, has_vpc_alone, served_vpc
+from ovnbridge.compile.gateways.nat_setup import attachment_of
 from ovnbridge.compile.lease import lease_value, own_lease
-from ovnbridge.compile.options import unknown
 from ovnbridge.compile.subnets.view import node_ready, subnet_view
+from ovnbridge.compile.workloads._gateway_pods import EGRESS_BY_LABEL, belongs, is_egress_pod
+from ovnbridge.compile.workloads._gateway_pods import deployment_key as deployment_key
+from ovnbridge.compile.workloads._gateway_pods import owned_by as owned_by
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.sticky import alive
 from ovnbridge.compile.workloads.tenancy import restricted
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import Lease
+from ovnbridge.model._multus import attached_interfaces
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.egress_plan import GATEWAY_LABEL
-from ovnbridge.model.kube import Deployment, Pod, ReplicaSet
-from ovnbridge.model.meta import ObjectMeta
+from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import label_value, port_name
 
 _PODS: Final = "egress-pods"
-_GATEWAYS: Final = "egress-labels"
 
 
 class Replica(NamedTuple):
     """A gateway pod with both of its addresses. `port` is its switch port in the internal subnet.
 
-    `running` means that the pod has configured its forwarding.
+    `running` means that the pod has configured its forwarding. `attached` is false if Multus lists the pod's networks
+    without the external one.
     """
 
     key: str
@@ -39,6 +42,7 @@ class Replica(NamedTuple):
     running: bool
     terminating: bool
     node_ready: bool
+    attached: bool = True
 
     @property
     def next_hop_owner(self) -> str:
@@ -46,47 +50,39 @@ class Replica(NamedTuple):
         return f"egress-next-hop.{hashlib.sha256(self.key.encode()).hexdigest()[:16]}"
 
 
-def deployment_key(gateway: VpcEgressGateway) -> str:
-    """Return the key of a gateway's Deployment."""
-    return f"{gateway.metadata.namespace}/{gateway.spec.prefix}{gateway.metadata.name}"
-
-
-def owned_by(meta: ObjectMeta, kind: str, owner: ObjectMeta) -> bool:
-    """Return whether an object has an owner reference with this owner's name and UID."""
-    return any((o.kind, o.name, o.uid) == (kind, owner.name, owner.uid) for o in meta.owner_references or ())
-
-
-def _belongs(reader: Reader, pod: Pod, gateway: VpcEgressGateway) -> bool:
-    """Follow a pod's owners through its ReplicaSet and Deployment. A dump without ReplicaSets is judged by name."""
-    deployment = reader.get(Deployment, deployment_key(gateway))
-    if deployment is None or not owned_by(deployment.metadata, KIND, gateway.metadata):
-        return False
-    for owner in pod.metadata.owner_references or ():
-        found = reader.get(ReplicaSet, f"{pod.metadata.namespace}/{owner.name}")
-        if found is not None and owned_by(pod.metadata, "ReplicaSet", found.metadata):
-            return owned_by(found.metadata, "Deployment", deployment.metadata)
-        if owner.kind == "ReplicaSet" and unknown(reader, "ReplicaSet"):
-            return owner.name.rpartition("-")[0] == deployment.metadata.name
-    return False
-
-
 def replicas(reader: Reader, key: str) -> tuple[Replica, ...]:
     """Return a gateway's pods that have their addresses, by name. Memoised query.
 
     The subnets are those of the pods, not of the spec, so that an invalid edit does not remove a working next hop.
     """
-    gateway, found = reader.get(VpcEgressGateway, key), []
-    for pod_key in reader.by(_PODS, _label_key(gateway)[0]) if gateway is not None else ():
-        pod = reader.get(Pod, pod_key)
-        if pod is None or gateway is None or not alive(pod) or not _belongs(reader, pod, gateway):
-            continue
-        name, namespace, node = pod.metadata.name, pod.metadata.namespace, pod.spec.node_name
-        ports = [port_name(name, namespace, net.provider) for net in pod_nets(reader, pod)[0][-2:]]
-        leases = [lease_value(ip) for port in ports if (ip := own_lease(reader, port, namespace, name)) is not None]
-        if len(leases) == 2 and _in_vpc(reader, leases[0].subnet, key):
-            state = pod.status.phase == "Running", pod.metadata.deleting, reader.query(node_ready, node)
-            found.append(Replica(pod_key, node, ports[0], leases[0], leases[1], *state))
-    return tuple(found)
+    gateway = reader.get(VpcEgressGateway, key)
+    if gateway is None:
+        return ()
+    pods = filter(None, (reader.get(Pod, pod_key) for pod_key in reader.by(_PODS, _label_key(gateway)[0])))
+    candidates = (_replica(reader, pod) for pod in pods if alive(pod) and belongs(reader, pod, gateway))
+    return tuple(replica for replica in candidates if replica and _in_vpc(reader, replica.internal.subnet, key))
+
+
+def _replica(reader: Reader, pod: Pod) -> Replica | None:
+    name, namespace = pod.metadata.name, pod.metadata.namespace
+    ports = [port_name(name, namespace, net.provider) for net in pod_nets(reader, pod)[0][-2:]]
+    leases = [lease_value(ip) for port in ports if (ip := own_lease(reader, port, namespace, name)) is not None]
+    if len(leases) != 2:
+        return None
+    internal, external = leases
+    external_subnet = reader.query(subnet_view, external.subnet)
+    attached = attached_interfaces(pod.metadata)
+    return Replica(
+        key=pod.metadata.key,
+        node=pod.spec.node_name,
+        port=ports[0],
+        internal=internal,
+        external=external,
+        running=pod.status.phase == "Running",
+        terminating=pod.metadata.deleting,
+        node_ready=reader.query(node_ready, pod.spec.node_name),
+        attached=attached is None or external_subnet is None or attachment_of(external_subnet) in attached,
+    )
 
 
 def _in_vpc(reader: Reader, subnet: str, key: str) -> bool:
@@ -97,24 +93,21 @@ def _in_vpc(reader: Reader, subnet: str, key: str) -> bool:
 
 def serving(found: tuple[Replica, ...]) -> list[Replica]:
     """Return the replicas that are next hops. Those on nodes that are not ready count only if there is no other."""
-    running = [replica for replica in found if replica.running and not replica.terminating]
+    running = [replica for replica in found if replica.running and replica.attached and not replica.terminating]
     return [replica for replica in running if replica.node_ready] or running
 
 
 def forwards(reader: Reader, pod: Pod, net: Net) -> bool:
     """Return whether a pod's port sends from other hosts' addresses for a gateway, and so has no port security."""
-    for key in reader.by(_GATEWAYS, _pod_key(pod)[0]) if pod.metadata.label(GATEWAY_LABEL) else ():
-        gateway = reader.get(VpcEgressGateway, key)
-        if gateway is None or not _belongs(reader, pod, gateway):
-            continue
-        namespace = pod.metadata.namespace
-        if not reader.query(restricted, namespace):
-            return True
-        # A restricted namespace can edit the Deployment, so only a port inside its own VPC is exempt.
-        lease = own_lease(reader, port_name(pod.metadata.name, namespace, net.provider), namespace, pod.metadata.name)
-        view = reader.query(subnet_view, lease.spec.subnet) if lease is not None else None
-        return view is not None and not view.vlan and reader.query(has_vpc_alone, namespace, view.vpc)
-    return False
+    if not is_egress_pod(reader, pod):
+        return False
+    namespace = pod.metadata.namespace
+    if not reader.query(restricted, namespace):
+        return True
+    # A restricted namespace can edit the Deployment, so only a port inside its own VPC is exempt.
+    lease = own_lease(reader, port_name(pod.metadata.name, namespace, net.provider), namespace, pod.metadata.name)
+    view = reader.query(subnet_view, lease.spec.subnet) if lease is not None else None
+    return view is not None and not view.vlan and reader.query(has_vpc_alone, namespace, view.vpc)
 
 
 def _pod_key(pod: Pod) -> tuple[str, ...]:
@@ -126,4 +119,4 @@ def _label_key(gateway: VpcEgressGateway) -> tuple[str, ...]:
     return (f"{gateway.metadata.namespace}/{label_value(gateway.metadata.name)}",)
 
 
-INDEXES: Final = (Index(_PODS, "Pod", _pod_key), Index(_GATEWAYS, KIND, _label_key))
+INDEXES: Final = (Index(_PODS, "Pod", _pod_key), Index(EGRESS_BY_LABEL, KIND, _label_key))

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile import ecmp, priorities
+from ovnbridge.compile.gateways._destinations import outbound
 from ovnbridge.compile.gateways.egress_replicas import Replica
 from ovnbridge.compile.gateways.egress_sources import Sources, group_name
 from ovnbridge.compile.options import has_column, options
@@ -68,12 +69,16 @@ def policies(
         for replica, lease in hops:
             if address_of(lease, version) and forwards_family(gateway, replica, version):
                 by_node.setdefault(replica.node, []).append(address_of(lease, version))
-        for name in (f"{group}.ipv{version}", *((f"{group}_ip{version}",) if spec.selectors else ())):
-            match = f"{source} == ${name}"
+        sets = [f"{group}.ipv{version}"]
+        if spec.selectors:
+            sets.append(f"{group}_ip{version}")
+        for match in filter(None, (outbound(reader, vpc, version, f"{source} == ${name}") for name in sets)):
             yield router_policy(vpc, priorities.GATEWAY_DROP, match, "drop", (), ids)
             every = [hop for own in by_node.values() for hop in own]
             yield from _reroute(reader, vpc, priorities.GATEWAY_EGRESS, match, every, ids)
-            for node, own in by_node.items() if local else ():
+            if not local:
+                continue
+            for node, own in by_node.items():
                 nearby = f"{source} == ${node_group(node)}_ip{version} && {match}"
                 yield from _reroute(reader, vpc, priorities.LOCAL_GATEWAY_EGRESS, nearby, own, ids)
 

@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from ovnbridge.compile.gateways.egress_replicas import Replica, deployment_key
+from msgspec.structs import replace
+
+from ovnbridge.compile.gateways import _egress_observability as observability
+from ovnbridge.compile.gateways.egress_replicas import Replica, deployment_key, replicas
 from ovnbridge.compile.gateways.egress_rows import forwards_family
 from ovnbridge.compile.gateways.egress_sources import KIND
 from ovnbridge.compile.gateways.egress_workload import labels
 from ovnbridge.compile.options import options
 from ovnbridge.compile.unsupported import with_condition
+from ovnbridge.compile.workloads._gateway_pods import image_of
 from ovnbridge.engine.items import Fault, Item, Status, presentable, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.address import join
@@ -39,19 +43,15 @@ def reported(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> Ite
         yield warning(KIND, key, "ValidateVpcEgressGatewayFailed", *outcome.faults)
     reason, message = ("ReconcileWorkloadFailed", errors) if errors else _readiness(reader, gateway, outcome)
     ready = reason == "ReconcileSuccess"
-    conditions = (
-        Condition(
-            type=kind,
-            status=str(good),
-            reason=why,
-            message=presentable(text),
-            observed_generation=gateway.metadata.generation,
+    validation = "ValidateVpcEgressGatewayFailed" if errors else "ReconcileSuccess"
+    conditions = [
+        replace(condition, message=presentable(condition.message), observed_generation=gateway.metadata.generation)
+        for condition in (
+            Condition(type="Validated", status=str(not errors), reason=validation, message=errors),
+            Condition(type="Ready", status=str(ready), reason=reason, message=message),
+            *observability.conditions(reader, gateway),
         )
-        for kind, good, why, text in (
-            ("Validated", not errors, "ValidateVpcEgressGatewayFailed" if errors else "ReconcileSuccess", errors),
-            ("Ready", ready, reason, message),
-        )
-    )
+    ]
     nodes = tuple(sorted({replica.node for replica in serving}))
     status = VpcEgressGatewayStatus(
         replicas=gateway.spec.replicas,
@@ -76,6 +76,10 @@ def _readiness(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> t
         return "ReconcileWorkloadFailed", "replicas is 0, so the router drops the packets of the sources: scale it up"
     if outcome.refusal:
         return "WorkloadNetworkNotReady", outcome.refusal
+    for replica in reader.query(replicas, gateway.metadata.key):
+        if replica.running and not replica.terminating and not replica.attached:
+            advice = "check the attachment, and delete the pod"
+            return "WorkloadNetworkNotReady", f"Multus lists no external network for pod {replica.key}: {advice}"
     if len(outcome.serving) != wanted or deployment is None:
         return "Processing", f"{len(outcome.serving)} of {wanted} pods are next hops: see the pods of Deployment {key}"
     if deployment.status.ready_replicas < wanted:
@@ -86,6 +90,10 @@ def _readiness(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> t
 
 
 def _remarks(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> Iterator[str]:
+    deployment = reader.get(Deployment, deployment_key(gateway))
+    image = image_of(deployment) if deployment and not outcome.adopted else ""
+    if image and not gateway.spec.image and image != options(reader).image:
+        yield f"the pods keep the image {image} until an edit replaces them"
     for version in outcome.families:
         if not any(forwards_family(gateway, replica, version) for replica in outcome.serving):
             subnets = "the internal subnet" if gateway.spec.evpn_conf else "both subnets"

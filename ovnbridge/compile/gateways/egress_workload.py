@@ -13,15 +13,18 @@ import msgspec
 
 from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.deployment import is_owned, owner_reference, workload
+from ovnbridge.compile.gateways import _egress_observability as observability
 from ovnbridge.compile.gateways.egress_replicas import deployment_key, owned_by
 from ovnbridge.compile.gateways.egress_sources import ADMIN_ONLY, KIND
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.workloads._gateway_pods import image_of
 from ovnbridge.compile.workloads.networks import NETWORKS, attachment_kind
 from ovnbridge.compile.workloads.tenancy import pool_problem, restricted, static_problem, subnet_problem
-from ovnbridge.engine.items import Annotations, Fault, Item, Spec
+from ovnbridge.engine.items import Absent, Annotations, Fault, Item, Spec
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address, egress_plan
+from ovnbridge.model.crd.core import ResourceRequirements
 from ovnbridge.model.crd.egress_gateway import EgressNodeSelector, VpcEgressGateway, VpcEgressGatewaySpec
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Deployment
@@ -30,6 +33,7 @@ from ovnbridge.model.resource import VPC_EGRESS_GATEWAY
 
 APP: Final = "vpc-egress-gateway"
 _ADOPTED: Final = "ovnbridge.io/adopted-hash"
+_IMAGE_FROM_SPEC: Final = "ovnbridge.io/image-from-spec"
 _QUANTITY: Final = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?|\.[0-9]{1,20})(|M|Mi|G|Gi)")
 _MEGABITS: Final[dict[str, int | Fraction]] = {
     "": 1,
@@ -39,6 +43,10 @@ _MEGABITS: Final[dict[str, int | Fraction]] = {
     "Gi": Fraction(2**30, 10**6),
 }
 _RESOURCES: Final = {"requests": {"cpu": "10m", "memory": "64Mi"}}
+_OBSERVER_RESOURCES: Final = {
+    "requests": {"cpu": "20m", "memory": "64Mi"},
+    "limits": {"cpu": "200m", "memory": "256Mi"},
+}
 
 
 class Networks(NamedTuple):
@@ -165,7 +173,7 @@ def _hash(spec: VpcEgressGatewaySpec) -> str:
 
 def deployment(reader: Reader, gateway: VpcEgressGateway, nets: Networks) -> Iterator[Item]:
     """Yield the gateway's Deployment. Kube-OVN's keeps running until an edit needs other pods."""
-    spec, key, own = gateway.spec, deployment_key(gateway), labels(gateway)
+    spec, key = gateway.spec, deployment_key(gateway)
     present = reader.get(Deployment, key)
     if (
         present is not None
@@ -175,6 +183,22 @@ def deployment(reader: Reader, gateway: VpcEgressGateway, nets: Networks) -> Ite
         yield Annotations("Deployment", key, {_ADOPTED: _hash(spec)})
         yield Spec("Deployment", key, {"replicas": spec.replicas})
         return
+    yield Annotations("Deployment", key, {_IMAGE_FROM_SPEC: "true" if spec.image else None})
+    if present is not None and not spec.image and not present.metadata.annotation(_IMAGE_FROM_SPEC):
+        # New pods would end the connections, so an upgrade of the controller alone keeps the image.
+        unchanged = list(_workload(reader, gateway, nets, image_of(present)))
+        if not any(map(_replaces_pods, unchanged)):
+            yield from unchanged
+            return
+    yield from _workload(reader, gateway, nets, spec.image or options(reader).image)
+
+
+def _replaces_pods(item: Item) -> bool:
+    return isinstance(item, Absent) or (isinstance(item, Spec) and "template" in item.fields)
+
+
+def _workload(reader: Reader, gateway: VpcEgressGateway, nets: Networks, image: str) -> Iterator[Item]:
+    spec, own = gateway.spec, labels(gateway)
     fields = {
         "replicas": spec.replicas,
         "selector": {"matchLabels": own},
@@ -182,11 +206,11 @@ def deployment(reader: Reader, gateway: VpcEgressGateway, nets: Networks) -> Ite
         "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}},
         "template": {
             "metadata": {"labels": own, "annotations": _annotations(spec, nets)},
-            "spec": _pod(reader, gateway),
+            "spec": _pod(gateway, image),
         },
     }
     owner = {**owner_reference(VPC_EGRESS_GATEWAY, gateway.metadata), "controller": True}
-    yield from workload(reader, Deployment, key, fields, owner=owner, labels=own)
+    yield from workload(reader, Deployment, deployment_key(gateway), fields, owner=owner, labels=own)
 
 
 def _annotations(spec: VpcEgressGatewaySpec, nets: Networks) -> dict[str, str]:
@@ -202,12 +226,13 @@ def _annotations(spec: VpcEgressGatewaySpec, nets: Networks) -> dict[str, str]:
     return found
 
 
-def _pod(reader: Reader, gateway: VpcEgressGateway) -> dict[str, Any]:
+def _pod(gateway: VpcEgressGateway, image: str) -> dict[str, Any]:
+    """Return the pod spec. Any change of it for an unchanged gateway would replace the pods at an upgrade."""
     spec = gateway.spec
     common = {
-        "image": spec.image or options(reader).image,
+        "image": image,
         "imagePullPolicy": "IfNotPresent",
-        "resources": {"limits": given.limits, "requests": given.requests} if (given := spec.resources) else _RESOURCES,
+        "resources": _resources(spec.resources) if spec.resources else _RESOURCES,
         "volumeMounts": [{"name": "plan", "mountPath": egress_plan.DIRECTORY, "readOnly": True}],
     }
     command = ["ovnbridge", "--role=egress-gateway"]
@@ -226,9 +251,14 @@ def _pod(reader: Reader, gateway: VpcEgressGateway) -> dict[str, Any]:
         },
         "readinessProbe": {"exec": {"command": probe}, "periodSeconds": 2, "timeoutSeconds": 2, "failureThreshold": 2},
     }
-    return {
+    containers = [{"name": "gateway", **common, **serve}]
+    claims = list(spec.resources.claims) if spec.resources else []
+    if spec.observability is not None and observability.settings(gateway) is not None:
+        containers.append({"name": "observability", **common, **_observer(command, spec.observability.resources)})
+        claims += spec.observability.resources.claims if spec.observability.resources else ()
+    pod = {
         "initContainers": [{"name": "init", **common, **prepare}],
-        "containers": [{"name": "gateway", **common, **serve}],
+        "containers": containers,
         "volumes": [{"name": "plan", "downwardAPI": {"items": [plan]}}],
         "affinity": _affinity(gateway),
         "tolerations": msgspec.to_builtins(spec.tolerations),
@@ -236,6 +266,33 @@ def _pod(reader: Reader, gateway: VpcEgressGateway) -> dict[str, Any]:
         "enableServiceLinks": False,
         "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
         "terminationGracePeriodSeconds": 10,
+    }
+    if claims:  # The gateway has no field for a claim's source. With a template, each replica gets its own devices.
+        names = dict.fromkeys(claim.name for claim in claims)
+        pod["resourceClaims"] = [{"name": name, "resourceClaimTemplateName": name} for name in names]
+    return pod
+
+
+def _resources(given: ResourceRequirements) -> dict[str, Any]:
+    resources: dict[str, Any] = {"limits": given.limits, "requests": given.requests}
+    if given.claims:
+        resources["claims"] = msgspec.to_builtins(given.claims)
+    return resources
+
+
+def _observer(command: list[str], resources: ResourceRequirements | None) -> dict[str, Any]:
+    return {
+        "command": [*command, "--observe=true"],
+        "resources": _resources(resources)
+        if resources and resources != ResourceRequirements()
+        else _OBSERVER_RESOURCES,
+        "ports": [{"name": "metrics", "containerPort": egress_plan.METRICS_PORT}],
+        "securityContext": {
+            "runAsUser": 0,
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN"]},
+        },
     }
 
 

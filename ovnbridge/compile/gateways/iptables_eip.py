@@ -13,6 +13,7 @@ from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.announcement import BGP
 from ovnbridge.compile.gateways import iptables_slots, nat_progress, nat_setup
 from ovnbridge.compile.lease import iptables_eip_lease, iptables_eip_owner
+from ovnbridge.compile.nat.eip import address_labels
 from ovnbridge.compile.qos import policy
 from ovnbridge.compile.subnets.view import subnet_holder, subnet_view
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
@@ -87,7 +88,7 @@ def _release(reader: Reader, eip: IptablesEIP) -> Iterator[Item]:
         yield Labels(_KIND, name, {GATEWAY: None})
         return
     outage = reader.query(nat_progress.outage, gateway)
-    if not eip.status.ip or (outage and outage.empty) or reader.query(nat_progress.is_current, gateway):
+    if not eip.status.ip or (outage and outage.empty) or nat_progress.has_released(reader, gateway, _hosts(eip)):
         yield Finalizer(_KIND, name, FINALIZER, present=False)
         return
     message = f"the deletion finishes when the address is off the pod of VpcNatGateway {gateway}: see its events"
@@ -103,13 +104,13 @@ def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -
     if fault := fault or misplaced or qos.fault:
         yield warning(_KIND, name, nat_progress.reason(_KIND, fault), fault)
     labels = {GATEWAY: gateway, LABEL_SUBNET: lease.subnet, annotation("qos"): qos.name}
-    labels[annotation("eip_v4_ip")] = lease.v4
+    labels |= {key: value or "" for key, value in address_labels(lease.v4, lease.v6).items()}
     yield Labels(_KIND, name, {key: label_value(value) or None for key, value in labels.items()})
     yield Annotations(_KIND, name, {BINDING: encode(binding)})
     yield from _defaults(reader, eip, lease, gateway)
     was_ready = eip.status.ready and gateway == current
     recorded = was_ready or (gateway == current and binding_of(eip) == binding)
-    waiting = nat_progress.pending(reader, gateway, recorded=recorded, was_ready=was_ready)
+    waiting = nat_progress.pending(reader, gateway, recorded=recorded, was_ready=was_ready, wanted=[binding])
     uses = (
         use
         for use in iptables_slots.KINDS.values()

@@ -12,6 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.compile.gateways import iptables_eip, iptables_slots, nat_progress, nat_setup
+from ovnbridge.compile.nat.eip import address_labels
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Fault, Finalizer, Item, Labels, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -38,13 +39,17 @@ def _rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
     else:
         yield Annotations(kind, name, {annotation("vpc_eip"): rule.spec.eip})
     status, gateway = accepted.status, accepted.status.nat_gw_dp
-    labels = {GATEWAY: gateway or None, annotation("eip_v4_ip"): status.v4_ip or None}
+    labels = {GATEWAY: gateway, **address_labels(status.v4_ip, status.v6_ip)}
     if isinstance(accepted, IptablesDnatRule):
-        labels[annotation("vpc_dnat_eport")] = accepted.status.external_port or None
-    yield Labels(kind, name, labels)
+        labels[annotation("vpc_dnat_eport")] = accepted.status.external_port
+    yield Labels(kind, name, {key: value or None for key, value in labels.items()})
     recorded = rule.status.nat_gw_dp == gateway and entries(rule) == translations(accepted)
-    waiting = nat_progress.pending(reader, gateway, recorded=recorded, was_ready=rule.status.ready) if gateway else ""
-    ready = nat_progress.ready_condition(kind, fault, waiting, _untranslated(accepted))
+    waiting = ""
+    if gateway:
+        wanted = translations(accepted)
+        waiting = nat_progress.pending(reader, gateway, recorded=recorded, was_ready=rule.status.ready, wanted=wanted)
+    remarks = dict.fromkeys((*_untranslated(accepted), *iptables_slots.precedences(reader, accepted)))
+    ready = nat_progress.ready_condition(kind, fault, waiting, "; ".join(remarks))
     value = msgspec.structs.replace(status, conditions=(ready,), ready=ready.status == "True", redo="")
     yield Status(kind, name, value, after_commit=False)
 
@@ -124,11 +129,10 @@ def _fields(rule: Rule) -> dict[str, str] | Fault:
     return {"internal_ip": text, "protocol": spec.protocol or "tcp", **ports}
 
 
-def _untranslated(rule: Rule) -> str:
+def _untranslated(rule: Rule) -> Iterator[str]:
     for version, inside in _inside(rule).items():
         if not (rule.status.v4_ip if version == 4 else rule.status.v6_ip):
-            return f"{inside} is not translated, because the EIP has no IPv{version} address"
-    return ""
+            yield f"{inside} is not translated, because the EIP has no IPv{version} address"
 
 
 FEATURE: Final = Feature(

@@ -1,7 +1,8 @@
 """Decides which rule may use an address or a port of an IptablesEIP.
 
-A floating IP takes all inbound traffic of an address, and a DNAT rule takes one port. DNAT rules of type `share` can
-take a port together. SNAT takes nothing. A rule that is in force keeps its slot, and otherwise the older rule wins.
+An address has one floating IP, and a port has one DNAT rule or several of type `share`. SNAT takes nothing. A rule that
+is in force keeps its slot, and otherwise the older rule wins. As in Kube-OVN, DNAT rules can share an address with a
+floating IP, which then gets their traffic.
 
 The index lists a rule under its EIP's name for what the spec asks, and under gateway and address for what is in force.
 """
@@ -62,18 +63,36 @@ def conflict(reader: Reader, rule: Rule, gateway: str, wanted: Translation) -> s
     """Return why a rule may not have a translation, or ""."""
     if wanted.kind == SNAT:
         return ""
-    me, own = _user(rule), _port(wanted.protocol, wanted.external_port) if wanted.kind == DNAT else FIP
-    held, asked = f"held {gateway} {wanted.external}", f"asked {rule.spec.eip} {address.family(wanted.external)}"
-    holds = me in reader.by(_INDEX, f"{held} {own}")
-    for slot in (FIP, own if wanted.kind == DNAT else DNAT):
-        rivals = [user for user in reader.by(_INDEX, f"{held} {slot}") if not holds or user < me or user.shares]
-        rivals += [] if holds else [user for user in reader.by(_INDEX, f"{asked} {slot}") if user < me]
-        for user in rivals:
-            if (user.kind, user.name) != (me.kind, me.name) and not (me.shares and user.shares):
-                what = "the address" if slot in (FIP, DNAT) else slot
-                advice = "use another EIP" if slot in (FIP, DNAT) else "use another port, or give both rules type share"
-                return f"{user} uses {what} of IptablesEIP {rule.spec.eip}: {advice}"
+    me = _user(rule)
+    slot = _port(wanted.protocol, wanted.external_port) if wanted.kind == DNAT else FIP
+    holders = reader.by(_INDEX, f"held {gateway} {wanted.external} {slot}")
+    if me in holders:  # An edit of `type` must not take the port from the rules that share it.
+        rivals = [user for user in holders if user < me or user.shares]
+    else:
+        asking = reader.by(_INDEX, f"asked {rule.spec.eip} {address.family(wanted.external)} {slot}")
+        rivals = [*holders, *(user for user in asking if user < me)]
+    for user in rivals:
+        if (user.kind, user.name) == (me.kind, me.name) or (me.shares and user.shares):
+            continue
+        if slot == FIP:
+            return f"{user} uses the address of IptablesEIP {rule.spec.eip}: use another EIP"
+        return f"{user} uses {slot} of IptablesEIP {rule.spec.eip}: use another port, or give both rules type share"
     return ""
+
+
+def precedences(reader: Reader, rule: Rule) -> Iterator[str]:
+    """Yield a remark for each floating IP that takes traffic from a rule in force."""
+    gateway = rule.status.nat_gw_dp
+    for own in translations(rule):
+        if own.kind == DNAT:
+            for user in reader.by(_INDEX, f"held {gateway} {own.external} {FIP}"):
+                yield f"{user} takes all traffic of {own.external}, so this rule has no effect: use another EIP"
+            continue
+        # A floating IP precedes younger ones of its internal address, and SNAT rules for only that address.
+        users = reader.by(_INDEX, f"source {gateway} {address.network(own.internal)}")
+        first = min(users, default=None)
+        if first is not None and (own.kind == SNAT or first < _user(rule)):
+            yield f"connections from {own.internal} leave with the EIP of {first}"
 
 
 def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
@@ -84,6 +103,8 @@ def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
     for one in translations(rule):
         held = f"held {rule.status.nat_gw_dp} {one.external}"
         yield f"{held} {one.kind}", me
+        if one.kind == FIP:
+            yield f"source {rule.status.nat_gw_dp} {address.network(one.internal)}", me
         if one.kind == DNAT:
             yield f"{held} {_port(one.protocol, one.external_port)}", me
     if isinstance(rule, IptablesSnatRule):
@@ -92,7 +113,6 @@ def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
         if isinstance(rule, IptablesFIPRule):
             yield f"asked {eip} {version} {FIP}", me
         elif port_number(rule.spec.internal_port) and (number := port_number(rule.spec.external_port)):
-            yield f"asked {eip} {version} {DNAT}", me
             yield f"asked {eip} {version} {_port(rule.spec.protocol, number)}", me
 
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Final
 
 import msgspec
 
-from ovnbridge.compile.gateways import nat_progress, nat_replicas, nat_routes, nat_setup, nat_workload
+from ovnbridge.compile.gateways import _destinations, nat_progress, nat_replicas, nat_routes, nat_setup, nat_workload
 from ovnbridge.compile.gateways.nat_setup import Setup
 from ovnbridge.compile.options import options, service_cidrs, unknown
 from ovnbridge.compile.ownership import marked_with
@@ -31,12 +32,13 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
 from ovnbridge.model.crd.core import Workload
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway, VpcNatGatewayStatus
-from ovnbridge.model.kube import Deployment, StatefulSet
-from ovnbridge.model.names import FINALIZER, annotation, label_value
+from ovnbridge.model.kube import Deployment, Pod, StatefulSet
+from ovnbridge.model.names import FINALIZER, LABEL_SUBNET, OVN_PROVIDER, annotation, label_value
 from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, Plan, Route, encode, plan_digest
-from ovnbridge.model.resource import DEPLOYMENT, STATEFUL_SET, VPC_NAT_GATEWAY
+from ovnbridge.model.resource import DEPLOYMENT, POD, STATEFUL_SET, VPC_NAT_GATEWAY
 
 _KIND: Final = "VpcNatGateway"
+_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _DEFAULT_ROUTES: Final = ("0.0.0.0/0", "::/0")
 
 
@@ -72,7 +74,9 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
         plan = nat_replicas.with_pods(reader, plan, nat_workload.pods_of(reader, gateway))
         plan = msgspec.structs.replace(plan, limits=qos.limits)
         yield Annotations(_KIND, name, {PLAN: encode(plan)})
-    yield Labels(_KIND, name, {annotation("qos"): label_value(qos.name) or None})
+        yield from _pod_annotations(reader, name, plan, found)
+    labels = {annotation("qos"): qos.name, annotation("vpc"): gateway.spec.vpc, LABEL_SUBNET: gateway.spec.subnet}
+    yield Labels(_KIND, name, {key: _label(value) for key, value in labels.items()})
     if fault is not None:
         yield warning(_KIND, name, nat_progress.reason(_KIND, fault), fault)
     waiting, failed = unready(reader, name, plan)
@@ -83,6 +87,27 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
         status, ready=not waiting, qos_policy=qos.name, workload=msgspec.structs.replace(status.workload, nodes=nodes)
     )
     yield Status(_KIND, name, status, after_commit=False)
+
+
+def _label(name: str) -> str | None:
+    """Return the label value for the name of an object, or None if the text is not such a name."""
+    return label_value(name) if _NAME.fullmatch(name) else None
+
+
+def _pod_annotations(reader: Reader, name: str, plan: Plan, setup: Setup | Fault) -> Iterator[Item]:
+    """Yield the annotations by which Kube-OVN shows the state of a gateway's pods."""
+    pods = reader.query(nat_progress.placed, name)
+    inside = [*plan.connected, *(route.cidr for route in plan.routes if route.inner)]
+    for pod in pods:
+        if pod.report is None or pod.report.problem:
+            values = {annotation("vpc_nat_gw_activated"): "false"}
+        else:  # The report of a lost node can still say that its pod is active.
+            is_active = pod.active and pod is pods[0]
+            values = {annotation("vpc_nat_gw_init"): "true", annotation("vpc_nat_gw_activated"): str(is_active).lower()}
+        if isinstance(setup, Setup):
+            values[annotation("vpc_cidrs", setup.inner.provider or OVN_PROVIDER)] = encode(inside)
+        if pod.exists:
+            yield Annotations("Pod", pod.key, values)
 
 
 def _unchanged(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
@@ -125,6 +150,7 @@ def _plan(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
         routes=_routes(reader, found),
         failover=nat_replicas.failover(reader, gateway, found, hops) if found.replicas > 1 else None,
         speaker=found.speaker if speaks else None,
+        direct=_destinations.reached_directly(reader, found, lan),
     )
 
 
@@ -140,8 +166,9 @@ def _routes(reader: Reader, found: Setup) -> tuple[Route, ...]:
         for cidr, via in zip(_DEFAULT_ROUTES, address.split(found.outer.gateway), strict=True)
         if via
     }
+    routers = {address.family(via): via for _, via in found.inner.pairs()}
     for text in filter(address.family, inside):
-        cidr, via = str(address.network(text)), address.split(found.inner.gateway)[":" in text]
+        cidr, via = str(address.network(text)), routers.get(address.family(text))
         if via and not address.overlaps(cidr, found.outer.cidr_block):
             routes[cidr] = Route(cidr=cidr, via=address.canonical(via))
     routes |= {route.cidr: route for route in found.routes}
@@ -187,6 +214,7 @@ FEATURE: Final = Feature(
     kinds=(
         Kind(VPC_NAT_GATEWAY, VpcNatGateway, optional=True),
         Kind(STATEFUL_SET, StatefulSet),
+        Kind(POD, Pod),
         Kind(DEPLOYMENT, Deployment, labels=f"{GATEWAY_POD}=true"),
         *nat_setup.CONFIG_MAPS,
     ),
@@ -195,8 +223,8 @@ FEATURE: Final = Feature(
         Unit("nat-gateway-workload", "StatefulSet", nat_workload.orphan),
         Unit("nat-gateway-input", "Options", nat_routes.incomplete_input),
     ),
-    indexes=nat_progress.INDEXES,
+    indexes=(*nat_progress.INDEXES, _destinations.NODE_ADDRESSES),
     owns=dict.fromkeys(nat_routes.TABLES, marked_with(nat_routes.MARK)),
     scopes=dict.fromkeys(nat_routes.TABLES, nat_routes.scopes),
-    writes=(Write(STATEFUL_SET, ("create", "patch", "delete")),),
+    writes=(Write(STATEFUL_SET, ("create", "patch", "delete")), Write(POD, ("patch",))),
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
@@ -15,7 +15,18 @@ from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.nat_gateway import IptablesEIP, VpcNatGateway
 from ovnbridge.model.kube import Node
-from ovnbridge.model.nat_gateway import GATEWAY, REPORTS, Report, Rule, decode, digest, entries, fingerprint
+from ovnbridge.model.nat_gateway import (
+    GATEWAY,
+    REPORTS,
+    Binding,
+    Report,
+    Rule,
+    Translation,
+    decode,
+    digest,
+    entries,
+    fingerprint,
+)
 
 _ENTRIES: Final = "nat-gateway-entries"
 KINDS: Final = ("IptablesEIP", "IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
@@ -99,14 +110,33 @@ def is_current(reader: Reader, name: str) -> bool:
     return found is not None and found.entries == digest(reader.by(_ENTRIES, name))
 
 
-def pending(reader: Reader, gateway: str, *, recorded: bool, was_ready: bool) -> str:
-    """Return why an EIP or rule is not applied, or "". `recorded`: the object already tells the agent what is wanted.
+def _listed(reader: Reader, name: str) -> frozenset[int | str]:
+    """Return the applied fingerprints and the released EIPs in the report of a gateway's active pod. Memoised query."""
+    pods = reader.query(placed, name)
+    report = pods[0].report if pods and pods[0].active else None
+    return frozenset((*report.applied, *report.released) if report else ())
 
-    An unchanged object stays ready while others are added. It does not read the digest, so it is not recomputed.
+
+def _is_confirmed(reader: Reader, name: str, keys: tuple[int | str, ...]) -> bool:
+    """Return whether a gateway's pod is current, or its report lists these keys. Memoised query."""
+    return reader.query(is_current, name) or (len(keys) > 0 and reader.query(_listed, name).issuperset(keys))
+
+
+def has_released(reader: Reader, gateway: str, hosts: tuple[str, ...]) -> bool:
+    """Return whether the addresses of an EIP that has lost its label are off a gateway's pod."""
+    return reader.query(_is_confirmed, gateway, hosts)
+
+
+def pending(
+    reader: Reader, gateway: str, *, recorded: bool, was_ready: bool, wanted: Iterable[Binding | Translation] = ()
+) -> str:
+    """Return why an EIP or rule is not applied, or "". `recorded`: the object already tells the agent what is `wanted`.
+
+    An unchanged object stays ready while others are added. It does not read the report, so it is not recomputed.
     """
     if found := reader.query(outage, gateway):
         return found.message
-    if recorded and (was_ready or reader.query(is_current, gateway)):
+    if recorded and (was_ready or reader.query(_is_confirmed, gateway, tuple(map(fingerprint, wanted)))):
         return ""
     return f"the node agent has not applied it yet: if this lasts, see the events of VpcNatGateway {gateway}"
 

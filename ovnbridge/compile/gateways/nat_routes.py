@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile import priorities
+from ovnbridge.compile.gateways._destinations import outbound
 from ovnbridge.compile.options import external_id, has_column, unknown
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import subnet_view
@@ -45,9 +46,12 @@ def sources(reader: Reader, spec: VpcNatGatewaySpec) -> tuple[list[str], Fault |
 def policies(reader: Reader, gateway: VpcNatGateway, cidrs: list[str], lan: tuple[str, ...]) -> Iterator[Row]:
     """Yield a policy for each source. While the gateway has no address of a family, the router drops that family."""
     for cidr in cidrs:
-        version = address.family(cidr)
+        version = address.network(cidr).version
+        match = outbound(reader, gateway.spec.vpc, version, f"ip{version}.src == {cidr}")
+        if match is None:
+            continue
         hops = [host for host in lan if address.family(host) == version]
-        match, ids = f"ip{version}.src == {cidr}", {MARK: gateway.metadata.name, "af": str(version)}
+        ids = {MARK: gateway.metadata.name, "af": str(version)}
         row = router_policy(gateway.spec.vpc, priorities.NAT_GATEWAY, match, "reroute" if hops else "drop", hops, ids)
         if has_column(reader, row.table, "bfd_sessions"):  # Kube-OVN's sessions never come up on unpatched OVN.
             row = replace(row, columns={**row.columns, "bfd_sessions": frozenset()})

@@ -93,8 +93,13 @@ def is_gateway_pod(reader: Reader, pod: Pod) -> bool:
 
 
 def _pod_identities(reader: Reader, name: str) -> tuple[tuple[str, str], ...]:
+    """Return the key and the UID of each pod of a gateway. Memoised query."""
     gateway = reader.get(VpcNatGateway, name)
-    return tuple((pod.metadata.key, pod.metadata.uid) for pod in (pods_of(reader, gateway) if gateway else ()) if pod)
+    if gateway is None:
+        return ()
+    # The webhook reviews a new StatefulSet as a pod of the same name, without a UID.
+    template = workload_key(reader, gateway), ""
+    return template, *((pod.metadata.key, pod.metadata.uid) for pod in pods_of(reader, gateway) if pod)
 
 
 def inner_port(found: Setup, number: int) -> str:

@@ -17,6 +17,7 @@ from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.selector import Selection, Terms, memberships
+from ovnbridge.compile.workloads._gateway_pods import is_egress_pod, is_nat_pod
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.sticky import alive, holder
@@ -185,6 +186,9 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
     peers = reader.query(memberships, PEERS, space, labels)
     if not (targets or peers):
         return []
+    if targets and (is_egress_pod(reader, pod) or is_nat_pod(reader, pod)):
+        # A policy would filter the packets that the pod forwards for others. It must ask for that by a label.
+        targets = tuple(selected for selected in targets if not _is_namespace_default(selected))
     items: list[Item] = []
     own, ports = holder(reader, pod)[0], named_ports(pod.spec)
     for net in pod_nets(reader, pod)[0]:
@@ -201,6 +205,11 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
                 if text:
                     items.append(Member("Address_Set", address_set_of(name, version), "addresses", text))
     return items
+
+
+def _is_namespace_default(selected: Selection) -> bool:
+    """Return whether a selection is a NetworkPolicy's, and requires no label of its pods."""
+    return bool(selected.namespace) and not any(term.operator in ("In", "Exists") for term in selected.objects)
 
 
 def _names(selections: tuple[Selection, ...], net: Net, ports: dict[str, int], vpcs: tuple[str, ...]) -> Iterator[str]:

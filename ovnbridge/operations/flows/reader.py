@@ -26,7 +26,9 @@ from ovnbridge.reactor import KubeSource
 
 __all__ = ["Scope", "archived_flows", "cluster_flows"]
 
-_UNUSED: Final = frozenset({"EndpointSlice", "Endpoints", "ReplicaSet", "Deployment", "StatefulSet", "ConfigMap"})
+_UNUSED: Final = frozenset(
+    {"EndpointSlice", "Endpoints", "ReplicaSet", "Deployment", "StatefulSet", "ConfigMap", "ServiceMonitor"}
+)
 """Kinds with many objects, on which no ACL depends."""
 _LIST_SECONDS: Final = 120.0
 

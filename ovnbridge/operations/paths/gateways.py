@@ -69,7 +69,8 @@ class _NatGateway:
             after = replace(flow, target=rule.internal, port=rule.internal_port or flow.port)
             shown = f"{rule.internal} port {after.port}" if rule.kind == DNAT else rule.internal
             notes = [f"DNAT by {self._rules[rule]}: the destination becomes {shown}"]
-            if from_vpc and self._leads_inside(after.target):
+            is_direct = any(address.contains(cidr, flow.source) for cidr in self._plan.direct)
+            if (from_vpc or is_direct) and self._leads_inside(after.target):
                 after = replace(after, source=flow.target)
                 notes.append(f"the source becomes {flow.target}, so that the reply returns through the gateway")
             yield Passed(self._at(before, after, *notes), self._side(after.target), self._port)

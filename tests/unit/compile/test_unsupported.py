@@ -81,9 +81,6 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ),
     ("Vpc", "spec.enableExternal"): (vpc("ovn-cluster", enableExternal=True),),
     ("Vpc", "spec.enableBfd"): (vpc("ovn-cluster", enableBfd=True),),
-    ("VpcEgressGateway", "spec.observability"): (egress.gateway(observability={}),),
-    ("VpcEgressGateway", "spec.resources.claims"): (egress.gateway(resources={"claims": [{"name": "c"}]}),),
-    # The gateway is the object after the Deployment, and the test API numbers the UIDs.
     ("VpcEgressGateway", "spec.bfd"): (
         egress.kube_ovn_deployment(merged(egress.gateway(), {"metadata": {"uid": f"uid-{len(BASE) + 2}"}})),
         egress.gateway(bfd={"enabled": True}),

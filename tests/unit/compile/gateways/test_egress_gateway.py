@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import hashlib
 import re
 
@@ -392,3 +393,135 @@ def test_a_gateway_that_cannot_build_its_tunnel_gets_no_pods_and_drops(objects, 
     assert message in condition(cluster, "Validated")[1]
     assert ("Deployment", KEY) not in cluster.api.objects
     assert policies(cluster) == {(29090, BY_CIDR): ("drop", set())}
+
+
+@pytest.mark.parametrize(
+    ("networks", "reason"),
+    [
+        ('[{"name": "kube-ovn"}, {"name": "app/wire", "interface": "net1"}]', "ReconcileSuccess"),
+        ('[{"name": "kube-ovn"}]', "WorkloadNetworkNotReady"),
+        ("not JSON", "ReconcileSuccess"),
+    ],
+)
+def test_a_pod_for_which_multus_lists_no_external_network_is_no_next_hop(networks, reason):
+    cluster = cluster_with(gateway())
+    cluster.api.patch(
+        "Pod", "app/out-1-0", {"metadata": {"annotations": {"k8s.v1.cni.cncf.io/network-status": networks}}}
+    )
+    cluster.run()
+    status = cluster.get(KIND, KEY)["status"]
+    assert [one["reason"] for one in status["conditions"] if one["type"] == "Ready"] == [reason]
+    assert ((29100, BY_CIDR) in policies(cluster)) == (reason == "ReconcileSuccess")
+
+
+def images(cluster):
+    return {
+        container["image"] for name in ("initContainers", "containers") for container in template(cluster)["spec"][name]
+    }
+
+
+def upgraded(cluster):
+    cluster.options = Options(**OPTIONS | {"image": "ovnbridge:2"})
+    cluster.start()
+    cluster.run()
+    return cluster
+
+
+def edited(cluster, **spec):
+    cluster.api.patch(KIND, KEY, {"spec": spec})
+    cluster.run()
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("spec", "image"),
+    [
+        ({}, "ovnbridge:1"),
+        ({"replicas": 2, "bfd": BFD}, "ovnbridge:1"),
+        ({"podAntiAffinity": "Preferred"}, "ovnbridge:2"),
+        ({"image": "own"}, "own"),
+    ],
+    ids=str,
+)
+def test_a_new_default_image_waits_for_an_edit_that_replaces_the_pods(spec, image):
+    cluster = upgraded(cluster_with(gateway()))
+    assert "the pods keep the image ovnbridge:1" in condition(cluster, "Ready")[1]
+    assert images(edited(cluster, **spec)) == {image}
+
+
+def test_the_pods_get_the_default_image_on_request():
+    assert images(edited(cluster_with(gateway(image="own")), image=None)) == {"ovnbridge:1"}
+    cluster = upgraded(cluster_with(gateway()))
+    cluster.api.patch("Deployment", KEY, {"metadata": {"annotations": {"ovn.kubernetes.io/generate-hash": "old"}}})
+    cluster.run()
+    assert (images(cluster), condition(cluster, "Ready")) == ({"ovnbridge:2"}, ("True", ""))
+
+
+def test_each_claim_of_a_container_is_made_from_the_template_of_its_name():
+    claims = [{"name": "nic"}, {"name": "crypto", "request": "one"}]
+    pod_spec = template(cluster_with(gateway(resources={"claims": claims})))["spec"]
+    assert pod_spec["containers"][0]["resources"]["claims"] == claims
+    assert pod_spec["resourceClaims"] == [
+        {"name": name, "resourceClaimTemplateName": name} for name in ("nic", "crypto")
+    ]
+
+
+OBSERVED = "app/vpc-egress-out-observability"
+ON = {"enabled": True}
+
+
+@pytest.mark.parametrize(
+    ("observability", "containers", "has_service"),
+    [
+        ({}, ["gateway"], False),
+        ({"interfaceMetrics": {"enabled": False}}, ["gateway"], False),
+        ({"conntrack": {"log": ON}}, ["gateway", "observability"], False),
+        ({"conntrack": {"metrics": ON}}, ["gateway", "observability"], True),
+        ({"interfaceMetrics": ON}, ["gateway", "observability"], True),
+    ],
+    ids=str,
+)
+def test_observability_adds_a_container_and_for_metrics_a_service(observability, containers, has_service):
+    cluster = cluster_with(gateway(observability=observability))
+    assert [container["name"] for container in template(cluster)["spec"]["containers"]] == containers
+    assert [(kind, OBSERVED) in cluster.api.objects for kind in ("Service", "ServiceMonitor")] == [has_service] * 2
+    edited(cluster, observability=None)
+    assert [key for key in cluster.api.objects if key[1] == OBSERVED] == []
+
+
+def test_an_edit_of_the_collectors_or_of_the_service_monitor_replaces_no_pod():
+    cluster = cluster_with(gateway(observability={"interfaceMetrics": ON, "serviceMonitor": {"labels": {"a": "1"}}}))
+    before = copy.deepcopy(template(cluster))
+    edited(
+        cluster,
+        observability={"conntrack": {"log": ON}, "serviceMonitor": {"labels": {"a": None, "app": "x", "b": "2"}}},
+    )
+    assert template(cluster) == before
+    observer = plan(cluster).observer
+    assert observer.identity == {"namespace": "app", "name": "out", "pod": "out-1-0", "node": "n0"}
+    assert (observer.interface_metrics, observer.flow_metrics, observer.flow_log.enabled) == (True, False, True)
+    service, monitor = cluster.get("Service", OBSERVED), cluster.get("ServiceMonitor", OBSERVED)
+    assert monitor["metadata"]["labels"] == {"b": "2", **before["metadata"]["labels"]}
+    assert monitor["spec"]["selector"]["matchLabels"] == service["metadata"]["labels"]
+    assert service["spec"] == {
+        "clusterIP": "None",
+        "publishNotReadyAddresses": True,
+        "selector": before["metadata"]["labels"],
+        "ports": [{"name": "metrics", "port": 10666, "targetPort": 10666}],
+    }
+    assert {condition(cluster, name)[0] for name in ("ObservabilityConfigured", "ServiceMonitorReady")} == {"True"}
+
+
+def test_an_invalid_filter_stops_only_the_flow_log():
+    log = {**ON, "filters": {"exclude": [{"translated": {"destinationCIDRs": ["10.0.0.0/33"]}}]}}
+    cluster = cluster_with(gateway(observability={"conntrack": {"log": log, "metrics": ON}}))
+    assert "'10.0.0.0/33' in a filter is not a CIDR" in condition(cluster, "ObservabilityConfigured")[1]
+    assert (plan(cluster).observer.flow_log, plan(cluster).observer.flow_metrics) == (None, True)
+    assert condition(cluster, "Ready")[0] == "True"
+
+
+def test_a_service_of_the_same_name_is_left_alone():
+    foreign = {"kind": "Service", "metadata": {"namespace": "app", "name": OBSERVED.partition("/")[2]}, "spec": {}}
+    cluster = cluster_with(foreign, gateway(observability={"interfaceMetrics": ON}))
+    assert condition(cluster, "ObservabilityConfigured")[0] == "False"
+    assert edited(cluster, observability=None).get("Service", OBSERVED)["spec"] == {}

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.engine.items import Event
-from ovnbridge.model.nat_gateway import BINDING, Limit, Translation
+from ovnbridge.model.nat_gateway import BINDING, REPORTS, Limit, Report, Translation, encode, fingerprint, plan_digest
 from tests.support.cluster import Cluster, Json, key_of, merged, subnet
 from tests.support.everything import made
 from tests.support.scenarios.nat_gateways import (
@@ -20,6 +20,7 @@ from tests.support.scenarios.nat_gateways import (
     fip,
     problem,
     running,
+    seen,
     snat,
     start_pod,
 )
@@ -60,7 +61,7 @@ def test_statuses_labels_and_translations_in_both_families() -> None:
     }
     found = cluster.get(*EIP)
     assert (found["spec"]["externalSubnet"], found["spec"]["namespace"]) == ("wan", "kube-system")
-    labels = {"vpc-nat-gw-name": "g", "subnet": "wan", "eip_v4_ip": "198.51.100.7"}
+    labels = {"vpc-nat-gw-name": "g", "subnet": "wan", "eip_v4_ip": "198.51.100.7", "eip_v6_ip": "2001-db8--7"}
     assert found["metadata"]["labels"] == {f"ovn.kubernetes.io/{name}": value for name, value in labels.items()}
 
 
@@ -140,8 +141,8 @@ def test_families_do_not_mix() -> None:
         (dnat("z"), dnat("a", internalIp="fd01::5"), True),
         (dnat("z", type="share"), dnat("a", internalIp="10.0.1.6", type="share"), True),
         (dnat("z", type="share"), dnat("a", internalIp="10.0.1.6"), False),
-        (dnat("z"), fip("a"), False),
-        (fip("z"), dnat("a"), False),
+        (dnat("z"), fip("a"), True),
+        (fip("z"), dnat("a"), True),
         (fip("z"), fip("a", internalIp="10.0.1.6"), False),
         (fip("z"), snat("a"), True),
         (snat("z"), dnat("a"), True),
@@ -259,3 +260,61 @@ def test_a_gateway_rule_without_an_interface_limits_net1_for_egress_and_eth0_for
         Limit(rate=1_500_000, received=True, side="daddr", cidr="198.51.100.0/24"),
     )
     assert "name one with bindingType EIP" in problem(cluster, *EIP)
+
+
+def remark(cluster: Cluster, rule: Json) -> str:
+    (ready,) = cluster.get(*key_of(rule))["status"]["conditions"]
+    assert ready["status"] == "True"
+    return ready.get("message", "")
+
+
+def test_an_eip_shows_all_three_uses() -> None:
+    assert running(E, dnat(), fip(), snat()).get(*EIP)["status"]["nat"] == "dnat,fip,snat"
+
+
+@pytest.mark.parametrize(
+    ("other", "words"),
+    [
+        (dnat("z"), "IptablesFIPRule f takes all traffic of 198.51.100.7"),
+        (fip("z", eip="second"), "connections from 10.0.1.5 leave with the EIP of IptablesFIPRule f"),
+        (snat("z", eip="second", internalCIDR="10.0.1.5"), "leave with the EIP of IptablesFIPRule f"),
+        (dnat("z", eip="second"), ""),
+        (fip("z", eip="second", internalIp="10.0.1.6"), ""),
+        (snat("z", eip="second"), ""),
+    ],
+)
+def test_a_rule_names_the_floating_ip_that_takes_its_traffic(other: Json, words: str) -> None:
+    cluster = running(E, eip("second"), fip(), other)
+    assert remark(cluster, fip()) == ""
+    assert words in remark(cluster, other)
+    assert bool(words) == bool(remark(cluster, other))
+
+
+def report_outdated(cluster: Cluster, **lists: Any) -> None:
+    """Report as an agent does whose digest lacks the latest changes."""
+    plan = seen(cluster)[0].plan
+    report = Report(pod=plan.pod, plan=plan_digest(plan), entries="outdated", **lists)
+    cluster.api.patch("Node", "n-1", {"metadata": {"annotations": {REPORTS: encode({"g": report})}}})
+    cluster.run()
+
+
+def test_a_rule_is_ready_when_it_is_applied_while_others_keep_changing() -> None:
+    cluster = running(E)
+    cluster.apply(dnat(), dnat("later", externalPort="81")).run()
+    report_outdated(cluster, applied=(fingerprint(WEB),))
+    assert problem(cluster, *DNAT) == ""
+    assert "has not applied it yet" in problem(cluster, "IptablesDnatRule", "later")
+    report_outdated(cluster)
+    assert problem(cluster, *DNAT) == ""
+    edit(cluster, *DNAT, internalPort="9090")
+    report_outdated(cluster, applied=(fingerprint(WEB),))
+    assert "has not applied it yet" in problem(cluster, *DNAT)
+
+
+def test_an_eip_is_deleted_when_both_addresses_are_released_while_others_keep_changing() -> None:
+    cluster = running(E)
+    cluster.delete(*EIP).run()
+    report_outdated(cluster, released=("198.51.100.7",))
+    assert EIP in cluster.api.objects
+    report_outdated(cluster, released=("198.51.100.7", "2001:db8::7"))
+    assert EIP not in cluster.api.objects

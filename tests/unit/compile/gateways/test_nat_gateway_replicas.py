@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import copy
+import json
 from typing import Any
 
 import pytest
 
-from ovnbridge.model.nat_gateway import PLAN, REPORTS, Plan, Report, Standing, decode, encode, plan_digest
-from tests.support.cluster import Cluster, Json
+from ovnbridge.model.nat_gateway import PLAN, REPORTS, Plan, ReplicaStatus, Report, decode, encode, plan_digest
+from tests.support.cluster import Cluster, Json, subnet, underlay, vpc
+from tests.support.cluster import node as node_object
 from tests.support.scenarios.nat_gateways import (
     POD,
     SET,
@@ -38,7 +40,7 @@ def report(cluster: Cluster, number: int, **standing: Any) -> Cluster:
     plan, found = plan_of(cluster), seen(cluster)
     assert found is not None
     digests = {"plan": plan_digest(plan), "entries": found[1]}
-    own = Report(pod=plan.replicas[number].pod, standing=Standing(**standing), **digests)
+    own = Report(pod=plan.replicas[number].pod, standing=ReplicaStatus(**standing), **digests)
     cluster.api.patch("Node", f"n-{number + 1}", {"metadata": {"annotations": {REPORTS: encode({"g": own})}}})
     cluster.run()
     return cluster
@@ -158,3 +160,47 @@ def test_the_policies_stay_while_the_gateway_runs_in_a_deployment_of_kube_ovn() 
     cluster.api.patch(*GATEWAY, {"spec": {"internalSubnets": []}, "status": left})
     assert cluster.run() == []
     assert len(cluster.delete("Deployment", "kube-system/old").run()) == 2  # one policy of each family
+
+
+def test_the_pods_show_their_state_in_kube_ovns_annotations() -> None:
+    def shown(number: int) -> list[str | None]:
+        annotations = cluster.get("Pod", f"{SET[1]}-{number}")["metadata"]["annotations"]
+        return [annotations.get(f"ovn.kubernetes.io/vpc_nat_gw_{name}") for name in ("init", "activated")]
+
+    cluster = start_pod(start_pod(created(gateway(replicas=2))), number=1)
+    assert [shown(0), shown(1)] == [[None, "false"], [None, "false"]]
+    report(report(cluster, 0, active=True, term=1), 1, term=1)
+    assert [shown(0), shown(1)] == [["true", "true"], ["true", "false"]]
+    report(cluster, 1, active=True, term=2)
+    assert [shown(0), shown(1)] == [["true", "false"], ["true", "true"]]
+    assert "10.0.1.0/24" in json.loads(cluster.get(*POD)["metadata"]["annotations"]["ovn.kubernetes.io/vpc_cidrs"])
+    assert cluster.get(*GATEWAY)["metadata"]["labels"] == {
+        "ovn.kubernetes.io/vpc": "v",
+        "ovn.kubernetes.io/subnet": "lan",
+    }
+
+
+ROUTES = [
+    {"cidr": "0.0.0.0/0", "nextHopIP": "10.0.1.9"},
+    {"cidr": "192.0.2.0/24", "nextHopIP": "10.0.1.9"},
+    {"cidr": "203.0.113.0/24", "nextHopIP": "10.0.1.254"},
+]
+ROUTED_WAN = subnet(
+    "wan", vpc="v", vlan="v", cidrBlock="198.51.100.0/24", provider="wan.kube-system.ovn", u2oInterconnection=True
+)
+
+
+@pytest.mark.parametrize(
+    ("name", "objects", "direct"),
+    [
+        ("v", [], ()),
+        ("v", [vpc("v", staticRoutes=ROUTES)], ("192.0.2.0/24",)),
+        ("v", [*underlay(), ROUTED_WAN], ("198.51.100.0/24",)),
+        ("ovn-cluster", [], ("192.168.0.11/32", "192.168.0.12/31")),
+    ],
+    ids=["none", "another route", "a routed external subnet", "nodes"],
+)
+def test_the_plan_lists_the_clients_whose_replies_would_bypass_the_gateway(name, objects, direct) -> None:
+    lan = subnet("lan", vpc=name, cidrBlock="10.0.1.0/24")
+    hosts = (node_object(f"n-{number}", f"192.168.0.1{number}") for number in (1, 2, 3))
+    assert plan_of(start_pod(created(lan, *hosts, *objects, gateway(vpc=name)))).direct == direct
