@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -171,6 +172,12 @@ class Daemons:
         (etc / "conf.db").write_bytes(self._blank.read_bytes())
         (etc / "system-id.conf").write_text(f"{name}\n")
 
+        def end_flow_restore() -> None:
+            """ovn-controller may leave this key set, and a new ovs-vswitchd then forwards nothing."""
+            removal = ("--no-wait", "--timeout=20", "remove", "Open_vSwitch", ".", "other_config", "flow-restore-wait")
+            command = self.command(holder, "ovs-vsctl", f"--db={database}", *removal)
+            subprocess.run(command, capture_output=True, check=False)  # a test may have stopped the database
+
         def daemon(program: str, *arguments: str, label: str = "") -> Component:
             log = self._paths.log(f"{label or program}-{name}")
             command = (program, *arguments, f"--pidfile={directory}/{program}.pid", f"--log-file={log}", _QUIET)
@@ -180,6 +187,7 @@ class Daemons:
                     self.command(holder, *command),
                     log=log,
                     environment=environment,
+                    before=end_flow_restore if program == "ovs-vswitchd" else None,
                     # Open vSwitch 3.1 fails an assertion in userspace connection tracking under load.
                     revived=program == "ovs-vswitchd",
                 )

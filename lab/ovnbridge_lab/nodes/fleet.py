@@ -73,17 +73,18 @@ class RealNodes:
         )
 
     async def _route(self) -> None:
-        """Route the API server's traffic to pods through node1, for proxies and webhooks.
+        """Route the API server's traffic to pods and cluster IPs through node1, for proxies and webhooks.
 
-        Its own machine is no node.
+        Its own machine is no node. Without these routes, a webhook with failurePolicy Ignore would admit everything.
         """
         central, first = self._options.central_addresses[0], self._options.node_addresses(1)[0]
-        for cidr in self._options.network.pods.split(","):
+        network = self._options.network
+        for cidr in (*network.pods.split(","), *network.services.split(",")):
             if ":" not in cidr:
                 await run("ip", "-netns", CENTRAL, "route", "replace", cidr, "via", first)
-        # SNAT to node1's address makes the replies take the same path.
+        # SNAT to node1's address makes the replies take the same path, also those of an endpoint on another node.
         chain = "type nat hook postrouting priority srcnat; policy accept;"
-        rule = f'ip saddr {central} oifname "ovn0" masquerade'
+        rule = f"ip saddr {central} masquerade"
         table = f"table ip lab {{\nchain postrouting {{\n{chain}\n{rule}\n}}\n}}\n"
         await run(*self._holders["node1"].enter("nft", "-f", "-"), stdin=table)
 
