@@ -8,6 +8,8 @@ apiVersion: kubeovn.io/v1
 kind: Subnet
 metadata:
   name: public
+  annotations:
+    ovnbridge.io/namespaces: portal
 spec:
   provider: lb.pool
   cidrBlock: 172.30.0.0/24

@@ -17,6 +17,8 @@ apiVersion: kubeovn.io/v1
 kind: SecurityGroup
 metadata:
   name: web
+  annotations:
+    ovnbridge.io/namespaces: guarded
 spec:
   ingressRules:
     - priority: 1
