@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ovnbridge_lab import Lab
+from ovnbridge_lab import Lab, _webhook
 from ovnbridge_lab.processes import run
 
 from tests.support.waiting import until
@@ -108,6 +108,28 @@ class Cluster:
             for key, count in counts.items()
             if key[0] in {"POST", "PUT", "PATCH", "DELETE"} and "leases" not in key[1]
         }
+
+
+async def settle(lab: Lab) -> None:
+    """Wait until the controller writes no more, and every node has applied its rows.
+
+    A check that something is blocked follows this, and runs once: a retry would pass on a single lost packet.
+    """
+    await Cluster(lab, counts_requests=False).quiet()
+    await lab.nbctl("--wait=hv", "sync")
+
+
+async def grant(lab: Lab, namespace: str = "default", **grants: str) -> None:
+    """Annotate a namespace with grants of strict tenancy, such as `subnets` or `external_ips`."""
+    annotations = [f"ovnbridge.io/{name.replace('_', '-')}={value}" for name, value in grants.items()]
+    await lab.kubectl("annotate", "--overwrite", "namespace", namespace, *annotations)
+
+
+async def discover_crds(lab: Lab) -> None:
+    """Restart the controller and the webhook, which otherwise look for new CRDs only every 30 s."""
+    await asyncio.gather(lab.component("controller").restart(), lab.component("webhook").restart())
+    client = await lab.client()
+    await until(lambda: _webhook.is_called(client), "the webhook reviews again", timeout=60)
 
 
 def tell(process: asyncio.subprocess.Process, number: signal.Signals) -> None:

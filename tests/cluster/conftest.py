@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 from cluster_harness import Cluster
-from ovnbridge_lab import Lab
+
+from tests.support.labs import chart_lab
 
 
 @pytest_asyncio.fixture(
@@ -17,5 +18,5 @@ from ovnbridge_lab import Lab
 )
 async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
     """A fresh three-node lab."""
-    async with Lab(nodes=3, kubernetes=request.param) as lab:
+    async with chart_lab(nodes=3, kubernetes=request.param) as lab:
         yield Cluster(lab, counts_requests=request.param == "embedded")

@@ -12,15 +12,17 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from cluster_harness import discover_crds
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
 from tests.support.attachments import ATTACHMENTS
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 Json = dict[str, Any]
 PROVIDER = "storage.default.ovn"
@@ -54,7 +56,7 @@ async def define(lab: Lab) -> None:
     """The second network: a definition for Multus, and a subnet of its provider."""
     await lab.apply(json.dumps(ATTACHMENTS))
     await lab.kubectl("wait", "--for=condition=Established", "crd", ATTACHMENTS["metadata"]["name"])
-    await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
+    await discover_crds(lab)
     await apply(
         lab,
         {
@@ -116,11 +118,12 @@ async def way(lab: Lab, name: str, target: str) -> str:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2) as lab:
+    async with chart_lab(nodes=2) as lab:
         await define(lab)
         yield lab
 
 
+@pytest.mark.packets("multus")
 async def test_two_networks(lab: Lab) -> None:
     """Both work, from node to node, and the outside is reached through the first."""
     await apply(lab, pod("a", "node1"), pod("b", "node2"))
@@ -144,7 +147,9 @@ async def test_two_networks(lab: Lab) -> None:
 
 async def test_the_default_route_and_own_routes(lab: Lab) -> None:
     """`default_route` gives the second network the way out, `routes` leads a network to a pod that knows it."""
-    await apply(lab, pod("router", "node2"))
+    # Port security would drop the router's packets from other addresses.
+    await lab.kubectl("label", "namespace", "default", "ovnbridge.io/network-admin=true")
+    await apply(lab, pod("router", "node2", **{f"{PROVIDER}.kubernetes.io__layer2_forward": "true"}))
     await lab.wait_pods("default")
     await attach(lab, "router")
     gateway = await address(lab, "router", "net1")
@@ -163,11 +168,13 @@ async def test_the_default_route_and_own_routes(lab: Lab) -> None:
     await reaches(lab, "c", outside)
     await reaches(lab, "c", "192.0.2.1")
     await reaches(lab, "c", await address(lab, "router", "eth0"))
+    await lab.kubectl("label", "namespace", "default", "ovnbridge.io/network-admin-")
 
 
+@pytest.mark.features
 async def test_beside_another_cni() -> None:
     """Non-primary mode: `eth0` is the other CNI's, and stays so; `net1` is ours."""
-    async with Lab(nodes=2, controller_args=(NON_PRIMARY,), cni_args=(NON_PRIMARY,)) as lab:
+    async with chart_lab(nodes=2, controller_args=(NON_PRIMARY,), cni_args=(NON_PRIMARY,)) as lab:
         for node in lab.node_names:
             configuration, binaries = lab.cni_directories(node)
             plugin = binaries / "another"

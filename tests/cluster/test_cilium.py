@@ -10,10 +10,11 @@ from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
 from tests.support import cilium
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
+pytestmark = pytest.mark.asyncio
 
 
 async def event(lab: Lab, words: str) -> None:
@@ -23,8 +24,9 @@ async def event(lab: Lab, words: str) -> None:
     await until(posted, words, timeout=60)
 
 
+@pytest.mark.packets("cni-chaining")
 async def test_no_pod_starts_before_the_plugin_exists_and_its_filter_is_obeyed() -> None:
-    async with Lab(nodes=1) as lab:
+    async with chart_lab(nodes=1) as lab:
         directory, binaries = lab.cni_directories("node1")
         (path,) = await until(lambda: list(directory.glob("*.conflist")), timeout=60)
         configuration = json.loads(path.read_text())

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 
 pytestmark = pytest.mark.slow
@@ -21,7 +21,7 @@ print(udp.recv(99).decode())
 
 
 async def test_the_agent_answers_on_both_ports() -> None:
-    async with Lab(nodes=2, cni_args=["--enable-verbose-conn-check", "--tcp-conn-check-port=8200"]) as lab:
+    async with chart_lab(nodes=2, cni_args=["--enable-verbose-conn-check", "--tcp-conn-check-port=8200"]) as lab:
         await apply(lab, pod("client", "node1"))
         await lab.wait_pods("default")
         command = ("/usr/bin/python3", "-c", CHECK, lab.options.node_addresses(2)[0])

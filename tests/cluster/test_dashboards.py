@@ -16,6 +16,7 @@ import yaml
 from cluster_harness import ROOT, running
 from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared")) / "reference" / "dashboards"
@@ -156,7 +157,7 @@ def pinger(lab: Lab, pod: dict[str, Any]) -> tuple[str, ...]:
 @pytest.mark.slow
 @pytest.mark.skipif(not SHARED.is_dir(), reason="no shared/reference/dashboards beside the checkout")
 async def test_prometheus_has_data_for_every_panel_and_tells_of_a_node_that_is_cut_off(tmp_path: Path) -> None:
-    async with Lab(nodes=2, ovn="raft3") as lab:
+    async with chart_lab(nodes=2, ovn="raft3") as lab:
         await watch(lab, tmp_path)
 
 

@@ -18,9 +18,11 @@ from typing import Any, NamedTuple
 
 import pytest
 import pytest_asyncio
+from cluster_harness import grant, settle
 from ovnbridge_lab import Lab
 
 from tests.support import commands
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
@@ -121,7 +123,8 @@ def networks(draw: random.Random, *, u2o: bool, plain: bool = False) -> Iterator
         remote = {"remoteType": "address", "remoteAddress": draw.choice((*BLOCKS, "0.0.0.0/0"))}
         return {"ipVersion": "ipv4", "protocol": "all", "priority": 1, "policy": "allow", **remote}
 
-    yield made("SecurityGroup", "guard", {"ingressRules": [rule()], "egressRules": [rule()]})
+    rules = {"ingressRules": [rule()], "egressRules": [rule()]}
+    yield made("SecurityGroup", "guard", rules, annotations={"ovnbridge.io/namespaces": "default"})
 
 
 def pods() -> Iterator[Json]:
@@ -195,16 +198,28 @@ def u2o(request: pytest.FixtureRequest) -> bool:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab(u2o: bool) -> AsyncIterator[Lab]:
-    async with Lab(nodes=2, controller_args=["--nb-layout=large"] if u2o else []) as lab:
+    async with chart_lab(nodes=2, controller_args=["--nb-layout=large"] if u2o else []) as lab:
         names = ("inner", "flat", "blue", "green")
         spaces = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in names]
+        await lab.apply(listed(spaces))
+        for name in ("default", "inner"):
+            await grant(lab, name, external_ips="198.18.0.0/16")
         wire = [made("ProviderNetwork", "net1", {"defaultInterface": "eth1"})]
         wire.append(made("Vlan", "untagged", {"id": 0, "provider": "net1"}))
-        await lab.apply(listed([*spaces, *wire, *networks(random.Random(0), u2o=u2o, plain=True)]))
+        await lab.apply(listed([*wire, *networks(random.Random(0), u2o=u2o, plain=True)]))
         await settled(lab)
         await lab.apply(listed([*pods()]))
         await lab.wait_pods(timeout=180)
         yield lab
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def restored(lab: Lab, u2o: bool) -> AsyncIterator[None]:
+    """Removes the Services, policies and rules that a test generated."""
+    yield
+    await lab.kubectl("delete", "service,networkpolicy", "--all-namespaces", "-l", "generated=yes")
+    await lab.apply(listed([*networks(random.Random(0), u2o=u2o, plain=True)]))
+    await settled(lab)
 
 
 async def settled(lab: Lab) -> None:
@@ -244,6 +259,11 @@ async def verdicts(lab: Lab, asked: list[Question]) -> dict[Question, Json]:
     return dict(zip(asked, json.loads(done.stdout), strict=True))
 
 
+def is_leak(answers: list[str], verdict: Json) -> bool:
+    """Whether a packet got through although no path delivers it. Another attempt cannot make up for that."""
+    return any(answers) and not any(path["verdict"] == "delivered" for path in verdict["paths"])
+
+
 def agrees(question: Question, answers: list[str], said: Json) -> bool:
     """Whether all, some or none of the attempts succeed as the paths say, and only pods that they name answer."""
     arriving = [path for path in said["paths"] if path["verdict"] == "delivered"]
@@ -268,7 +288,7 @@ def agrees(question: Question, answers: list[str], said: Json) -> bool:
         ("trace default/a 10.16.0.12 02:00:00:00:00:99 --ovn-trace arp reply", "DROPPED"),
     ],
 )
-async def test_command_lines_before_any_policy(lab: Lab, line: str, begins: str) -> None:
+async def test_command_lines_without_policies(lab: Lab, line: str, begins: str) -> None:
     done = await commands.command(lab, *line.split())
     assert (done.returncode, done.stdout[: len(begins)]) == (0 if "DELIVERED" in begins else 2, begins), done.stderr
 
@@ -285,21 +305,23 @@ async def test_open_vswitch_forwards_the_flow_that_trace_gives(lab: Lab, line: s
     assert said.rpartition("Datapath actions: ")[2].strip() not in ("drop", said.strip()), said
 
 
+@pytest.mark.usefixtures("restored")
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_verdicts_are_those_of_packets(lab: Lab, u2o: bool, seed: int) -> None:
     draw, outside = random.Random(2 * seed + u2o), lab.options.outside_addresses[0]
-    await lab.kubectl("delete", "service,networkpolicy", "--all-namespaces", "-l", "generated=yes")
     served = [*services(draw, seed)]
     objects = [*networks(draw, u2o=u2o), *served, *policies(draw)]
     await lab.apply(listed(objects))
     asked = questions(draw, served, outside)
     wrong, seen = asked, {}
-    for _ in range(3):  # a node may lag behind, a packet may be lost, and attempts may miss a backend
+    await settle(lab)
+    for _ in range(3):  # a packet may be lost, and attempts may miss a backend
         await settled(lab)
         said, answers = await verdicts(lab, wrong), await packets(lab, wrong, outside)
         seen |= answers
         wrong = [one for one in wrong if not all(agrees(one, answers[one], tool) for tool in said[one].values())]
-        if not wrong:
+        has_leak = any(is_leak(answers[question], tool) for question in wrong for tool in said[question].values())
+        if has_leak or not wrong:
             break
     lines = [
         f"{' '.join(map(str, one))}: {sum(map(bool, answers[one]))} of {len(answers[one])} answered; {name} says "

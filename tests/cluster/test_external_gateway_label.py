@@ -11,8 +11,10 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from cluster_harness import grant
 from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -28,15 +30,16 @@ def made(kind: str, name: str, **spec: Any) -> Json:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=3) as lab:
+    async with chart_lab(nodes=3) as lab:
         await lab.node_exec("fabric", "ip", "address", "add", f"{OUTSIDE}/32", "dev", "lo")
         await lab.node_exec("fabric", "ip", "route", "add", INSIDE, "via", PORT)
         yield lab
 
 
-@pytest.mark.slow
+@pytest.mark.features
 async def test_the_way_out_follows_the_label(lab: Lab) -> None:
     await lab.kubectl("label", "node", "node1", f"{LABEL}=true")
+    await grant(lab, subnets="inside")
     way_out = {"cidr": "0.0.0.0/0", "nextHopIP": WIRE, "policy": "policyDst"}
     pod = {
         "apiVersion": "v1",

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from address_servers import ASK, pod, server
-from cluster_harness import ROOT, Cluster, tell
+from cluster_harness import ROOT, Cluster, settle, tell
 
 from tests.support.bridges import add_external_bridge
 from tests.support.manifests import apply
@@ -113,6 +113,7 @@ async def answered(cluster: Cluster, count: int = 1) -> bool:
     return f"{count} received" in done.stdout
 
 
+@pytest.mark.packets("bfd-routes")
 async def test_a_static_route_is_used_while_its_session_is_up(outside: Cluster) -> None:
     """The machine that does not answer BFD has lost its address as well: who is sent there gets no answer."""
     sessions = {}
@@ -141,11 +142,8 @@ async def test_a_static_route_is_used_while_its_session_is_up(outside: Cluster) 
     for peer in peers:
         await peer.stop()
         await becomes(outside, peer.address, "down")
-
-    async def silent() -> bool:
-        return not await answered(outside)
-
-    await until(silent, what="no next hop is up, no way out")
+    await settle(outside.lab)
+    assert not await answered(outside), "no next hop is up"
     await apply(outside.lab, vpc(staticRoutes=[]))
     await outside.nb("--all", "destroy", "BFD")
 
@@ -215,6 +213,7 @@ async def _is(cluster: Cluster, chassis: str) -> bool:
     return await first_chassis(cluster) == chassis
 
 
+@pytest.mark.packets("vpc-load-balancers")
 async def test_rules_balance_inside_and_outside(outside: Cluster) -> None:
     """A SwitchLBRule on an address of the clients' own subnet, a RouterLBRule on an OvnEip, for machines outside.
 

@@ -10,8 +10,10 @@ from collections.abc import Iterator
 from importlib.metadata import entry_points
 
 import pytest
+import pytest_asyncio
 from cluster_harness import ROOT, Cluster
 from ovnbridge_lab import Completed
+from ovnbridge_lab.role_processes import network_flags
 
 from ovnbridge.cli import main
 from tests.support.commands import python
@@ -20,9 +22,15 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
-async def test_every_pod_and_node_reaches_every_pod(cluster: Cluster) -> None:
+@pytest_asyncio.fixture(scope="module", loop_scope="module", autouse=True)
+async def application(cluster: Cluster) -> None:
     await cluster.lab.apply(ROOT / "examples" / "first-light.yaml")
     await cluster.lab.wait_pods("first-light", timeout=60)
+
+
+@pytest.mark.packets("pods")
+@pytest.mark.oldest_ovn
+async def test_every_pod_and_node_reaches_every_pod(cluster: Cluster) -> None:
     matrix = await cluster.lab.ping_matrix(nodes=True)
     assert matrix.ok, matrix.table()
     pods = (await cluster.get("pods", "-n", "first-light"))["items"]
@@ -30,6 +38,7 @@ async def test_every_pod_and_node_reaches_every_pod(cluster: Cluster) -> None:
     assert len({p["spec"]["nodeName"] for p in pods}) == 3, "spread over the nodes, so Geneve was crossed"
 
 
+@pytest.mark.oldest_ovn
 async def test_tcp_across_nodes(cluster: Cluster) -> None:
     pods = (await cluster.get("pods", "-n", "first-light"))["items"]
     web = [p for p in pods if p["metadata"]["labels"]["app"] == "web"]
@@ -108,6 +117,7 @@ async def test_conditions_are_true(cluster: Cluster) -> None:
     await until(counted, what="six addresses in use")
 
 
+@pytest.mark.packets("subnets")
 async def test_custom_subnets_v6_and_dual_stack(cluster: Cluster) -> None:
     objects: list[dict[str, object]] = []
     for name, cidr in (("six", "fd00:10:6::/64"), ("both", "10.66.0.0/24,fd00:10:66::/64")):
@@ -150,6 +160,10 @@ async def test_custom_subnets_v6_and_dual_stack(cluster: Cluster) -> None:
         for entry in other["status"]["podIPs"]:
             done = await cluster.lab.exec(f"{name}1", "ping", "-c2", "-W2", entry["ip"], namespace=name, check=False)
             assert done.returncode == 0, f"{name}1 → {entry['ip']}: {done.stdout}"
+    await cluster.lab.kubectl("delete", "pod", "-n", "six", "--all", "--grace-period=1")
+    await cluster.lab.kubectl("delete", "pod", "-n", "both", "--all", "--grace-period=1")
+    await cluster.lab.kubectl("delete", "namespace", "six", "both")
+    await cluster.lab.kubectl("delete", "subnet", "six", "both")
 
 
 async def ovnbridge(cluster: Cluster, *arguments: str) -> Completed:
@@ -157,10 +171,12 @@ async def ovnbridge(cluster: Cluster, *arguments: str) -> Completed:
     where = (
         f"--kubeconfig={cluster.lab.remote.paths.nodes_kubeconfig}",
         *("--nb=tcp:172.30.0.10:6641", "--sb=tcp:172.30.0.10:6642"),
+        *network_flags(cluster.lab.options),
     )
     return await cluster.lab.central_exec(sys.executable, "-m", "ovnbridge", *arguments, *where, timeout=90)
 
 
+@pytest.mark.oldest_ovn
 async def test_where_a_packet_goes(cluster: Cluster) -> None:
     """`trace` by the judgement of ovn-trace: the pod itself, a backend of a Service, the node that leads outside."""
     pods = (await cluster.get("pod", "-n", "first-light", "-o", "json"))["items"]
@@ -176,6 +192,7 @@ async def test_where_a_packet_goes(cluster: Cluster) -> None:
         assert said.stdout.startswith(verdict)
 
 
+@pytest.mark.oldest_ovn
 async def test_one_screen(cluster: Cluster) -> None:
     said = await ovnbridge(cluster, "status", "--wait=30")
     assert said.stdout.startswith("all is well\n")

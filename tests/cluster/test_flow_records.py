@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import json
 from collections.abc import AsyncIterator
@@ -10,14 +11,14 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 import yaml
-from cluster_harness import ROOT, has_sampling
+from cluster_harness import ROOT, has_sampling, settle
 from ovnbridge_lab import Lab
 
 from tests.support import commands
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.skipif(not has_sampling(), reason="this OVN has no sampling: use tools/with-image-programs"),
 ]
@@ -43,11 +44,11 @@ async def flows(lab: Lab, *options: str) -> list[dict]:
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def lab() -> AsyncIterator[Lab]:
+@contextlib.asynccontextmanager
+async def recording_lab() -> AsyncIterator[Lab]:
     """A lab with the example's application and without its policies, after the application has run."""
     objects = yaml.safe_load_all((ROOT / "examples/flow-records.yaml").read_text())
-    async with Lab(nodes=2, controller_args=["--flow-records=all"]) as lab:
+    async with chart_lab(nodes=2, controller_args=["--flow-records=all"]) as lab:
         await lab.apply(yaml.safe_dump_all(one for one in objects if one["kind"] != "NetworkPolicy"))
 
         async def recorded() -> bool:
@@ -57,6 +58,20 @@ async def lab() -> AsyncIterator[Lab]:
         yield lab
 
 
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def lab() -> AsyncIterator[Lab]:
+    async with recording_lab() as lab:
+        yield lab
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def own_lab() -> AsyncIterator[Lab]:
+    """For a test that adds flows: the nodes keep them."""
+    async with recording_lab() as lab:
+        yield lab
+
+
+@pytest.mark.packets("flow-records")
 async def test_each_connection_has_a_flow_at_both_ends(lab: Lab) -> None:
     names = await pods(lab)
     seen = {
@@ -75,26 +90,30 @@ async def test_an_undisturbed_node_loses_no_record(lab: Lab) -> None:
         assert [line for line in lost if float(line.split()[-1])] == []
 
 
-async def test_suggested_policies_keep_the_traffic_and_block_every_other_pair(lab: Lab) -> None:
+@pytest.mark.features
+async def test_suggested_policies_keep_the_traffic_and_block_every_other_pair(own_lab: Lab) -> None:
+    lab = own_lab
     everything = set(itertools.permutations(PORTS, 2))
     as_json = await commands.command(lab, "policy", "suggest", "-n", "store", "--output=json")
     suggested = await commands.command(lab, "policy", "suggest", "-n", "store")
     assert json.loads(as_json.stdout)["items"] == [one for one in yaml.safe_load_all(suggested.stdout) if one]
     assert await connect(lab, everything) == everything
     await lab.apply(suggested.stdout)
-
-    async def enforced() -> bool:
-        answered = await connect(lab, everything)
-        assert answered >= TALKS
-        return answered == TALKS
-
-    await until(enforced, timeout=60, what="only the recorded pairs connect")
+    await settle(lab)
+    assert await connect(lab, everything) == TALKS
     await lab.kubectl("delete", "pod", "--all", "-n", "store")
 
-    async def after_rollout() -> bool:
-        return len(await pods(lab)) == len(PORTS) and await connect(lab, everything) == TALKS
+    async def new_pods_talk() -> bool:
+        return len(await pods(lab)) == len(PORTS) and await connect(lab, TALKS) == TALKS
 
-    await until(after_rollout, timeout=60, what="the policies apply to the new pods")
+    await until(new_pods_talk, timeout=60)
+    assert await connect(lab, everything) == TALKS
     names = await pods(lab)
-    dropped = {(one["source"]["pod"], one["destination"]["pod"]) for one in await flows(lab, "--verdict=dropped")}
-    assert (names["web"], names["db"]) in dropped
+
+    async def drop_is_recorded() -> bool:
+        dropped = {
+            (flow["source"]["pod"], flow["destination"]["pod"]) for flow in await flows(lab, "--verdict=dropped")
+        }
+        return (names["web"], names["db"]) in dropped
+
+    await until(drop_is_recorded)

@@ -29,7 +29,7 @@ async def states(cluster: Cluster, node: str) -> dict[str, str]:
     return {c["type"]: c["status"] for c in found}
 
 
-@pytest.mark.slow
+@pytest.mark.features
 async def test_a_dead_data_path(cluster: Cluster) -> None:
     subnets = [
         {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": name}, "spec": {**CENTRAL, **spec}}

@@ -15,9 +15,9 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 from cluster_harness import Cluster, leading, tell
-from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.waiting import until
 
@@ -40,7 +40,7 @@ async def central(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
         join="100.64.0.0/16,fd00:100:64::/112",
         services="10.96.0.0/12,fd00:10:96::/112",
     )
-    async with Lab(nodes=3, kubernetes=request.param, network=network) as lab:
+    async with chart_lab(nodes=3, kubernetes=request.param, network=network) as lab:
         cluster = Cluster(lab, counts_requests=request.param == "embedded")
         for node in ("node2", "node3"):
             for address in TARGETS:
@@ -129,14 +129,14 @@ async def gone_on(cluster: Cluster, pings: Pings, node: str) -> None:
     assert all(seconds < ALLOWED for seconds in silences), silences
 
 
-async def test_the_node_fails(central: Cluster) -> None:
+async def node_fails(central: Cluster) -> None:
     async with Pings(central) as pings:
         await kill(central, "node2")
         await ready(central, "node2", state=False)
         await gone_on(central, pings, "node3")
 
 
-async def test_it_comes_back_and_the_controller_restarts(central: Cluster) -> None:
+async def node_returns_while_the_controller_restarts(central: Cluster) -> None:
     """The gateway stays where it is, and nobody loses a packet."""
     async with Pings(central) as pings:
         controller = central.lab.component("controller")
@@ -156,7 +156,7 @@ async def test_it_comes_back_and_the_controller_restarts(central: Cluster) -> No
         assert await pings.silences() == [0.0, 0.0]
 
 
-async def test_the_node_is_removed(central: Cluster) -> None:
+async def node_is_removed(central: Cluster) -> None:
     async with Pings(central) as pings:
         await kill(central, "node3")
         await central.lab.kubectl("delete", "node", "node3", "--wait=false")
@@ -164,3 +164,10 @@ async def test_the_node_is_removed(central: Cluster) -> None:
     policies = await central.nb("lr-policy-list", "ovn-cluster")
     assert "node3" not in policies
     assert "node-node3" not in await central.ports()
+
+
+@pytest.mark.packets("gateway-nodes")
+async def test_pings_go_on_while_gateway_nodes_fail_return_and_leave(central: Cluster) -> None:
+    await node_fails(central)
+    await node_returns_while_the_controller_restarts(central)
+    await node_is_removed(central)

@@ -1,4 +1,4 @@
-"""Runs the commands of each page of the manual, in a lab that is set up as the guides' first page describes."""
+"""Runs the commands of each page of the manual, each page in a new lab with the chart's defaults."""
 
 from __future__ import annotations
 
@@ -9,11 +9,10 @@ import sys
 from pathlib import Path
 
 import pytest
-import pytest_asyncio
 import yaml
-from cluster_harness import has_sampling
-from ovnbridge_lab import Lab
+from cluster_harness import has_sampling, settle
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[2]
@@ -22,6 +21,13 @@ SHELL = """
 ovnbridge() { "$PYTHON" -m ovnbridge "$1" "$2" --name "$LAB" "${@:3}"; }
 kubectl() { ovnbridge lab kubectl "$@"; }
 """
+ONCE = {
+    "curl: (28)": 28,
+    "DROPPED": 2,
+    "no ingress rule allows it": 2,
+    "0 broken connections": 0,
+}
+"""Output which shows that something does not happen, with the exit status of its command. That is never repeated."""
 each_guide = pytest.mark.parametrize("page", GUIDES, ids=lambda page: page.stem)
 
 
@@ -41,12 +47,6 @@ def applied(page):
     return [ROOT / name for name in re.findall(r"^\$ .*kubectl apply -f (\S+)", page.read_text(), re.M)]
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def lab():
-    async with Lab(nodes=2, bgp=True) as lab:
-        yield lab
-
-
 async def run(lab, command):
     environment = {**os.environ, "PYTHON": sys.executable, "LAB": lab.name}
     pipes = {"stdout": asyncio.subprocess.PIPE, "stderr": asyncio.subprocess.STDOUT}
@@ -55,36 +55,55 @@ async def run(lab, command):
     return child.returncode, output.decode()
 
 
-@pytest.mark.slow
-@pytest.mark.asyncio(loop_scope="module")
+def status_if_run_once(command, expected):
+    """Return the exit status of a check that must pass at its first attempt, or None for any other command."""
+    if " flows " in command:  # it only reads records of earlier drops, which arrive with a delay
+        return None
+    for text, status in ONCE.items():
+        if any(text in line for line in expected):
+            return status
+    return None
+
+
+async def check_once(lab, command, expected, expected_status=0):
+    status, output = await run(lab, command)
+    assert status == expected_status, f"{command}\nended with status {status}:\n{output}"
+    assert all(line in output for line in expected), f"{command}\nprinted {output!r}, not {expected}"
+
+
+async def check_eventually(lab, command, expected):
+    results = []
+
+    async def is_shown():
+        status, output = await run(lab, command)
+        results.append((status, output))
+        return status == 0 and all(line in output for line in expected)
+
+    try:
+        await until(is_shown, timeout=60)
+    except TimeoutError:
+        pytest.fail(f"{command}\nended with {results[-1]}, not with status 0 and {expected}")
+
+
+@pytest.mark.features
 @each_guide
-async def test_the_commands_print_what_the_guide_shows(lab, page):
-    if page.stem != "flow-records":
-        await follow(lab, page)
-    elif has_sampling():
-        async with Lab(nodes=2, controller_args=["--flow-records=all"]) as own:
-            await follow(own, page)
-    else:
-        pytest.skip("this OVN has no sampling: use tools/with-image-programs")
-
-
-async def follow(lab, page):
+async def test_the_commands_print_what_the_guide_shows(page):
     assert any(expected for _, expected in commands(page))
-    for command, expected in commands(page):
-        if not expected:
-            status, output = await run(lab, command)
-            assert status == 0, f"{command}\n{output}"
-            continue
-        outputs = []
-
-        async def shown(command=command, expected=expected, outputs=outputs):
-            outputs.append((await run(lab, command))[1])
-            return all(line in outputs[-1] for line in expected)
-
-        try:
-            await until(shown, timeout=60)
-        except TimeoutError:
-            pytest.fail(f"{command}\nprinted {outputs[-1:]}, not {expected}")
+    records_flows = page.stem == "flow-records"
+    if records_flows and not has_sampling():
+        pytest.skip("this OVN has no sampling: use tools/with-image-programs")
+    flags = ["--flow-records=all"] if records_flows else []
+    needs_bgp = any("ovn.kubernetes.io/bgp" in example.read_text() for example in applied(page))
+    async with chart_lab(nodes=2, bgp=needs_bgp, controller_args=flags) as lab:
+        for command, expected in commands(page):
+            status = status_if_run_once(command, expected)
+            if status is not None:
+                await settle(lab)
+                await check_once(lab, command, expected, status)
+            elif expected:
+                await check_eventually(lab, command, expected)
+            else:
+                await check_once(lab, command, expected)
 
 
 @each_guide

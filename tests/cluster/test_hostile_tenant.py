@@ -13,25 +13,24 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from cluster_harness import Cluster, leading, running
-from ovnbridge_lab import Lab
 from ovnbridge_lab.client import ApiError
 
 from ovnbridge.model.resource import POD
 from tests.support import manifests
 from tests.support.army import NETWORKS, NOTES, STRINGS
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, ovn
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
-STRICT = ("--tenancy=strict", "--port-security=true")
 HOSTILE = 200
 ROUTES = ("[]", "{", '[{"dst":"0.0.0.0/0","gw":"10.16.0.2"}]', '[{"dst":"x\\nerror: forged","gw":"10.16.0.2"}]')
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def secure() -> AsyncIterator[Cluster]:
-    """A cluster as a new installation has it."""
-    async with Lab(nodes=2, controller_args=STRICT) as lab:
+    reason = "the webhook admits everything while it is down, so the controller and the agents must protect alone"
+    async with chart_lab(nodes=2, webhook=False, reason=reason) as lab:
         cluster = Cluster(lab, counts_requests=True)
         for name in ("good", "bad"):
             await apply(cluster.lab, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
@@ -129,6 +128,7 @@ async def echoes(prefix: tuple[str, ...]) -> int:
     return int(values[names.index("InEchos")])
 
 
+@pytest.mark.packets("port-security")
 async def test_a_further_address_answers_clients_outside(secure: Cluster) -> None:
     front = {"cidrBlock": "192.0.2.0/26", "excludeIps": ["192.0.2.10"], "namespaces": ["good"]}
     await apply(
@@ -228,3 +228,4 @@ async def test_a_few_hundred_hostile_pods(secure: Cluster) -> None:
     assert secure.lab.component("controller").pid is not None
     log = (secure.lab.directory / "logs" / "controller.log").read_text(errors="replace")
     assert "Traceback" not in log
+    await secure.lab.kubectl("delete", "pods", "--all", "-n", "bad")

@@ -15,9 +15,10 @@ from cluster_harness import ROOT, join_underlays, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 SECOND = Network(
     underlay="172.40.0.0/24",
@@ -71,8 +72,13 @@ async def configure(lab: Lab, zone: str, host: str, gateways: str, enabled: str 
     await lab.apply(json.dumps(example))
 
 
+@pytest.mark.packets("interconnection")
 async def test_pods_of_two_clusters(tmp_path: Path) -> None:
-    async with Lab(nodes=2) as east, Lab(nodes=2, network=SECOND) as west, contextlib.AsyncExitStack() as stack:
+    async with (
+        chart_lab(nodes=2) as east,
+        chart_lab(nodes=2, network=SECOND) as west,
+        contextlib.AsyncExitStack() as stack,
+    ):
         labs = {"east": east, "west": west}
         await join_underlays(labs)
         await rename_chassis(west)

@@ -10,14 +10,16 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from cluster_harness import settle
 from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, ovn, pod
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 VIP, VIP6, CLIENT, CLIENT6 = "172.31.0.100", "fd00:172:31::100", "203.0.113.10", "2001:db8:113::10"
 HOSTS = {"node1": "172.31.0.11", "node2": "172.31.0.12"}
@@ -81,7 +83,7 @@ def backend(name: str, node: str) -> dict[str, Any]:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2, network=DUAL) as lab:
+    async with chart_lab(nodes=2, network=DUAL) as lab:
         for node, address in HOSTS.items():
             await lab.node_exec(node, "ip", "address", "add", f"{address}/24", "dev", "eth1")
             await lab.node_exec(node, "ip", "route", "add", CLIENT, "via", "172.31.0.1")  # for rp_filter
@@ -132,6 +134,7 @@ async def asked(lab: Lab, address: str = VIP) -> str:
 
 
 async def answers(lab: Lab, expected: str, address: str = VIP) -> None:
+    assert expected, "a check that nothing answers must not be repeated"
     seen: set[str] = set()
 
     async def done() -> bool:
@@ -152,6 +155,7 @@ async def patch(lab: Lab, kind: str, name: str, **spec: Any) -> None:
     await lab.kubectl("patch", kind, name, "--type=merge", "-p", json.dumps({"spec": spec}))
 
 
+@pytest.mark.packets("metallb")
 async def test_the_announcing_nodes_pod_sees_the_client(lab: Lab) -> None:
     async with announcing(lab, "node1"), echoing(lab, "a"):
         await answers(lab, f"a {CLIENT}")
@@ -167,6 +171,7 @@ async def test_the_announcing_nodes_pod_sees_the_client(lab: Lab) -> None:
     assert service["metadata"]["annotations"]["ovn.kubernetes.io/service_external_ip_from_subnet"] == "flat"
 
 
+@pytest.mark.features
 async def test_backends_come_and_go(lab: Lab) -> None:
     async with announcing(lab, "node1"):
         await answers(lab, f"a {CLIENT}")
@@ -189,18 +194,25 @@ async def test_backends_come_and_go(lab: Lab) -> None:
         await patch(lab, "service", "web", sessionAffinity="None")
         await apply(lab, backend("a", "node1"))
         await lab.kubectl("delete", "pod", "c", "--grace-period=1")
+        await lab.wait_pods("default")
+        await settle(lab)
 
 
 async def test_source_ranges_and_the_policy_cluster(lab: Lab) -> None:
     async with announcing(lab, "node1"):
-        for ranges, expected in ((["192.0.2.0/24"], ""), (["192.0.2.0/24", "203.0.113.0/24"], f"a {CLIENT}")):
-            await patch(lab, "service", "web", loadBalancerSourceRanges=ranges)
-            await answers(lab, expected)
+        await answers(lab, f"a {CLIENT}")
+        await patch(lab, "service", "web", loadBalancerSourceRanges=["192.0.2.0/24"])
+        await settle(lab)
+        assert await asked(lab) == ""
+        await patch(lab, "service", "web", loadBalancerSourceRanges=["192.0.2.0/24", "203.0.113.0/24"])
+        await answers(lab, f"a {CLIENT}")
         await patch(lab, "service", "web", loadBalancerSourceRanges=None, externalTrafficPolicy="Cluster")
         await answers(lab, f"b {HOSTS['node1']}")
         await patch(lab, "service", "web", externalTrafficPolicy="Local")
+        await settle(lab)
 
 
+@pytest.mark.features
 async def test_the_agent_repairs_its_flows_and_deletes_only_those_of_kube_ovn(lab: Lab) -> None:
     async def ofctl(*arguments: str) -> str:
         return (await lab.node_exec("node1", "ovs-ofctl", *arguments)).stdout
@@ -212,11 +224,15 @@ async def test_the_agent_repairs_its_flows_and_deletes_only_those_of_kube_ovn(la
         await ofctl("del-flows", "br-net1", "table=2")
         await answers(lab, f"a {CLIENT}")
         await patch(lab, "subnet", "flat", enableExternalLBAddress=False)
-        await answers(lab, "")  # The pod's replies bypass the host's DNAT.
+        await settle(lab)
+        assert await asked(lab) == ""  # The pod's replies bypass the host's DNAT.
         left = (await ofctl("dump-flows", "--no-stats", "br-net1")).splitlines()
         assert sorted(line.split()[-1] for line in left) == ["actions=NORMAL", "actions=drop"]
+        await patch(lab, "subnet", "flat", enableExternalLBAddress=True)
+        await settle(lab)
 
 
+@pytest.mark.features
 async def test_a_tagged_vlan(lab: Lab) -> None:
     """The client is an access port of node2's bridge, because the kernel here may know no VLANs."""
     mac = json.loads((await lab.node_exec("node1", "ip", "-j", "link", "show", "br-net1")).stdout)[0]["address"]
@@ -250,3 +266,5 @@ async def test_a_tagged_vlan(lab: Lab) -> None:
         return done.stdout == "t 172.32.0.1"
 
     await until(answered, timeout=60)
+    await lab.kubectl("delete", "service/tagged", "pod/t", "subnet/tagged", "--grace-period=1")
+    await settle(lab)

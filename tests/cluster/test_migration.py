@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 import yaml
+from cluster_harness import grant
 from machines import running, settled_on
 from ovnbridge_lab import Lab
 from ovnbridge_lab.kubevirt.guest import NamespaceGuest
@@ -21,11 +22,11 @@ from ovnbridge_lab.kubevirt.qemu import QemuGuest
 from ovnbridge_lab.kubevirt.traffic import watched
 
 from ovnbridge.node.linux import netns
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 from tests.support.waiting import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.skipif(not shutil.which("busybox"), reason="needs busybox-static"),
 ]
@@ -42,7 +43,7 @@ DUAL = {
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2, controller_args=["--port-security=true"]) as lab:
+    async with chart_lab(nodes=2) as lab:
         await install(lab)
         subnet = {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "machines"}, "spec": DUAL}
         await apply(lab, subnet, pod("client", "node1"))
@@ -50,6 +51,7 @@ async def lab() -> AsyncIterator[Lab]:
         yield lab
 
 
+@pytest.mark.packets("migration")
 async def test_a_connection_survives_repeated_migrations(lab: Lab) -> None:
     async with running(lab) as machine:
         assert machine.network == f"address {machine.address}/24, router 10.70.0.1, MTU 1400, DNS 10.96.0.10"
@@ -61,6 +63,7 @@ async def test_a_connection_survives_repeated_migrations(lab: Lab) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("qemu-system-x86_64"), reason="needs qemu-system-x86")
+@pytest.mark.slow
 async def test_a_guest_in_qemu_survives_a_cancelled_and_a_complete_migration(lab: Lab) -> None:
     async def cancel(phase: str) -> None:
         if phase == "Running":
@@ -75,6 +78,7 @@ async def test_a_guest_in_qemu_survives_a_cancelled_and_a_complete_migration(lab
         assert traffic.broken == ""
 
 
+@pytest.mark.features
 async def test_the_controller_is_killed_in_each_phase(lab: Lab) -> None:
     seen = []
 
@@ -95,6 +99,7 @@ async def test_the_controller_is_killed_in_each_phase(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("when", ["Scheduling", "Scheduled", "Running"])
+@pytest.mark.features
 async def test_a_cancelled_migration_leaves_the_guest_where_it_was(lab: Lab, when: str) -> None:
     async def cancel(phase: str) -> None:
         if phase == when:
@@ -109,6 +114,7 @@ async def test_a_cancelled_migration_leaves_the_guest_where_it_was(lab: Lab, whe
         assert traffic.broken == ""
 
 
+@pytest.mark.features
 async def test_a_guest_whose_rarp_is_lost_is_unblocked_by_the_controller(lab: Lab) -> None:
     async def blocked(phase: str) -> None:
         if phase == "Resumed":
@@ -142,6 +148,7 @@ async def test_the_targets_kernel_resets_nothing_even_if_ovn_does_not_block_it(l
         assert traffic.broken == ""
 
 
+@pytest.mark.features
 async def test_a_policy_and_the_mac_address_of_the_spec_follow_the_guest(lab: Lab) -> None:
     async def reaches(name: str) -> bool:
         return (await lab.exec(name, "ping", "-c2", "-i0.2", "-W1", machine.address, check=False)).returncode == 0
@@ -159,6 +166,7 @@ async def test_a_policy_and_the_mac_address_of_the_spec_follow_the_guest(lab: La
         assert (traffic.broken, await reaches("friend"), await reaches("client")) == ("", True, False)
 
 
+@pytest.mark.features
 async def test_a_guest_gets_ipv6_settings_and_keeps_its_route(lab: Lab) -> None:
     guest = NamespaceGuest()
     async with running(lab, guest) as machine:
@@ -184,6 +192,7 @@ async def test_a_guest_gets_ipv6_settings_and_keeps_its_route(lab: Lab) -> None:
         assert socket.inet_pton(socket.AF_INET6, "fd00:96::10") in advertise
 
 
+@pytest.mark.features
 async def test_a_router_advertisement_names_the_dns_server_on_both_nodes(lab: Lab) -> None:
     async def advertised_servers() -> bytes:
         with netns.entered(guest.netns):
@@ -203,6 +212,7 @@ async def test_a_router_advertisement_names_the_dns_server_on_both_nodes(lab: La
         assert await asyncio.wait_for(advertised_servers(), 60) == server
 
 
+@pytest.mark.features
 async def test_a_masqueraded_guest_keeps_the_pods_address_and_its_connection(lab: Lab) -> None:
     """The guest's RARP and its MAC address stay inside the pod."""
     guest = NamespaceGuest()
@@ -218,7 +228,9 @@ async def test_a_masqueraded_guest_keeps_the_pods_address_and_its_connection(lab
         await guest.run("ping", "-c1", "-w10", client)
 
 
+@pytest.mark.features
 async def test_on_an_underlay_the_router_and_a_neighbour_on_the_old_node_follow_the_guest(lab: Lab) -> None:
+    await grant(lab, subnets="plant")
     objects = yaml.safe_load_all((EXAMPLES / "underlay.yaml").read_text())
     await apply(lab, *(one for one in objects if one["kind"] != "Pod"), pod("neighbour", "node1", subnet="plant"))
     await lab.wait_pods(timeout=120)

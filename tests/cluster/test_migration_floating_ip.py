@@ -8,18 +8,19 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 import yaml
-from cluster_harness import ROOT
+from cluster_harness import ROOT, grant
 from machines import running, settled_on
 from ovnbridge_lab import Lab
 from ovnbridge_lab.kubevirt.guest import NamespaceGuest
 from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.traffic import watched
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.waiting import until
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.features,
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.skipif(not shutil.which("busybox"), reason="needs busybox-static"),
 ]
@@ -31,8 +32,9 @@ def custom(kind: str, name: str, **spec: object) -> dict[str, object]:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2) as lab:
+    async with chart_lab(nodes=2) as lab:
         await install(lab)
+        await grant(lab, subnets="machines")
         objects = yaml.safe_load_all((ROOT / "examples/vpc-nat.yaml").read_text())
         await apply(
             lab,

@@ -10,10 +10,12 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from cluster_harness import grant
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.waiting import until
 
@@ -24,7 +26,7 @@ Json = dict[str, Any]
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2, cni_args=("--enable-tproxy", "--secure-serving")) as lab:
+    async with chart_lab(nodes=2, cni_args=("--enable-tproxy", "--secure-serving")) as lab:
         yield lab
 
 
@@ -41,6 +43,7 @@ async def test_probes_into_a_custom_vpc(lab: Lab) -> None:
         "closed": {"tcpSocket": {"port": 8081}},
         "missing": {"httpGet": {"path": "/no-such-file", "port": 8080}},
     }
+    await grant(lab, subnets="inner")
     await apply(
         lab,
         made("Vpc", "tenant"),
@@ -68,7 +71,7 @@ async def test_probes_into_a_custom_vpc(lab: Lab) -> None:
     )
 
     async def ready() -> dict[str, bool]:
-        pods = json.loads(await lab.kubectl("get", "pods", "-o", "json"))["items"]
+        pods = json.loads(await lab.kubectl("get", "pods", *probes, "-o", "json"))["items"]
         return {
             pod["metadata"]["name"]: any(s["ready"] for s in pod["status"].get("containerStatuses", ())) for pod in pods
         }
@@ -85,6 +88,7 @@ async def test_probes_into_a_custom_vpc(lab: Lab) -> None:
 
     await until(refused, what="probes that fail")
     assert await ready() == {"http": True, "open": True, "closed": False, "missing": False}
+    await lab.kubectl("delete", "pods", *probes, "--grace-period=1")
 
 
 async def on_node1(lab: Lab, *arguments: str) -> str:
@@ -131,6 +135,7 @@ async def test_a_pod_that_lifts_its_limit_gets_it_back(lab: Lab, edit: str) -> N
     await until(limited, timeout=5, what="the limit again")
 
 
+@pytest.mark.features
 async def test_plan_and_explain_tell_about_a_node(lab: Lab) -> None:
     async def nothing_to_write() -> bool:
         return (await on_node1(lab, "plan", "--node")).startswith("Node: 0 to write, ")

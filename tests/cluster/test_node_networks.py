@@ -10,9 +10,11 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from cluster_harness import settle
 from ovnbridge_lab import Lab
 
 from tests.support.bridges import add_external_bridge
+from tests.support.labs import chart_lab
 from tests.support.manifests import pod
 from tests.support.waiting import until
 
@@ -25,7 +27,7 @@ MOVED = {"node1": "172.31.0.21", "node2": "172.31.0.22"}
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2) as lab:
+    async with chart_lab(nodes=2) as lab:
         yield lab
 
 
@@ -37,6 +39,7 @@ async def lead(lab: Lab, addresses: dict[str, str]) -> None:
         await lab.node_exec(node, "ip", "address", "add", f"{address}/24", "dev", "br-ex")
         note = f"ovn.kubernetes.io/node_networks={json.dumps({'storage': address})}"
         await lab.kubectl("annotate", "--overwrite", "node", node, note)
+    await settle(lab)
 
 
 @contextlib.asynccontextmanager
@@ -54,6 +57,7 @@ async def seen(lab: Lab, wire: str, tunnel: str) -> AsyncIterator[None]:
     assert watching.returncode == 0, f"no packets of {tunnel} on {wire}"
 
 
+@pytest.mark.packets("node-networks")
 async def test_pods_of_a_subnet_take_the_second_network(lab: Lab) -> None:
     await lead(lab, SECOND)
     subnet = {"cidrBlock": "10.60.0.0/24", "nodeNetwork": "storage"}

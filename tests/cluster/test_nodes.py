@@ -4,15 +4,24 @@ from __future__ import annotations
 
 import json
 import signal
+from collections.abc import AsyncIterator
 
 import pytest
 from cluster_harness import Cluster
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
-
 MARKED = {name: ("kube-ovn", name) for name in ("node1", "node2", "node3")}
+
+
+@pytest.fixture(params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes)])
+async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
+    """A lab for each test, because each leaves a node changed."""
+    async with chart_lab(nodes=3, kubernetes=request.param) as lab:
+        cluster = Cluster(lab, counts_requests=False)
+        await become(cluster, MARKED)
+        yield cluster
 
 
 async def chassis(cluster: Cluster) -> dict[str, tuple[str, str]]:
@@ -33,6 +42,7 @@ async def become(cluster: Cluster, wanted: dict[str, tuple[str, str]]) -> None:
     await until(done, timeout=30, what=f"chassis {wanted}")
 
 
+@pytest.mark.features
 async def test_a_machine_that_is_installed_anew(cluster: Cluster) -> None:
     """It comes with another system-id and the same address, and the old chassis has the tunnel."""
     pods = [
@@ -51,7 +61,6 @@ async def test_a_machine_that_is_installed_anew(cluster: Cluster) -> None:
         return bool((await cluster.lab.exec("p1", "ping", "-c1", "-W1", made["p3"], check=False)).returncode == 0)
 
     await until(reached, what="p1 → p3")
-    await become(cluster, MARKED)
     controller = cluster.lab.component("ovn-controller-node3")
     await controller.kill(signal.SIGKILL)  # as a machine that is wiped: nothing says good-bye
 
@@ -65,6 +74,7 @@ async def test_a_machine_that_is_installed_anew(cluster: Cluster) -> None:
     await until(reached, what="p1 → p3 on the new chassis")
 
 
+@pytest.mark.features
 async def test_a_node_that_is_deleted_and_comes_back(cluster: Cluster) -> None:
     """Also while SB does not answer, which keeps nothing else."""
     node, server = await cluster.get("node", "node2"), cluster.lab.component("sb")

@@ -14,6 +14,7 @@ import pytest_asyncio
 from ovnbridge_lab import Lab
 
 from tests.support.commands import command
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
@@ -34,7 +35,7 @@ def pod(name: str, node: str, **meta: Any) -> str:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2) as lab:
+    async with chart_lab(nodes=2) as lab:
         await lab.apply(pod("web", "node2"))
         await lab.wait_pods("default")
         yield lab
@@ -131,4 +132,6 @@ async def test_what_a_pinger_cannot_reach(lab: Lab) -> None:
     finally:
         pinger.kill()
         await pinger.wait()
+        await lab.kubectl("delete", "pod", "pinger", "-n", "kube-system")
+        await lab.node_exec("node2", "sh", "-c", "echo 0 > /proc/sys/net/ipv4/icmp_echo_ignore_all")
     assert "notes\n  Node node1: tcp 127.0.0.1 1 does not answer" in said

@@ -7,11 +7,12 @@ import contextlib
 import sys
 
 from cluster_harness import ROOT
-from ovnbridge_lab import Lab
+
+from tests.support.labs import chart_lab
 
 
 async def test_two_roles_in_one_process() -> None:
-    async with Lab(nodes=1, controller=False, cni=False) as lab:
+    async with chart_lab(nodes=1, controller=False, cni=False) as lab:
         paths, home = lab.remote.paths, lab.directory / "node1"
         command = (
             *("env", "POD_NAME=both", "NODE_NAME=node1", "POD_IP=172.30.0.101", "POD_IPS=172.30.0.101"),

@@ -7,12 +7,12 @@ import shlex
 from typing import Any
 
 import pytest
+from cluster_harness import grant
 from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 from tests.support.waiting import until
-
-pytestmark = pytest.mark.slow
 
 ROUTER, NETWORK, INTERFACE, PORT, GROUP = (f"{digit * 8}-7a55-4c0b-9d4e-3b6f8a21c7d0" for digit in "12345")
 VPC, SWITCH, MAC, MACHINE = f"neutron-{ROUTER}", f"neutron-{NETWORK}", "fa:16:3e:00:00:09", "10.62.0.9"
@@ -70,8 +70,9 @@ async def boot_machine(lab: Lab) -> None:
     await lab.nbctl("--timeout=9", "wait-until", "Logical_Switch_Port", PORT, "up=true")
 
 
+@pytest.mark.packets("openstack")
 async def test_a_subnet_on_a_router_of_neutron() -> None:
-    async with Lab(nodes=2, controller_args=["--enable-external-vpc"]) as lab:
+    async with chart_lab(nodes=2, controller_args=["--enable-external-vpc"]) as lab:
 
         async def vpc_lists(*subnets: str) -> None:
             async def done() -> bool:
@@ -86,6 +87,7 @@ async def test_a_subnet_on_a_router_of_neutron() -> None:
 
             await until(done, what=f"{text!r} in the conditions of {subnet}")
 
+        await grant(lab, subnets="hybrid")
         uuids = (await lab.nbctl(*shlex.split(NEUTRON))).split()
         await boot_machine(lab)
         before = await rows(lab, uuids)

@@ -7,9 +7,10 @@ import sys
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Lab, complaints
+from ovnbridge_lab import complaints
 from ovnbridge_lab.role_processes import network_flags
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 from tests.support.waiting import until
 
@@ -18,9 +19,11 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    async with Lab(nodes=2, tunnel="vxlan") as lab:
+    async with chart_lab(nodes=2, tunnel="vxlan") as lab:
         await apply(lab, pod("one", "node1"), pod("two", "node2"))
         await lab.wait_pods("default")
+        for node in lab.node_names:
+            await lab.appctl(node, "ovn-controller", "vlog/disable-rate-limit")
         yield lab
 
 
@@ -30,15 +33,18 @@ async def run(lab, command):
     return await lab.central_exec(sys.executable, "-m", "ovnbridge", command, *flags, check=False, timeout=60)
 
 
+@pytest.mark.packets("vxlan")
 async def test_pods_reach_each_other_through_vxlan(lab):
     assert "vxlan" in (await lab.vsctl("node1", "--bare", "--columns=type", "list", "Interface")).split()
     assert (await lab.ping_matrix()).ok
 
 
 async def test_a_match_that_ovn_cannot_parse_is_a_complaint(lab):
-    assert lab.complaints() == []
+    earlier = len(lab.complaints())
     await lab.nbctl("acl-add", "ovn-default", "to-lport", "5", "ip4.src == nonsense", "drop")
-    await until(lambda: len({line.partition(":")[0] for line in lab.complaints()}) == 2, "both nodes complain")
+    await until(
+        lambda: len({line.partition(":")[0] for line in lab.complaints()[earlier:]}) == 2, "both nodes complain"
+    )
     await lab.nbctl("--wait=hv", "acl-del", "ovn-default", "to-lport", "5", "ip4.src == nonsense")
     assert all("error parsing match" in line for line in complaints.unreported())
 
@@ -69,7 +75,6 @@ async def test_doctor_and_status_report_a_version_mismatch(lab):
     [("ip4.src == $typo", True), ("outport == @elsewhere", True), ("ip4.src == $elsewhere_ip4", False)],
 )
 async def test_doctor_reports_the_matches_that_ovn_ignores(lab, match, ignored):
-    await lab.appctl("node1", "ovn-controller", "vlog/disable-rate-limit")
     await lab.nbctl("pg-add", "elsewhere", "node-node1")
     await lab.nbctl("--wait=hv", "acl-add", "ovn-default", "to-lport", "5", match, "drop")
     found = (await run(lab, "doctor")).stdout

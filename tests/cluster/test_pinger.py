@@ -6,8 +6,8 @@ import subprocess
 import sys
 
 import pytest
-from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 POD = """
@@ -42,7 +42,7 @@ def test_a_thousand_nodes_are_asked_a_few_at_a_time() -> None:
 
 @pytest.mark.slow
 async def test_a_job_names_what_fails_and_ends_with_its_status() -> None:
-    async with Lab(nodes=2) as lab:
+    async with chart_lab(nodes=2) as lab:
         await lab.apply(POD)
         (pod,) = await lab.wait_pods("default")
         web, router, nobody = pod["status"]["podIP"], "172.30.0.1", "172.30.0.99"

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import json
+import os
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from cluster_harness import Cluster
-from ovnbridge_lab import Lab
+from cluster_harness import Cluster, grant, settle
 
-from tests.support.manifests import pod
+from tests.support.labs import chart_lab
+from tests.support.manifests import apply, ovn, pod
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 FLOW = Path(__file__).with_name("flow.py")
 UNLIMITED = 20
@@ -24,13 +24,21 @@ UNLIMITED = 20
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def pair() -> AsyncIterator[Cluster]:
-    """Pods `near` on node1 and `far` on node2; `near` has a limit from its beginning."""
-    async with Lab(nodes=2) as lab:
-        pods = [pod("near", "node1", {"ovn.kubernetes.io/egress_rate": "4"}), pod("far", "node2", {})]
-        await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
-        await lab.wait_pods("default")
+async def cluster() -> AsyncIterator[Cluster]:
+    async with chart_lab(nodes=2) as lab:
+        await grant(lab, mirror_targets=lab.options.outside_addresses[0])
+        await apply(lab, pod("far", "node2"))
         yield Cluster(lab, counts_requests=False)
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def pair(cluster: Cluster, request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
+    """The pod `far` on node2, and a new pod `near` on node1. The parameter holds the annotations of `near`."""
+    annotations = ovn(**getattr(request, "param", {}))
+    await apply(cluster.lab, pod("near", "node1", annotations, terminationGracePeriodSeconds=0))
+    await cluster.lab.wait_pods("default")
+    yield cluster
+    await cluster.lab.kubectl("delete", "pod", "near")
 
 
 async def annotate(cluster: Cluster, **values: str | None) -> None:
@@ -75,23 +83,30 @@ def passes(
     return kept
 
 
+@pytest.mark.packets("qos")
+@pytest.mark.parametrize("pair", [{"egress_rate": "4", "ingress_rate": "6"}], indirect=True, ids=["both"])
+async def test_a_pod_starts_with_its_limits(pair: Cluster) -> None:
+    await until(passes(pair, "near", "far", "tcp", 4), timeout=40, what="4 Mbit/s")
+    await until(passes(pair, "far", "near", "tcp", 6), timeout=40, what="6 Mbit/s")
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("edit", "sent", "received"),
+    ("pair", "edit", "sent", "received"),
     [
-        ({}, 4, None),
-        ({"egress_rate": "8", "ingress_rate": "6"}, 8, 6),
-        ({"egress_rate": None, "ingress_rate": "10"}, None, 10),
-        ({"ingress_rate": "ten"}, None, 10),
-        ({"ingress_rate": None}, None, None),
+        ({"egress_rate": "4"}, {"egress_rate": "8", "ingress_rate": "6"}, 8, 6),
+        ({"egress_rate": "8", "ingress_rate": "6"}, {"egress_rate": None, "ingress_rate": "10"}, None, 10),
+        ({"ingress_rate": "10"}, {"ingress_rate": "ten"}, None, 10),
+        ({"ingress_rate": "10"}, {"ingress_rate": None}, None, None),
     ],
-    ids=["from the start", "both edited", "one removed", "not readable", "none"],
+    indirect=["pair"],
+    ids=["both edited", "one removed", "not readable", "none"],
 )
 async def test_limits(pair: Cluster, edit: dict[str, str | None], sent: int | None, received: int | None) -> None:
     """Each direction has its own limit, for TCP and UDP (measured when both are edited), and none without one."""
-    if edit:
-        before = await events(pair)
-        await annotate(pair, **edit)
-        await until(lambda: _more_events(pair, before), what="an event says what is in force")
+    before = await events(pair)
+    await annotate(pair, **edit)
+    await until(lambda: _more_events(pair, before), what="an event says what is in force")
     for source, target, limit in (("near", "far", sent), ("far", "near", received)):
         for protocol in ("tcp", "udp") if edit.keys() & {"egress_rate"} else ("tcp",):
             await until(passes(pair, source, target, protocol, limit), timeout=40, what=f"{protocol} {limit} Mbit/s")
@@ -106,8 +121,9 @@ async def _more_events(cluster: Cluster, before: int) -> bool:
     return await events(cluster) > before
 
 
+@pytest.mark.packets("mirroring")
 async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
-    """Copies of a connection from before the annotation; then exactly one copy of each packet, and none without it."""
+    """Copies of a connection from before the annotation, and none without the annotation."""
     target = await address(pair, "far")
     capture = ("timeout", "20", "tcpdump", "-lnni", "mirror0", "icmp", "and", "host", target)
     running = asyncio.create_task(pair.lab.exec("near", "ping", "-i0.1", "-w8", target, timeout=20))
@@ -117,10 +133,6 @@ async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
     assert {"request", "reply"} <= set(re.findall(r"request|reply", seen.stdout)), seen.stdout
     await running
 
-    before = await copies(pair)
-    await pair.lab.exec("near", "ping", "-i0.05", "-c50", target, timeout=20)
-    assert 100 <= await copies(pair) - before < 115, "50 requests and 50 replies; a few ARP packets"
-
     await annotate(pair, mirror=None)
 
     async def nothing_copied() -> bool:
@@ -129,9 +141,27 @@ async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
         return await copies(pair) == before
 
     await asyncio.sleep(11)  # Open vSwitch 3.1 forgets the mirror of a connection when that is silent for 10 s
-    await until(nothing_copied, what="no copies without the annotation")
+    assert await nothing_copied()
 
 
+@pytest.mark.oldest_ovn
+@pytest.mark.xfail(
+    "OVNBRIDGE_IMAGE_PROGRAMS" in os.environ,
+    reason="the image's Open vSwitch copies a packet from the pod before connection tracking, and again after it",
+    raises=AssertionError,
+    strict=True,
+)
+@pytest.mark.parametrize("pair", [{"mirror": "true"}], indirect=True, ids=["mirrored"])
+async def test_each_packet_is_copied_once(pair: Cluster) -> None:
+    target = await address(pair, "far")
+    await until(lambda: _exists(pair), what="mirror0")
+    await settle(pair.lab)
+    before = await copies(pair)
+    await pair.lab.exec("near", "ping", "-i0.05", "-c50", target, timeout=20)
+    assert 100 <= await copies(pair) - before < 115, "50 requests and 50 replies; a few ARP packets"
+
+
+@pytest.mark.features
 async def test_copies_for_a_machine_elsewhere(pair: Cluster) -> None:
     """Both directions arrive in a GRE tunnel with the key that the annotation says, as long as it says so."""
     target, outside = await address(pair, "far"), pair.lab.options.outside_addresses[0]

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from cluster_harness import LARGE_LAYOUT, Cluster, lab_options
-from ovnbridge_lab import Lab
+from cluster_harness import LARGE_LAYOUT, Cluster, lab_options, settle
 
 from tests.support import manifests
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -76,7 +76,7 @@ WEB = "10.16.7.7"
     params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes), LARGE_LAYOUT],
 )
 async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
-    async with Lab(nodes=3, **lab_options(request.param)) as lab:
+    async with chart_lab(nodes=3, **lab_options(request.param)) as lab:
         yield Cluster(lab, counts_requests=False)
 
 
@@ -111,40 +111,62 @@ async def reached(
     return int(made), int(failed)
 
 
-async def opens(cluster: Cluster, source: str, wanted: bool, target: str = WEB) -> None:
-    """Wait until connections from a pod are made, or fail."""
+async def opens(cluster: Cluster, source: str, target: str = WEB) -> None:
+    """Wait until all connections from a pod are made."""
 
-    async def as_wanted() -> bool:
+    async def all_are_made() -> bool:
         made, failed = await reached(cluster, source, target)
-        return bool(made if wanted else failed) and not (failed if wanted else made)
+        return bool(made) and not failed
 
-    await until(as_wanted, what=f"{source} {'gets' if wanted else 'does not get'} through")
+    await until(all_are_made, what=f"{source} gets through")
 
 
-async def test_labels_decide_and_probes_pass(cluster: Cluster) -> None:
+async def is_closed(cluster: Cluster, source: str, target: str = WEB) -> None:
+    await settle(cluster.lab)
+    made, failed = await reached(cluster, source, target, seconds=1)
+    assert (made, failed > 0) == (0, True), f"{source} gets through"
+
+
+@pytest_asyncio.fixture(autouse=True, loop_scope="module")
+async def shop(cluster: Cluster) -> AsyncIterator[None]:
+    """Each test starts with a server, two clients and no ACL."""
     space = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
-    pods = [
-        pod("web", "web", "node1", ip_address=WEB),
-        pod("client", "client", "node2"),
-        pod("other", "other", "node2"),
-    ]
-    for made in (space, *pods):
-        await cluster.lab.apply(json.dumps(made))
+    web = pod("web", "web", "node1", ip_address=WEB)
+    await manifests.apply(cluster.lab, space, web, pod("client", "client", "node2"), pod("other", "other", "node2"))
     await cluster.lab.wait_pods("shop")
-    assert "to-lport" not in await cluster.nb("list", "ACL"), "without policies there is no ACL"
-    await opens(cluster, "other", True)
+    yield
+    await cluster.lab.kubectl("delete", "pod", "-n", "shop", "-l", "app notin (web, client, other)")
+    await cluster.lab.kubectl("delete", "networkpolicy,service", "-n", "shop", "--all")
+    await cluster.lab.kubectl("delete", "security-groups", "--all")
+
+    async def has_no_acl() -> bool:
+        return "to-lport" not in await cluster.nb("list", "ACL")
+
+    await until(has_no_acl, what="without policies there is no ACL")
+
+
+async def protect_web(cluster: Cluster) -> None:
+    """Apply a policy that admits only the pod `client` to the pod `web`."""
     await cluster.lab.apply(policy(app("web"), {"podSelector": app("client")}))
-    await opens(cluster, "other", False)
-    await opens(cluster, "client", True)
+    await is_closed(cluster, "other")
+    await opens(cluster, "client")
+
+
+@pytest.mark.packets("network-policies")
+@pytest.mark.oldest_ovn
+async def test_labels_decide_and_probes_pass(cluster: Cluster) -> None:
+    await opens(cluster, "other")
+    await protect_web(cluster)
     await cluster.lab.kubectl("label", "pod", "-n", "shop", "other", "app=client", "--overwrite")
-    await opens(cluster, "other", True)
+    await opens(cluster, "other")
     await cluster.lab.kubectl("label", "pod", "-n", "shop", "other", "app=other", "--overwrite")
-    await opens(cluster, "other", False)
+    await is_closed(cluster, "other")
     await cluster.lab.wait_pods("shop")  # the kubelet's probes come from the node
 
 
 async def test_nothing_opens_or_closes_while_policies_change(cluster: Cluster) -> None:
     """Each version allows the client and denies the other."""
+    await protect_web(cluster)
     versions = itertools.product(
         (app("web"), {}, app("web", "x"), {"matchExpressions": [{"key": "app", "operator": "Exists"}]}),
         ({"podSelector": app("client")}, {"podSelector": app("client", "x"), "namespaceSelector": {}}),
@@ -170,6 +192,7 @@ async def test_nothing_opens_or_closes_while_policies_change(cluster: Cluster) -
 
 
 async def test_a_pod_that_comes_again_is_protected_from_its_first_packet_on(cluster: Cluster) -> None:
+    await protect_web(cluster)
     probe = asyncio.create_task(reached(cluster, "other", seconds=8))
     while not probe.done():
         await cluster.lab.kubectl("delete", "pod", "-n", "shop", "web", "--wait")
@@ -178,9 +201,10 @@ async def test_a_pod_that_comes_again_is_protected_from_its_first_packet_on(clus
     made, failed = await probe
     assert made == 0
     assert failed
-    await opens(cluster, "client", True)
+    await opens(cluster, "client")
 
 
+@pytest.mark.features
 async def test_pods_of_a_burst_are_under_their_policy_from_the_first_packet_on(cluster: Cluster) -> None:
     meta = {"name": "burst", "namespace": "shop"}
     spec = {
@@ -191,7 +215,6 @@ async def test_pods_of_a_burst_are_under_their_policy_from_the_first_packet_on(c
     await cluster.lab.apply(
         json.dumps({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": meta, "spec": spec})
     )
-    await cluster.lab.kubectl("delete", "networkpolicy", "-n", "shop", "web")  # only their own policy is in their way
     client = (await cluster.get("pod", "-n", "shop", "client"))["status"]["podIP"]
     pods = []
     for number in range(40):
@@ -209,9 +232,9 @@ async def test_pods_of_a_burst_are_under_their_policy_from_the_first_packet_on(c
         return found if found <= {"Succeeded", "Failed"} else set()
 
     assert await until(phases, timeout=90, what="the burst's pods having ended") == {"Succeeded"}
-    await cluster.lab.kubectl("delete", "pods", "-n", "shop", "-l", "app=burst")
 
 
+@pytest.mark.oldest_ovn
 async def test_services_are_reached_under_policies(cluster: Cluster) -> None:
     """By whom the policy allows, by the pod itself, and with an egress policy that names the pods behind it."""
     spec = {"selector": {"app": "web"}, "ports": [{"port": 8080, "targetPort": "http"}]}
@@ -224,15 +247,17 @@ async def test_services_are_reached_under_policies(cluster: Cluster) -> None:
         await cluster.lab.apply(json.dumps({**kind, "metadata": {**meta, "name": name}, "spec": spec}))
     await cluster.lab.apply(policy(app("web"), {"podSelector": app("client")}))
     service = (await cluster.get("service", "-n", "shop", "web"))["spec"]["clusterIP"]
-    for source, wanted in (("client", True), ("web", True), ("other", False)):
-        await opens(cluster, source, wanted, service)
+    await opens(cluster, "client", service)
+    await opens(cluster, "web", service)
+    await is_closed(cluster, "other", service)
     # An address block does not match a Service's address: policies see who answers for it.
     out["egress"] = [{"to": [{"ipBlock": {"cidr": f"{service}/32"}}]}]
     await cluster.lab.apply(json.dumps({**kind, "metadata": {**meta, "name": "out"}, "spec": out}))
-    await opens(cluster, "client", False, service)
-    await cluster.lab.kubectl("delete", "networkpolicy", "-n", "shop", "out")
+    await is_closed(cluster, "client", service)
 
 
+@pytest.mark.packets("security-groups")
+@pytest.mark.oldest_ovn
 async def test_a_security_group_lets_out_and_nothing_in(cluster: Cluster) -> None:
     rule = {
         "ipVersion": "ipv4",
@@ -241,7 +266,8 @@ async def test_a_security_group_lets_out_and_nothing_in(cluster: Cluster) -> Non
         "remoteAddress": "0.0.0.0/0",
         "policy": "allow",
     }
-    made = {"apiVersion": "kubeovn.io/v1", "kind": "SecurityGroup", "metadata": {"name": "vm"}}
+    metadata = {"name": "vm", "annotations": {"ovnbridge.io/namespaces": "shop"}}
+    made = {"apiVersion": "kubeovn.io/v1", "kind": "SecurityGroup", "metadata": metadata}
     await cluster.lab.apply(json.dumps({**made, "spec": {"egressRules": [rule]}}))
     await cluster.lab.apply(json.dumps(pod("vm", "vm", "node3", ip_address="10.16.7.8", security_groups="vm")))
     await cluster.lab.wait_pods("shop")

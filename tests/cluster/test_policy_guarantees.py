@@ -6,12 +6,13 @@ import json
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Lab
+from cluster_harness import settle
 
 from tests.support import manifests
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.features]
 
 NODE1, NODE2, EXTERNAL, SECONDARY = "172.30.0.101", "172.30.0.102", "198.51.100.31", "198.51.100.32"
 SERVER = {
@@ -42,7 +43,7 @@ def isolation(**rules):
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    async with Lab(nodes=2) as lab:
+    async with chart_lab(nodes=2) as lab:
         pods = (server("web", "node1", ip_address="10.16.7.7"), server("near", "node1"), server("far", "node2"))
         await manifests.apply(lab, *pods, service("web", "10.96.0.74", nodePort=30074))
         await lab.wait_pods("default")
@@ -69,11 +70,13 @@ async def answers(lab, source, target, *options):
     return (await lab.node_exec(source, *command, check=False)).stdout == "200"
 
 
-async def becomes(lab, wanted, source, target, *options):
-    async def as_wanted():
-        return await answers(lab, source, target, *options) is wanted
+async def reaches(lab, source, target, *options):
+    await until(lambda: answers(lab, source, target, *options), f"{source} reaches {target}")
 
-    await until(as_wanted, f"{source} {'reaches' if wanted else 'does not reach'} {target}")
+
+async def is_blocked(lab, source, target):
+    await settle(lab)
+    assert not await answers(lab, source, target), f"{source} reaches {target}"
 
 
 async def test_a_private_subnet_admits_probes_and_hairpin_without_any_policy(lab):
@@ -84,7 +87,7 @@ async def test_a_private_subnet_admits_probes_and_hairpin_without_any_policy(lab
     probed = server("probed", "node1", "closed", ip_address="192.0.2.140")
     await manifests.apply(lab, probed, service("probed", "10.96.0.72", "closed"))
     await lab.wait_pods("closed")
-    await becomes(lab, True, "closed/probed", "10.96.0.72")
+    await reaches(lab, "closed/probed", "10.96.0.72")
     assert not await answers(lab, "default/near", "192.0.2.140:8080")
     await lab.kubectl("delete", "pod,service", "-n", "closed", "probed")
     await lab.kubectl("delete", "subnet", "closed")
@@ -92,6 +95,7 @@ async def test_a_private_subnet_admits_probes_and_hairpin_without_any_policy(lab
 
 async def test_a_member_of_a_security_group_reaches_its_node(lab):
     group = resource("kubeovn.io/v1", "SecurityGroup", "closed")
+    group["metadata"]["annotations"] = {"ovnbridge.io/namespaces": "default"}
     await manifests.apply(lab, group, server("member", "node2", security_groups="closed", port_security="true"))
     await lab.wait_pods("default")
     node = json.loads(await lab.kubectl("get", "node", "node2", "-o", "json"))
@@ -104,9 +108,9 @@ async def test_a_member_of_a_security_group_reaches_its_node(lab):
 async def test_a_policy_applies_to_a_node_port_on_the_node_of_the_backend(lab):
     clients = ("outside", "default/far", "default/near")
     for client in clients:
-        await becomes(lab, True, client, f"{NODE1}:30074")
+        await reaches(lab, client, f"{NODE1}:30074")
     await manifests.apply(lab, isolation(egress=[{}]))
-    await becomes(lab, False, "default/far", "10.96.0.74")
+    await is_blocked(lab, "default/far", "10.96.0.74")
     for client in clients:
         assert not await answers(lab, client, f"{NODE1}:30074"), client
     assert not await answers(lab, "default/far", f"{NODE2}:30074")
@@ -116,7 +120,7 @@ async def test_a_policy_applies_to_a_node_port_on_the_node_of_the_backend(lab):
     assert await answers(lab, "default/web", f"{NODE1}:30074"), "a pod reaches itself"
     await manifests.apply(lab, isolation(ingress=[{"from": [{"ipBlock": {"cidr": "100.64.0.0/16"}}]}]))
     for node in (NODE1, NODE2):
-        await becomes(lab, True, "outside", f"{node}:30074")
+        await reaches(lab, "outside", f"{node}:30074")
 
 
 async def test_a_node_is_all_of_its_addresses(lab):
@@ -126,9 +130,9 @@ async def test_a_node_is_all_of_its_addresses(lab):
     status = {"status": {"addresses": [{"type": kind, "address": address} for kind, address in addresses]}}
     await lab.kubectl("patch", "node", "node1", "--subresource=status", "--type=merge", "-p", json.dumps(status))
     await manifests.apply(lab, isolation())
-    await becomes(lab, False, "default/far", "10.16.7.7:8080")
+    await is_blocked(lab, "default/far", "10.16.7.7:8080")
     for _, address in addresses:
-        await becomes(lab, True, "node1", "10.16.7.7:8080", "--interface", address)
+        await reaches(lab, "node1", "10.16.7.7:8080", "--interface", address)
         await lab.exec("web", "ping", "-c1", "-w5", address)
     # The physical network has no route to the secondary address: OVN routes it to its node.
     await lab.exec("far", "ping", "-c1", "-w5", SECONDARY)

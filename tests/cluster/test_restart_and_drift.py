@@ -5,16 +5,21 @@ from __future__ import annotations
 import signal
 
 import pytest
-from cluster_harness import ROOT, Cluster, leading
+import pytest_asyncio
+from cluster_harness import ROOT, Cluster, leading, settle
 
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
-async def test_restart_writes_nothing(cluster: Cluster) -> None:
+@pytest_asyncio.fixture(scope="module", loop_scope="module", autouse=True)
+async def application(cluster: Cluster) -> None:
     await cluster.lab.apply(ROOT / "examples" / "first-light.yaml")
     await cluster.lab.wait_pods("first-light", timeout=60)
+
+
+async def test_restart_writes_nothing(cluster: Cluster) -> None:
     await cluster.quiet()
     controller = cluster.lab.component("controller")
     for number in (signal.SIGTERM, signal.SIGKILL):
@@ -54,6 +59,7 @@ async def test_deleted_rows_come_back(cluster: Cluster) -> None:
         return port in names and "ovn-default-ovn-cluster" in names
 
     await until(whole, what="the switch is back with its ports")
+    await settle(cluster.lab)
     matrix = await cluster.lab.ping_matrix(nodes=True)
     assert matrix.ok, matrix.table()
 

@@ -12,9 +12,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Lab
+from cluster_harness import grant, settle
 
 from tests.support import kube_proxy, manifests
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
@@ -68,9 +69,10 @@ async def lab(request):
     if proxied:
         kube_proxy.program()
     async with AsyncExitStack() as stack:
-        lab = await stack.enter_async_context(Lab(nodes=2, cni_args=[kube_proxy.AGENT_FLAG] if proxied else []))
+        lab = await stack.enter_async_context(chart_lab(nodes=2, cni_args=[kube_proxy.AGENT_FLAG] if proxied else []))
         if proxied:
             await stack.enter_async_context(kube_proxy.running(lab, "nftables", lab.options.network.pods))
+        await grant(lab, subnets="inside", external_ips=f"{NODE1},198.51.100.0/28")
         await manifests.apply(
             lab,
             resource("kubeovn.io/v1", "Vpc", "tenant"),
@@ -129,6 +131,12 @@ async def reaches(lab, wanted, who, *target):
     await answers(anew, wanted, f"{who} at {target}")
 
 
+async def is_unanswered(lab, who, *target):
+    await settle(lab)
+    async with socket_of(lab, who, *target) as ask:
+        assert await ask() == NOBODY, f"{who} at {target}"
+
+
 async def label(lab, pod, *labels):
     await lab.kubectl("label", "--overwrite", "pod", pod, *labels)
 
@@ -164,11 +172,13 @@ async def test_an_isolated_pod_reaches_itself_at_every_address(lab, guard):
         spec = {"podSelector": selector, "policyTypes": ["Ingress", "Egress"]}
         await manifests.apply(lab, resource("networking.k8s.io/v1", guard, "closed", **spec))
     else:
-        await manifests.apply(lab, resource("kubeovn.io/v1", guard, "closed"))
+        group = resource("kubeovn.io/v1", guard, "closed")
+        group["metadata"]["annotations"] = {"ovnbridge.io/namespaces": "default"}
+        await manifests.apply(lab, group)
         await lab.kubectl("annotate", "pod", "one", "inner", "ovn.kubernetes.io/security_groups=closed")
     try:
-        await reaches(lab, NOBODY, "client", "10.96.0.61")
-        await reaches(lab, NOBODY, "inner-client", "10.96.0.63")
+        await is_unanswered(lab, "client", "10.96.0.61")
+        await is_unanswered(lab, "inner-client", "10.96.0.63")
         for address in ("10.96.0.61", "198.51.100.9", "198.51.100.10", "10.96.0.62", "198.51.100.11"):
             await reaches(lab, "one", "one", address)
         for port in (30061, 30062):
@@ -196,7 +206,7 @@ async def test_open_connections_outlive_the_last_endpoint(lab, policy, paths):
         assert {await ask() for ask in sockets.values()} == {"one"}
         await label(lab, "one", "open-")
         for path in paths:
-            await reaches(lab, NOBODY, *path)
+            await is_unanswered(lab, *path)
         assert {path: await ask() for path, ask in sockets.items()} == dict.fromkeys(paths, "one")
 
 
@@ -209,7 +219,7 @@ async def test_an_open_connection_outlives_the_only_endpoint_of_a_vpc(lab):
     async with socket_of(lab, "inner-client", "10.96.0.65") as ask:
         assert await ask() == "inner"
         await label(lab, "inner", "only-")
-        await reaches(lab, NOBODY, "inner-client", "10.96.0.65")
+        await is_unanswered(lab, "inner-client", "10.96.0.65")
         assert await ask() == "inner"
 
 
@@ -288,5 +298,5 @@ async def test_the_only_service_with_backends_by_node_comes_back(lab):
         await manifests.apply(lab, service("here", "10.96.0.70", internalTrafficPolicy="Local"))
         await reaches(lab, "two", "client", "10.96.0.70")
         await lab.kubectl("delete", "service", "here")
-        await reaches(lab, NOBODY, "client", "10.96.0.70")
+        await is_unanswered(lab, "client", "10.96.0.70")
         await lab.nbctl("--wait=hv", "sync")

@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from address_servers import ASK, SERVER, pod, server
-from cluster_harness import LARGE_LAYOUT, Cluster, lab_options
-from ovnbridge_lab import Lab, Network
+from cluster_harness import LARGE_LAYOUT, Cluster, grant, lab_options, settle
+from ovnbridge_lab import Network
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -62,13 +63,13 @@ async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
     """A dual-stack lab."""
     families = {"pods": "10.16.0.0/16,fd00:10:16::/112", "join": "100.64.0.0/16,fd00:100:64::/112"}
     network = Network(**families, services="10.96.0.0/12,fd00:10:96::/112")
-    async with Lab(nodes=3, **lab_options(request.param), network=network) as lab:
+    async with chart_lab(nodes=3, **lab_options(request.param), network=network) as lab:
         yield Cluster(lab, counts_requests=False)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def addresses(cluster: Cluster) -> dict[str, str]:
-    """Cluster IPs and pods' addresses by name, when everything runs."""
+async def workloads(cluster: Cluster) -> None:
+    await grant(cluster.lab, external_ips="192.0.2.77")
     on_the_host = pod("s3", "node2", "/usr/bin/python3", "-c", SERVER, app="host")
     on_the_host["spec"]["hostNetwork"] = True
     items = [
@@ -87,9 +88,16 @@ async def addresses(cluster: Cluster) -> dict[str, str]:
         service("near-one", {"only": "one"}, internalTrafficPolicy="Local"),
     ]
     await cluster.lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
-    await cluster.lab.wait_pods(timeout=60)
+    await cluster.lab.wait_pods("default")
+    await settle(cluster.lab)
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def addresses(cluster: Cluster, workloads: None) -> dict[str, str]:
+    """Cluster IPs and pods' addresses by name. A test may replace a pod."""
+    pods = await cluster.lab.wait_pods("default")
     found = {o["metadata"]["name"]: o["spec"]["clusterIP"] for o in (await cluster.get("services"))["items"]}
-    found |= {o["metadata"]["name"]: o["status"]["podIP"] for o in (await cluster.get("pods"))["items"]}
+    found |= {o["metadata"]["name"]: o["status"]["podIP"] for o in pods}
 
     async def served() -> bool:
         answers = [await ask(cluster, who, found["all"]) for who in ("client", "node1", "node2", "node3")]
@@ -120,6 +128,8 @@ def node(cluster: Cluster, number: int) -> str:
     return cluster.lab.options.node_addresses(number)[0]
 
 
+@pytest.mark.packets("services")
+@pytest.mark.oldest_ovn
 async def test_everybody_reaches_every_address(cluster: Cluster, addresses: dict[str, str]) -> None:
     servers = {addresses["s1"], addresses["s2"]}
     for who in ("client", "s1", "node1", "node3"):
@@ -135,6 +145,7 @@ async def test_everybody_reaches_every_address(cluster: Cluster, addresses: dict
         assert (await ask(cluster, "outside", node(cluster, number), NODE_PORT))[0] in servers
 
 
+@pytest.mark.oldest_ovn
 async def test_the_client_is_seen_where_the_policy_promises_it(cluster: Cluster, addresses: dict[str, str]) -> None:
     me = cluster.lab.options.outside_addresses[0]
     assert await ask(cluster, "outside", node(cluster, 1), LOCAL_PORT) == (addresses["s1"], me)
@@ -152,12 +163,14 @@ async def test_the_client_is_seen_where_the_policy_promises_it(cluster: Cluster,
         assert await ask(cluster, who, node(cluster, 2), HOST_PORT) == (node(cluster, 2), seen)
 
 
+@pytest.mark.oldest_ovn
 async def test_no_endpoints_is_a_refusal(cluster: Cluster, addresses: dict[str, str]) -> None:
     for who in ("client", "node1"):
         assert (await ask(cluster, who, addresses["nobody"]))[0] == "ConnectionRefusedError"
     assert (await ask(cluster, "client", node(cluster, 2), LONELY_PORT))[0] == "ConnectionRefusedError"
 
 
+@pytest.mark.oldest_ovn
 async def test_affinity(cluster: Cluster, addresses: dict[str, str]) -> None:
     """Of each client all connections, the first included, go to one backend."""
     for who in ("client", "s1", "node2"):
@@ -220,7 +233,7 @@ async def test_a_steady_sender_finds_a_living_backend(
 ) -> None:
     """antrea#5112, ovn-kubernetes#5715: one 5-tuple, whose backend goes, is answered by another one."""
     sending = asyncio.create_task(run(cluster, who, "/usr/bin/python3", "-uc", SEND, addresses["all"], timeout=120))
-    pods = {o["status"]["podIP"]: o for o in (await cluster.get("pods"))["items"] if o["metadata"]["name"] != "client"}
+    pods = {o["status"]["podIP"]: o for o in (await cluster.get("pods", "s1", "s2"))["items"]}
 
     async def tracked() -> str:
         """The backend that the sender reaches, as connection tracking has it."""
@@ -234,13 +247,16 @@ async def test_a_steady_sender_finds_a_living_backend(
     answered = (await sending).split()
     again = server(name, place, **({"only": "one"} if name == "s1" else {}))
     await cluster.lab.apply(json.dumps(again))
-    await cluster.lab.wait_pods(timeout=60)
+    await cluster.lab.wait_pods("default")
+    await settle(cluster.lab)
     assert len(answered) == 2, answered
     assert answered[0] == backend["status"]["podIP"]
 
 
+@pytest.mark.packets("load-balancer-addresses")
 async def test_a_node_answers_for_addresses_of_load_balancers(cluster: Cluster) -> None:
     """In the nodes' own network, ARP and neighbour discovery, until the Service goes."""
+    await grant(cluster.lab, subnets="public")
     pool = {
         "provider": "lb.pool",
         "cidrBlock": "172.30.0.0/24,fd00:172:30::/64",
@@ -264,12 +280,10 @@ async def test_a_node_answers_for_addresses_of_load_balancers(cluster: Cluster) 
     async def served() -> bool:
         return await answers() == ["200", "200"]
 
-    async def silent() -> bool:
-        return await answers() == ["000", "000"]
-
     await until(served, timeout=60, what="both addresses answer")
     await cluster.lab.kubectl("delete", "service", "balanced")
-    await until(silent, timeout=60, what="neither address answers")
+    await settle(cluster.lab)
+    assert await answers() == ["000", "000"]
 
 
 NAME_SERVER = """
@@ -308,6 +322,7 @@ async def test_a_vpc_dns_is_ready_while_its_address_resolves(cluster: Cluster) -
         return found[0].get("status") == status and message in found[0].get("message", "")
 
     await cluster.lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    await grant(cluster.lab, "kube-system", subnets="tenant-1")
     await until(lambda: said("False", "no pod of Deployment"), what="there is no server")
     await cluster.lab.apply(name_server("fails", 2))
     await until(lambda: said("False", "10.96.0.3 does not resolve"), timeout=60, what="the server fails")

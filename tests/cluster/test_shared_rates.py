@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from cluster_harness import Cluster
-from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import pod
 from tests.support.waiting import until
 
@@ -39,7 +39,7 @@ async def cluster() -> AsyncIterator[Cluster]:
     net = {"cidrBlock": "10.60.0.0/24", "namespaces": ["team"]}
     subnet = {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "team-net"}, "spec": net}
     pods = [pod(name, node, namespace="team") for name, node in TEAM.items()] + [pod(name, "node3") for name in PEERS]
-    async with Lab(nodes=3) as lab:
+    async with chart_lab(nodes=3) as lab:
         await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": [team, subnet]}))
         found = Cluster(lab, counts_requests=False)
 

@@ -13,14 +13,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import pytest
-import pytest_asyncio
-from cluster_harness import ROOT, running
+from cluster_harness import ROOT, grant, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
-
-pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 FAR_AS, OUR_AS = 65001, 65000
 BGP = "ovn.kubernetes.io/bgp"
@@ -73,10 +71,13 @@ def speaker(lab: Lab, node: str, *flags: str, neighbours: str = "172.30.0.1") ->
     )
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
+@pytest.fixture
 async def lab() -> AsyncIterator[Lab]:
-    """Two nodes and an application, FRR on their router and on a host behind it."""
-    async with Lab(nodes=2, network=DUAL) as found, router(found, "fabric"), router(found, "outside"):
+    """Two nodes and an application, FRR on their router and on a host behind it.
+
+    Each test has its own lab: a router keeps the routes of a speaker with graceful restart.
+    """
+    async with chart_lab(nodes=2, network=DUAL) as found, router(found, "fabric"), router(found, "outside"):
         await found.apply(ROOT / "examples" / "first-light.yaml")
         await found.wait_pods("first-light")
         yield found
@@ -156,6 +157,7 @@ spec:
 @pytest.mark.slow
 async def test_every_kind_of_session(lab: Lab) -> None:
     """IPv6, a neighbour behind a router, BFD; one that waits to be connected to and takes both families."""
+    await grant(lab, "first-light", allow_bgp="true")
     await lab.apply(SERVICE)
     status = {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.80"}]}}}
     await lab.kubectl(
@@ -249,6 +251,7 @@ spec: {natGwDp: other, v4ip: 192.0.2.8, v6ip: "2001:db8::8"}
 """
 
 
+@pytest.mark.features
 async def test_addresses_of_a_nat_gateway(lab: Lab) -> None:
     """The speaker beside a NAT gateway announces that gateway's EIPs, and nothing of the cluster's subnets."""
     await lab.component("controller").stop()  # it would find no gateway, and correct the statuses
@@ -264,13 +267,11 @@ async def test_addresses_of_a_nat_gateway(lab: Lab) -> None:
         await lab.kubectl("annotate", "iptables-eip", "ours", f"{BGP}-")
         await until(known(lab, "fabric", "ipv4", set(), ""), timeout=30)
         await until(known(lab, "fabric", "ipv6", set(), ""), timeout=30)
-    await lab.kubectl("annotate", "subnet", "ovn-default", f"{BGP}-")
-    await lab.kubectl("delete", "iptables-eip", "ours", "theirs")
-    await lab.component("controller").start()
 
 
+@pytest.mark.packets("bgp")
 async def test_a_router_learns_what_is_announced(lab: Lab) -> None:
-    """The last one: the router keeps for a while what a speaker with graceful restart has told it."""
+    await grant(lab, "first-light", allow_bgp="true")
     pods = json.loads(await lab.kubectl("get", "pod", "-n", "first-light", "-o", "json"))["items"]
     here = {p["status"]["podIP"]: p for p in pods if p["spec"]["nodeName"] == "node1"}
     address, pod = next(iter(here.items()))

@@ -18,9 +18,10 @@ from ovnbridge_lab import Lab, Network
 from ovnbridge_lab.kubevirt.launcher import netns_of
 from submariner_datapath import FIREWALLS, addresses_of, exemptions, expect, machine, prepare, rebuild, routes, tunnel
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
 NAMESPACE = "submariner-operator"
 NODES = ("node1", "node2")
 
@@ -71,12 +72,20 @@ def network(number: int) -> Network:
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def clusters() -> AsyncIterator[list[Cluster]]:
+async def joined_labs() -> AsyncIterator[list[Cluster]]:
     async with contextlib.AsyncExitStack() as stack:
-        both = [Cluster(n, await stack.enter_async_context(Lab(nodes=2, network=network(n)))) for n in (1, 2)]
+        both = [Cluster(n, await stack.enter_async_context(chart_lab(nodes=2, network=network(n)))) for n in (1, 2)]
         await join_underlays({"east": both[0].lab, "west": both[1].lab})
         await asyncio.gather(*(prepare(one.lab, *one.service) for one in both))
         yield both
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def clusters(joined_labs: list[Cluster]) -> AsyncIterator[list[Cluster]]:
+    """Each test starts without Endpoints, and with node1 as each gateway."""
+    yield [Cluster(cluster.number, cluster.lab) for cluster in joined_labs]
+    for cluster in joined_labs:
+        await cluster.lab.kubectl("delete", "endpoints.submariner.io", "--all", "-n", NAMESPACE)
 
 
 async def connect(clusters: list[Cluster], firewall: str) -> None:
@@ -129,6 +138,14 @@ async def test_without_endpoints_the_node_translates_despite_submariners_rules(c
     await expect(client, server, address, east.cable[0])
 
 
+@pytest.mark.packets("submariner")
+async def test_source_addresses_are_preserved(clusters: list[Cluster]) -> None:
+    await connect(clusters, "iptables")
+    await publish(clusters)
+    await sources_are_preserved(clusters)
+
+
+@pytest.mark.features
 @pytest.mark.parametrize("firewall", FIREWALLS)
 async def test_source_addresses_are_preserved_before_and_after_a_failover(
     clusters: list[Cluster], firewall: str
@@ -141,6 +158,8 @@ async def test_source_addresses_are_preserved_before_and_after_a_failover(
 
 
 async def test_other_traffic_is_still_translated(clusters: list[Cluster]) -> None:
+    await connect(clusters, "iptables")
+    await publish(clusters)
     east = clusters[0]
     client, _ = await pod_on(east, "node1")
     await expect(client, await machine(east.lab, "outside"), "203.0.113.10", east.address("node1"))

@@ -17,6 +17,7 @@ import pytest_asyncio
 from echo import echoing, megabyte
 from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 from tests.support.waiting import until
 
@@ -47,14 +48,27 @@ def made(kind: str, name: str, **spec: Any) -> dict[str, Any]:
 NETWORK = made("ProviderNetwork", "net1", defaultInterface="eth1")
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def lab() -> AsyncIterator[Lab]:
-    async with Lab(nodes=2) as lab:
+@contextlib.asynccontextmanager
+async def wired_lab() -> AsyncIterator[Lab]:
+    async with chart_lab(nodes=2) as lab:
         for node, address in HOSTS.items():
             await lab.node_exec(node, "ip", "address", "add", f"{address}/24", "dev", "eth1")
             await lab.node_exec(node, "ip", "route", "add", FAR, "via", WIRE, "dev", "eth1", "metric", "50")
             await lab.node_exec(node, "ip", "route", "replace", "default", "via", WIRE, "dev", "eth1")
         await lab.node_exec("fabric", "ip", "address", "add", f"{CLIENT}/32", "dev", "lo")
+        yield lab
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def lab() -> AsyncIterator[Lab]:
+    """Each test leaves the interfaces with their hosts."""
+    async with wired_lab() as lab:
+        yield lab
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def own_lab() -> AsyncIterator[Lab]:
+    async with wired_lab() as lab:
         yield lab
 
 
@@ -101,6 +115,7 @@ async def talking(lab: Lab) -> AsyncIterator[Callable[[bytes], Awaitable[bool]]]
     await asyncio.wait_for(asyncio.gather(client.wait(), server.wait()), 20)
 
 
+@pytest.mark.packets("underlay")
 async def test_pods_on_the_wire_and_the_host_as_before(lab: Lab) -> None:
     async with talking(lab) as connected:
         await _there_and_back(lab, connected)
@@ -232,6 +247,7 @@ async def interconnected_pods(lab: Lab) -> dict[str, str]:
     return {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
 
 
+@pytest.mark.packets("u2o")
 async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     """`u2oInterconnection`: a router between both; machines on the wire may use it too, and get one answer each."""
     addresses = await interconnected_pods(lab)
@@ -264,6 +280,7 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     await until(lambda: static(1), what="the router's entry back")
     await lab.kubectl("patch", "subnet", "flat", "--type=merge", "-p", '{"spec": {"u2oInterconnection": false}}')
     await until(lambda: static(0), what="the entry gone with the router")
+    await lab.node_exec("fabric", "ip", "route", "del", "10.16.0.0/16")
     await lab.kubectl("delete", "pod", *addresses)
     for kind, name in (("subnet", "flat"), ("vlan", "v0"), ("provider-network", "net1")):
         await lab.kubectl("delete", kind, name)
@@ -405,8 +422,10 @@ async def test_an_interface_that_cannot_be_lent(lab: Lab) -> None:
     await lab.kubectl("delete", "provider-network", "net2")
 
 
-async def test_uninstalling_returns_the_interface(lab: Lab) -> None:
+@pytest.mark.features
+async def test_uninstalling_returns_the_interface(own_lab: Lab) -> None:
     """The daemons have ended, and with a userspace switch the bridge's link and its addresses."""
+    lab = own_lab
     await apply(lab, NETWORK)
     await moved(lab, "br-net1")
 

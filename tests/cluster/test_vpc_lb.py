@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import pytest
-from cluster_harness import ROOT
-from ovnbridge_lab import Lab
+from cluster_harness import ROOT, discover_crds
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.features
 
 SERVICE, POD = "10.96.71.10", "10.71.0.10"
 
 
 async def test_a_host_beyond_the_gateway_reaches_the_service_and_not_its_pod() -> None:
-    async with Lab(nodes=1, controller_args=["--tenancy=strict", "--port-security"]) as lab:
+    async with chart_lab(nodes=1) as lab:
         await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
         await lab.kubectl(
             "wait", "--for=condition=Established", "crd", "network-attachment-definitions.k8s.cni.cncf.io"
         )
-        await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
+        await discover_crds(lab)
         await lab.apply(ROOT / "examples/vpc-lb.yaml")
         for address in (SERVICE, POD):
             await lab.node_exec("fabric", "ip", "route", "add", address, "via", "172.31.0.240")

@@ -1,4 +1,4 @@
-"""VPCs, gateways and sticky addresses with packets: issue "VPC, Subnet and address management", what must be shown."""
+"""VPCs, gateways and sticky addresses with packets."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import signal
 from typing import Any
 
 import pytest
-from cluster_harness import Cluster
+from cluster_harness import Cluster, leading, settle
 
 from tests.support import manifests
 from tests.support.manifests import apply
@@ -68,10 +68,8 @@ async def never_reaches(cluster: Cluster, source: str, address: str) -> None:
 
 
 async def stops_reaching(cluster: Cluster, source: str, address: str) -> None:
-    async def apart() -> bool:
-        return not await pings(cluster, source, address)
-
-    await until(apart, what=f"{source} not reaching {address} any more")
+    await settle(cluster.lab)
+    await never_reaches(cluster, source, address)
 
 
 async def who_answers(cluster: Cluster, source: str, address: str) -> str:
@@ -82,6 +80,7 @@ async def who_answers(cluster: Cluster, source: str, address: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.packets("vpcs")
 async def test_same_addresses_in_two_vpcs_do_not_meet(cluster: Cluster) -> None:
     for side in ("red", "blue"):
         await apply(
@@ -109,6 +108,7 @@ async def test_same_addresses_in_two_vpcs_do_not_meet(cluster: Cluster) -> None:
         await never_reaches(cluster, "blue/blue1", address)
 
 
+@pytest.mark.packets("peering")
 async def test_peering_connects_and_ends(cluster: Cluster) -> None:
     for side, other in (("east", "west"), ("west", "east")):
         number = {"east": 1, "west": 2}
@@ -154,6 +154,7 @@ async def test_peering_connects_and_ends(cluster: Cluster) -> None:
     await reaches(cluster, "east/e", addresses["west"])
     await until(lambda: _ended(cluster), what="controller ended")
     await controller.start()
+    await leading(cluster)
     await stops_reaching(cluster, "east/e", addresses["west"])
 
 
@@ -200,6 +201,7 @@ async def test_dual_stack_and_ipv6_only_peers(cluster: Cluster) -> None:
     assert "r" in await who_answers(cluster, "both/p", addresses["six"][0])
 
 
+@pytest.mark.packets("routes")
 async def test_routes_redirect(cluster: Cluster) -> None:
     """A static route and a policy route of each family lead to a pod that holds addresses which nobody else knows."""
     spec = {"namespaces": ["routed"]}
@@ -210,9 +212,11 @@ async def test_routes_redirect(cluster: Cluster) -> None:
         subnet("routed", vpc="vpc-routed", cidrBlock="10.53.0.0/24,fd53::/64", namespaces=["routed"]),
     )
     await bound(cluster, "routed")
+    # Port security would drop the appliance's packets from other addresses.
+    await cluster.lab.kubectl("label", "namespace", "routed", "ovnbridge.io/network-admin=true")
     await apply(
         cluster.lab,
-        pod("routed/appliance", 1, ip_address="10.53.0.10,fd53::10"),
+        pod("routed/appliance", 1, ip_address="10.53.0.10,fd53::10", layer2_forward="true"),
         pod("routed/one", 2, ip_address="10.53.0.11,fd53::11"),
         pod("routed/two", 3, ip_address="10.53.0.12,fd53::12"),
     )
@@ -238,11 +242,13 @@ async def test_routes_redirect(cluster: Cluster) -> None:
         await never_reaches(cluster, "routed/two", by_policy)
         await never_reaches(cluster, "routed/two", by_route)
     await apply(cluster.lab, vpc("vpc-routed", **spec))
+    await settle(cluster.lab)
     for by_route, by_policy, _ in families.values():
         for address in (by_route, by_policy):
-            await stops_reaching(cluster, "routed/one", address)
+            await never_reaches(cluster, "routed/one", address)
 
 
+@pytest.mark.packets("private-subnets")
 async def test_a_private_subnet(cluster: Cluster) -> None:
     await apply(cluster.lab, namespace("inside"), namespace("friend"), namespace("stranger"))
     for number, name in enumerate(("inside", "friend", "stranger")):

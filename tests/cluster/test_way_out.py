@@ -6,18 +6,17 @@ The host outside has routes to the nodes and none to pods, unless a test gives i
 from __future__ import annotations
 
 import asyncio
-import re
 import signal
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import pytest
 import pytest_asyncio
-from cluster_harness import Cluster, tell
+from cluster_harness import Cluster, settle, tell
 from echo import ECHO_PORT, echoing, megabyte
-from ovnbridge_lab import Lab, Network
+from ovnbridge_lab import Network
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, ovn, pod
 from tests.support.waiting import until
 
@@ -81,7 +80,7 @@ async def out() -> AsyncIterator[Cluster]:
         join="100.64.0.0/16,fd00:100:64::/112",
         services="10.96.0.0/12,fd00:10:96::/112",
     )
-    async with Lab(nodes=3, network=network) as lab:
+    async with chart_lab(nodes=3, network=network) as lab:
         cluster = Cluster(lab, counts_requests=False)
         await lab.node_exec("node3", "ip", "address", "add", f"{OWN[0]}/24", "dev", "br-phy")
         await apply(lab, *(subnet(name) for name in SUBNETS))
@@ -127,6 +126,7 @@ def sees(cluster: Cluster, name: str, *addresses: str, url: str = V4) -> Callabl
         ("choosy", V6, [NODES[1][1]]),
     ],
 )
+@pytest.mark.packets("nat-outgoing")
 async def test_translated(out: Cluster, name: str, url: str, addresses: list[str]) -> None:
     await until(sees(out, name, *addresses, url=url), what=f"{name} seen as {addresses}")
 
@@ -258,6 +258,7 @@ async def test_a_local_node_port_keeps_the_address_of_another_node(out: Cluster,
     await out.quiet()
     async with echoing(out.lab, "spread"):
         assert await megabyte(out.lab, "node2", NODES[1][family], 30080) == NODES[2][family]
+    await out.lab.node_exec("node2", "nft", "delete table inet portmap")
 
 
 REJECT = "policy accept; ct state established,related accept; reject with icmpx admin-prohibited;"
@@ -286,96 +287,6 @@ async def test_a_firewall_that_drops_by_default(out: Cluster, firewall: str) -> 
     await out.lab.node_exec("node1", "sh", "-c", end)
 
 
-OURS = "inet ovnbridge"
-VSCTL = "ovs-vsctl --db=$DB"
-POD_PORT = f"{VSCTL} --bare --columns=name find Interface external_ids:pod_name=spread"
-REPAIRS = {
-    "route": ("ip route del 10.61.0.0/24", "ip route | grep 10.61.0.0/24"),
-    "ip rule": ("ip rule del priority 1002", "ip rule | grep ^1002"),
-    "route table": ("ip route flush table 1002", "ip route show table 1002 | grep default"),
-    "rules of a chain": (f"nft flush chain {OURS} outgoing", f"nft list chain {OURS} outgoing | grep exceptions6"),
-    "chain": (f"nft delete chain {OURS} outgoing", f"nft list chain {OURS} outgoing | grep exceptions6"),
-    "set": (
-        f"nft 'flush chain {OURS} passing; delete set {OURS} leaving4'",
-        f"nft list set {OURS} leaving4 | grep 10.61.0.0",
-    ),
-    "element of a set": (
-        f"nft delete element {OURS} translated4 {{ 10.61.0.0/24 }}",
-        f"nft list set {OURS} translated4 | grep 10.61.0.0",
-    ),
-    "somebody's rule": (
-        f"nft insert rule {OURS} outgoing accept",
-        f"! nft list chain {OURS} outgoing | grep -w accept$",
-    ),
-    "all rules": ("nft flush ruleset", f"nft list chain {OURS} outgoing | grep exceptions6"),
-    "forwarding": ("sysctl -w net.ipv4.ip_forward=0", "sysctl -n net.ipv4.ip_forward | grep 1"),
-    "forwarding of IPv6": ("sysctl -w net.ipv6.conf.all.forwarding=0", "sysctl net.ipv6.conf.all.forwarding | grep 1"),
-    "address of ovn0": ("ip address flush dev ovn0", "ip address show dev ovn0 | grep 100.64.0"),
-    "ovn0 is down": ("ip link set ovn0 down", "ip route | grep 10.61.0.0/24"),
-    "port of ovn0": (f"{VSCTL} del-port ovn0", "ip route | grep 10.61.0.0/24"),
-    "port of a pod": (f"{VSCTL} del-port $({POD_PORT})", f"{POD_PORT} | grep _h"),
-    "a pod's name in ovn": (
-        f"{VSCTL} remove Interface $({POD_PORT}) external_ids iface-id",
-        f"{VSCTL} get Interface $({POD_PORT}) external_ids:iface-id",
-    ),
-    "integration bridge": (f"{VSCTL} del-br br-int", f"{POD_PORT} | grep _h && ip route | grep 10.61.0.0/24"),
-    "limit of a pod": (f"tc qdisc del dev $({POD_PORT}) root", f"tc qdisc show dev $({POD_PORT}) | grep tbf"),
-    "rate of a limit": (
-        f"tc qdisc change dev $({POD_PORT}) root tbf rate 1gbit burst 1m limit 1m",
-        f"tc qdisc show dev $({POD_PORT}) | grep 'rate 100Mbit'",
-    ),
-    "queues of a pod": (f"{VSCTL} clear Port $({POD_PORT}) qos", f"{VSCTL} get Port $({POD_PORT}) qos | grep -e -"),
-    "mirror": (f"{VSCTL} clear Bridge br-int mirrors", f"{VSCTL} get Mirror m0 output_port | grep -e -"),
-    "port of the mirror": (f"{VSCTL} del-port mirror0", "ip link show up mirror0 | grep mirror0"),
-    "bridge of a provider network": (f"{VSCTL} del-br br-net1", f"{VSCTL} list-ports br-net1 | grep eth1"),
-    "mapping of a provider network": (
-        f"{VSCTL} remove Open_vSwitch . external_ids ovn-bridge-mappings",
-        f"{VSCTL} get Open_vSwitch . external_ids:ovn-bridge-mappings | grep net1:br-net1",
-    ),
-    "tunnel address": (
-        f"{VSCTL} remove Open_vSwitch . external_ids ovn-encap-ip",
-        f"{VSCTL} get Open_vSwitch . external_ids:ovn-encap-ip",
-    ),
-}
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def busy(out: Cluster) -> AsyncIterator[Cluster]:
-    """The same with a policy route, and a pod that talks to the outside all the time."""
-    kept = {"policyRoutingPriority": 1002, "policyRoutingTableID": 1002, "externalEgressGateway": ",".join(GATEWAY)}
-    await apply(out.lab, subnet("plain", **kept))
-    asked = ("ovn.kubernetes.io/ingress_rate=100", "ovn.kubernetes.io/mirror=true")
-    await out.lab.kubectl("annotate", "pod", "spread", *asked)
-    network = {"defaultInterface": "eth1", "excludeNodes": ["node2", "node3"]}
-    meta = {"apiVersion": "kubeovn.io/v1", "kind": "ProviderNetwork", "metadata": {"name": "net1"}}
-    await apply(out.lab, {**meta, "spec": network})
-    prefix = await out.lab.pod_prefix("spread")
-    ping = await asyncio.create_subprocess_exec(
-        *prefix, "ping", "-qi0.02", "203.0.113.10", stdout=asyncio.subprocess.PIPE
-    )
-    yield out
-    tell(ping, signal.SIGINT)
-    received = int(re.findall(rb"(\d+) received", (await ping.communicate())[0])[0])
-    assert received > 0
-
-
-@pytest.mark.parametrize("thing", REPAIRS)
-async def test_what_is_removed_by_hand_comes_back(busy: Cluster, thing: str) -> None:
-    remove, there = REPAIRS[thing]
-    database = f"DB=unix:{busy.lab.remote.paths.node('node1')}/run/db.sock"
-
-    async def back() -> bool:
-        done = await busy.lab.node_exec("node1", "env", database, "bash", "-c", there, check=False)
-        return bool(done.returncode == 0)
-
-    await until(back, what=f"{thing} at first")
-    began = time.monotonic()
-    await busy.lab.node_exec("node1", "env", database, "bash", "-c", remove)
-    await until(back, timeout=5, what=f"{thing} is back")
-    print(f"{thing}: back after {time.monotonic() - began:.2f} s")  # for docs/reference/performance.md
-    await until(sees(busy, "spread", NODES[1][0]), what="the way out")
-
-
 async def test_fail_over(out: Cluster) -> None:
     """The data path of the gateway node dies: the next one takes over, and its address is seen."""
     component = out.lab.component("ovn-controller-node2")
@@ -396,6 +307,12 @@ async def test_fail_over(out: Cluster) -> None:
         await until(only_node3, what="all connections of the subnet with ECMP through node3")
     finally:
         await component.start()
+    # A gateway does not move back by itself.
+    await out.lab.kubectl("wait", "--for=condition=NetworkUnavailable=False", "--timeout=60s", "node/node2")
+    await apply(out.lab, subnet("central", gatewayNode="node2"))
+    await until(sees(out, "central", NODES[2][0]), timeout=40, what="seen as node2 again")
+    await apply(out.lab, subnet("central"))
+    await settle(out.lab)
 
 
 TALK = """

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ovnbridge_lab import Lab
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.kube.admission import SECRET
@@ -27,6 +26,7 @@ from ovnbridge.ovn.tools import run
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles, tls_context
 from ovnbridge.roles.certificates import DatabaseCertificates
+from tests.support.labs import chart_lab
 
 ROOT = Path(__file__).parents[2]
 SAMPLES = {
@@ -142,7 +142,7 @@ async def test_recorded_metric_series_are_still_served(monkeypatch: pytest.Monke
     for path in SAMPLES.values():
         with tarfile.open(path) as archive:
             recorded.update(archive.extractfile("./metrics.txt").read().decode().splitlines())
-    async with Lab(nodes=2) as lab:
+    async with chart_lab(nodes=2, chart_defaults=False, reason="the series were recorded in such a lab") as lab:
         await lab.apply(ROOT / "examples" / "first-light.yaml")
         await lab.apply(EXTRA)
         await lab.wait_pods("first-light")

@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from ovnbridge_lab import Lab
 from ovnbridge_lab.conformance import PODS, Passing, crashes, results, run_group, table
+
+from tests.support.labs import chart_lab
 
 PASSING = Path(__file__).with_name("passing.txt")
 
@@ -55,7 +56,7 @@ def test_a_crash_beside_the_tests_is_told(tmp_path: Path) -> None:
 
 @pytest.mark.real_nodes
 async def test_pods_reach_each_other_as_kubernetes_wants_it(tmp_path: Path) -> None:
-    async with Lab(nodes=2, kubernetes="real", nodes_run="containers") as lab:
+    async with chart_lab(nodes=2, kubernetes="real", nodes_run="containers") as lab:
         found = await run_group(lab, PODS, tmp_path / "report")
     names = Passing(PASSING, kube_proxy=False).names
     assert len(found) == 4

@@ -20,6 +20,7 @@ from playwright.async_api import expect
 
 from ovnbridge.settings import FLAGS_VARIABLE
 from tests.support.commands import command
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.real_kubernetes, pytest.mark.asyncio(loop_scope="module")]
@@ -48,7 +49,7 @@ subjects: [{kind: ServiceAccount, name: developer, namespace: other}]
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    async with Lab(nodes=2, kubernetes="real", controller_args=["--flow-records=all"]) as lab:
+    async with chart_lab(nodes=2, kubernetes="real", controller_args=["--flow-records=all"]) as lab:
         for manifest in (EXAMPLES / "flow-records.yaml", USERS, EXAMPLES / "console-access.yaml"):
             await lab.apply(manifest)
         await lab.kubectl("-n", "store", "wait", "--for=condition=Available", "deployment", "--all", timeout=120)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import platform
 from collections.abc import AsyncIterator
@@ -9,7 +10,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from ovnbridge_lab import Lab
+from ovnbridge_lab import Lab, _webhook
+
+from tests.support.labs import chart_lab
+from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[2]
 PROCESSOR = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), "")
@@ -20,7 +24,9 @@ NODES = ("node1", "node2")
 @asynccontextmanager
 async def bare_nodes(name: str) -> AsyncIterator[Lab]:
     """Start a control-plane node and a worker that have the image and no pod network."""
-    async with Lab(name, nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
+    async with chart_lab(
+        name, nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables"
+    ) as lab:
         await lab.load_images(IMAGE)
         await lab.kubectl("label", "node", "node1", "kube-ovn/role-")
         yield lab
@@ -34,6 +40,11 @@ async def rolled_out(lab: Lab) -> None:
     """Wait for every replica. `helm --wait` accepts as many unready pods as a rolling update may have."""
     for name in (await lab.kubectl("-n", "kube-system", "get", "deploy,ds", "-o", "name")).split():
         await lab.kubectl("-n", "kube-system", "rollout", "status", name, "--timeout=240s", timeout=250)
+
+
+async def webhook_is_called(lab: Lab) -> None:
+    """Wait until the API server calls the chart's webhook, which admits everything while it cannot be reached."""
+    await until(functools.partial(_webhook.is_called, await lab.client()), "a denial by the webhook", timeout=60)
 
 
 async def pods_reach_each_other(lab: Lab, prefix: str, subnet: str) -> None:

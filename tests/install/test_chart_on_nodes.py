@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other, rolled_out
+from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other, rolled_out, webhook_is_called
 from ovnbridge_lab import Lab
 
 from tests.support.chart import CHART, HELM
@@ -85,4 +85,5 @@ async def test_an_upgrade_replaces_the_controller_of_a_release_with_too_many_rep
         await rolled_out(lab)
         (new,) = await controllers(lab)
         assert new not in old
+        await webhook_is_called(lab)
         await pods_reach_each_other(lab, "upgraded", "10.16.")

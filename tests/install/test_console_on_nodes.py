@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 from install_harness import IMAGE, ROOT
-from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 CHART = ROOT / "charts" / "ovnbridge"
@@ -30,7 +30,7 @@ subjects: [{kind: ServiceAccount, name: administrator, namespace: default}]
 
 
 async def test_the_installed_console_shows_health_flows_and_traces():
-    async with Lab(nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
+    async with chart_lab(nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
         await lab.load_images(IMAGE)
         helm = [ROOT / "tools" / "helm", "template", "ovnbridge", CHART, "-n", "kube-system"]
         values = ["-f", CHART / "examples" / "no-kernel-module.yaml"]

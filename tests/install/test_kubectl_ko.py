@@ -16,6 +16,8 @@ import pytest_asyncio
 from install_harness import IMAGE, ROOT
 from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
+
 SCHEMAS = Path("/usr/share/ovn")
 VALUES = ROOT / "charts" / "ovnbridge" / "examples" / "no-kernel-module.yaml"
 
@@ -30,7 +32,7 @@ pytestmark = [
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def cluster() -> AsyncIterator[Lab]:
     """Two nodes with an application; databases in clear text, as those that the test shares with other clusters."""
-    async with Lab(
+    async with chart_lab(
         "kubectl-ko", nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables"
     ) as lab:
         await lab.load_images(IMAGE)

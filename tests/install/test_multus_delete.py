@@ -6,9 +6,9 @@ import json
 
 import pytest
 from multus import BINARIES, install_multus
-from ovnbridge_lab import Lab
 
 from tests.support.attachments import ATTACHMENTS
+from tests.support.labs import chart_lab
 
 pytestmark = [
     pytest.mark.real_nodes,
@@ -25,7 +25,7 @@ POD = {
 
 
 async def test_the_pod_and_its_port_go() -> None:
-    async with Lab("multus-del", nodes=1, kubernetes="real", nodes_run="containers") as lab:
+    async with chart_lab("multus-del", nodes=1, kubernetes="real", nodes_run="containers") as lab:
         await lab.apply(json.dumps(ATTACHMENTS))
         await install_multus(lab, "node1")
         await lab.apply(json.dumps(POD))

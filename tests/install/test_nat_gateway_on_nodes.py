@@ -12,6 +12,7 @@ from ovnbridge_lab import Lab
 
 from tests.support import manifests
 from tests.support.attachments import ATTACHMENTS
+from tests.support.labs import chart_lab
 from tests.support.nat_gateway_lab import FLOATING, INNER, SHARED, dual_stack_example, made, nodes, ready, source_of
 from tests.support.waiting import until
 
@@ -62,7 +63,7 @@ async def every_rule_carries_traffic(lab: Lab) -> bool:
 
 
 async def test_each_kind_of_rule_works_in_both_families_before_and_after_a_failover() -> None:
-    async with Lab(nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
+    async with chart_lab(nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
         await install(lab)
         objects = dual_stack_example("macvlan")
         for one in objects:

@@ -13,7 +13,6 @@ import socket
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Lab
 from ovnbridge_lab.emulation import kernel_datapath
 from ovnbridge_lab.kubevirt.launcher import netns_of
 from ovnbridge_lab.paths import LabPaths
@@ -21,6 +20,7 @@ from ovnbridge_lab.paths import LabPaths
 from ovnbridge.node.linux import netns
 from tests.kernel.kernel_harness import PATIENCE
 from tests.support import cilium
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, ovn, pod
 from tests.support.waiting import until
 
@@ -34,7 +34,7 @@ PORT = 7070
 async def lab():
     assert kernel_datapath(), "this kernel has no module openvswitch: use `make test-kernel-cilium`"
     flags = {"controller_args": ["--enable-np=false", "--enable-lb=false"], "cni_args": ["--cni-chaining=cilium"]}
-    lab = Lab(nodes=1, datapath="kernel", **flags)
+    lab = chart_lab(nodes=1, datapath="kernel", **flags)
 
     async def install():  # The lab waits for the agent, and the agent for the plug-in.
         binaries = LabPaths(lab.name).cni_binaries("node1")

@@ -1,7 +1,6 @@
 """One dual-stack lab on the kernel datapath, through everything that differs from the userspace datapath.
 
-`make test-kernel` runs this file, inside `tools/emulated` when the host lacks the module openvswitch. The tests share
-the lab and run in their order.
+`make test-kernel` runs this file, inside `tools/emulated` when the host lacks the module openvswitch.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ import signal
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Lab, Network
+from ovnbridge_lab import Network
 from ovnbridge_lab.emulation import kernel_datapath
 
 from tests.kernel.kernel_harness import (
@@ -29,7 +28,9 @@ from tests.kernel.kernel_harness import (
     server,
     service,
 )
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
+from tests.support.traffic import wait_for_rows
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(1500)]
@@ -52,7 +53,9 @@ async def lab():
         join="100.64.0.0/16,fd00:100:64::/112",
         services="10.96.0.0/12,fd00:10:96::/112",
     )
-    async with Lab(nodes=3, datapath="kernel", network=network, controller_args=["--service-affinity=timeout"]) as lab:
+    async with chart_lab(
+        nodes=3, datapath="kernel", network=network, controller_args=["--service-affinity=timeout"]
+    ) as lab:
         gateways = {"gatewayType": "centralized", "gatewayNode": "node2,node3", "enableEcmp": True, "natOutgoing": True}
         await apply(
             lab,
@@ -143,11 +146,8 @@ async def test_a_network_policy(lab):
     await apply(
         lab, {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "s2"}, "spec": spec}
     )
-
-    async def denied():
-        return not await ask(lab, "client", address)
-
-    await until(denied, "the client is denied", PATIENCE)
+    await wait_for_rows(lab, "ACL", "action=drop", "direction=to-lport")
+    assert not await ask(lab, "client", address)
     assert await answered(lab, "s1", address) == ["s2", await pod_ip(lab, "s1")]
     await lab.kubectl("delete", "networkpolicy", "s2")
     await answered(lab, "client", address)
@@ -193,7 +193,7 @@ async def on_the_bridge(lab):
     return await holder_of(lab, "node2") == ["br-own"] and await pings(lab, "fabric", NODES["node2"][0])
 
 
-async def test_a_provider_network_on_the_nic_of_the_node(lab):
+async def lend_the_nic_of_node2(lab):
     await apply(
         lab,
         custom("ProviderNetwork", "own", defaultInterface="eth0", excludeNodes=["node1", "node3"]),
@@ -212,7 +212,8 @@ async def test_a_provider_network_on_the_nic_of_the_node(lab):
     assert (await answered(lab, "client", await pod_ip(lab, "s2")))[0] == "s2"
 
 
-async def test_that_node_returns_from_a_reboot_without_the_api_server(lab):
+async def test_a_node_with_a_provider_network_on_its_nic_returns_from_a_reboot_without_the_api_server(lab):
+    await lend_the_nic_of_node2(lab)
     log = lab.directory / "logs" / "vswitchd-node2.log"
     await lab.power_off("node2")
     log.write_text("")
@@ -232,16 +233,22 @@ async def test_that_node_returns_from_a_reboot_without_the_api_server(lab):
     assert (await answered(lab, "client", await pod_ip(lab, "s2")))[0] == "s2"
 
 
-async def test_vxlan(lab):
+async def use_tunnels(lab, encapsulation):
     for node in NODES:
-        await lab.vsctl(node, "set", "Open_vSwitch", ".", "external_ids:ovn-encap-type=vxlan")
+        await lab.vsctl(node, "set", "Open_vSwitch", ".", f"external_ids:ovn-encap-type={encapsulation}")
 
-    async def only_vxlan():
+    async def has_only_those():
         kinds = (await lab.vsctl("node1", "--bare", "--columns=type", "list", "Interface")).split()
-        return kinds.count("vxlan") == 2 and "geneve" not in kinds
+        return [kind for kind in kinds if kind in ("geneve", "vxlan")] == [encapsulation] * 2
 
-    await until(only_vxlan, "node1 has a VXLAN tunnel to each other node", PATIENCE)
+    await until(has_only_those, f"node1 has a {encapsulation} tunnel to each other node", PATIENCE)
+
+
+async def test_vxlan(lab):
+    await use_tunnels(lab, "vxlan")
     for family in (0, 1):
         assert (await answered(lab, "client", await pod_ip(lab, "s2", family)))[0] == "s2"
         assert await answered(lab, "outside", NODES["node2"][family], LOCAL_PORT) == ["s2", OUTSIDE[family]]
     assert await answered(lab, "behind-gateways", OUTSIDE[0]) in ([NODES["node2"][0]], [NODES["node3"][0]])
+    await use_tunnels(lab, "geneve")
+    assert (await answered(lab, "client", await pod_ip(lab, "s2")))[0] == "s2"

@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Lab, Network
+from ovnbridge_lab import Network
 from ovnbridge_lab.emulation import kernel_datapath
 
 from tests.kernel.kernel_harness import (
@@ -28,7 +28,9 @@ from tests.kernel.kernel_harness import (
     service,
 )
 from tests.support import kube_proxy
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
+from tests.support.traffic import wait_for_rows
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(1500)]
@@ -49,9 +51,10 @@ async def lab():
         services="10.96.0.0/12,fd00:10:96::/112",
     )
     async with (
-        Lab(nodes=2, datapath="kernel", network=network, cni_args=[kube_proxy.AGENT_FLAG]) as lab,
+        chart_lab(nodes=2, datapath="kernel", network=network, cni_args=[kube_proxy.AGENT_FLAG]) as lab,
         kube_proxy.running(lab, "ipvs", ALL_PODS),
     ):
+        await lab.kubectl("annotate", "namespace", "default", f"ovnbridge.io/external-ips={','.join(EXTERNAL)}")
         on_the_host = server("host", "node2")
         on_the_host["spec"]["hostNetwork"] = True
         await apply(
@@ -110,11 +113,10 @@ async def test_a_policy_admits_the_node_and_not_what_it_forwards(lab):
     spec = {"podSelector": {"matchLabels": {"name": "web"}}}
     policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "web"}, "spec": spec}
     await apply(lab, policy)
-
-    async def denied():
-        return not await ask(lab, "client", web)
-
-    await until(denied, "the policy is in force", PATIENCE)
+    await wait_for_rows(lab, "ACL", "action=drop", "direction=to-lport")
+    assert not await ask(lab, "client", web)
     assert not await ask(lab, "outside", node2, CLUSTER_PORT)
     for path in (("node2", web), ("node2", node2, CLUSTER_PORT), ("web", node2, CLUSTER_PORT), ("web", EXTERNAL[0])):
         await answered(lab, *path)
+    await lab.kubectl("delete", "networkpolicy", "web")
+    await answered(lab, "client", web)

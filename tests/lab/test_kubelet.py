@@ -17,6 +17,7 @@ import yaml
 from ovnbridge_lab import Lab, LabError
 
 from ovnbridge.model.resource import EVENT
+from tests.support.labs import chart_lab
 
 from .support import fake_calls, get_pod, install_fake_network, pod, until
 
@@ -27,7 +28,7 @@ SHELL = {"command": ["sh", "-c", "sleep 1000"]}
 
 @pytest_asyncio.fixture
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(controller=False, cni=False) as made:
+    async with chart_lab(controller=False, cni=False) as made:
         install_fake_network(made)
         yield made
         assert (await made.status())["failures"] == []
@@ -109,8 +110,24 @@ async def shown(lab: Lab, name: str) -> str:
     return text if "ContainerCreating" in text else ""
 
 
+async def test_a_macvlan_interface_without_ipam_has_no_address(lab: Lab, pytestconfig: pytest.Config) -> None:
+    await lab.apply(pytestconfig.rootpath / "examples" / "multus-lab-crd.yaml")
+    config = json.dumps({"cniVersion": "0.3.1", "type": "macvlan", "master": "eth1"})
+    definition = {"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition"}
+    await lab.apply(json.dumps({**definition, "metadata": {"name": "wire"}, "spec": {"config": config}}))
+    attached = yaml.safe_load(pod("a"))
+    attached["metadata"]["annotations"] = {"k8s.v1.cni.cncf.io/networks": "wire"}
+    await lab.apply(json.dumps(attached))
+    await lab.wait_pods(timeout=20)
+    (link,) = json.loads((await lab.exec("a", "ip", "-j", "-d", "address", "show", "net1")).stdout)
+    assert link["linkinfo"]["info_kind"] == "macvlan"
+    assert "UP" in link["flags"]
+    assert [address for address in link["addr_info"] if address["scope"] == "global"] == []
+    await lab.kubectl("delete", "pod", "a")
+
+
 async def test_pods_wait_for_the_network_configuration() -> None:
-    async with Lab(nodes=1, controller=False, cni=False) as lab:
+    async with chart_lab(nodes=1, controller=False, cni=False) as lab:
         await lab.apply(pod("a"))
 
         async def told() -> bool:

@@ -17,6 +17,8 @@ from ovnbridge_lab import Lab, LabError, Network
 from ovnbridge_lab.launch import end, parent_of, supervisor_pid
 from ovnbridge_lab.paths import LabPaths, lab_names
 
+from tests.support.labs import chart_lab
+
 from .support import COMMAND, command, leftovers, pod, unique, until
 
 pytestmark = pytest.mark.slow
@@ -25,7 +27,7 @@ BARE = ["--no-controller", "--no-cni"]
 
 
 def bare_lab(name: str | None = None, **options: object) -> Lab:
-    return Lab(name or unique(), controller=False, cni=False, **options)  # type: ignore[arg-type]
+    return chart_lab(name or unique(), controller=False, cni=False, **options)  # type: ignore[arg-type]
 
 
 async def assert_nothing_left(name: str) -> None:

@@ -13,6 +13,7 @@ from ovnbridge_lab.kubernetes import ALL, find_binaries
 from ovnbridge_lab.show import run_manifests
 
 from ovnbridge.model.resource import DEPLOYMENT, ENDPOINT_SLICE, NODE, POD
+from tests.support.labs import chart_lab
 
 from .support import fake_calls, install_fake_network, pod, until
 
@@ -23,7 +24,7 @@ BOUTIQUE = Path(__file__).parents[2] / ".." / "shared" / "reference" / "apps" / 
 async def real_lab() -> AsyncIterator[Lab]:
     if find_binaries(names=ALL) is None:
         pytest.skip("the real control plane is not built")
-    async with Lab(kubernetes="real", controller=False, cni=False) as made:
+    async with chart_lab(kubernetes="real", controller=False, cni=False) as made:
         install_fake_network(made)
         yield made
         assert (await made.status())["failures"] == []
@@ -34,7 +35,7 @@ async def real_lab() -> AsyncIterator[Lab]:
 async def test_online_boutique_becomes_available_and_what_is_missing_is_said(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    async with Lab(controller=False, cni=False) as lab:
+    async with chart_lab(controller=False, cni=False) as lab:
         install_fake_network(lab)
         assert await run_manifests(lab, [os.fspath(BOUTIQUE)], 60)
         deployments = await lab.items(DEPLOYMENT, "default")

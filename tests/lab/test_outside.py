@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import uuid
 
-from ovnbridge_lab import Lab, Network
+from ovnbridge_lab import Network
+
+from tests.support.labs import chart_lab
 
 from .support import command
 
@@ -21,7 +23,7 @@ getent ahosts www.example.org
 
 async def test_only_addresses_of_nodes_are_answered() -> None:
     network = Network(pods="10.16.0.0/16,fd00:10:16::/112", services="10.96.0.0/12,fd00:10:96::/112")
-    async with Lab(f"t{uuid.uuid4().hex[:8]}", nodes=1, controller=False, cni=False, network=network) as lab:
+    async with chart_lab(f"t{uuid.uuid4().hex[:8]}", nodes=1, controller=False, cni=False, network=network) as lab:
         for server, node, pod, family in CASES:
             assert (await lab.node_exec("node1", "curl", "-sSgm5", f"http://{server}/any")).stdout == f"{node}\n"
             # An address that the outside knows no way to, first as it is, then translated.

@@ -17,6 +17,7 @@ from ovnbridge_lab.launch import end, parent_of, supervisor_pid
 from ovnbridge_lab.paths import LabPaths
 
 from ovnbridge.model.resource import NODE, POD
+from tests.support.labs import chart_lab
 
 from .support import command, get_pod, leftovers, pod, unique, until
 
@@ -37,7 +38,7 @@ def parameters() -> dict[str, str]:
 
 def real_lab(**options: Any) -> Lab:
     settings = {"nodes": 2, "kubernetes": "real", "nodes_run": "containers", **options}
-    return Lab(unique(), **settings)
+    return chart_lab(unique(), **settings)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -118,6 +119,22 @@ async def test_the_way_out_and_in_beside_kube_proxy(mode: str, silence: int) -> 
         heard = await lab.node_exec("node2", "timeout", str(silence), "nft", "monitor", check=False, timeout=700)
         assert heard.returncode == 124, heard.stderr
         assert [line for line in heard.stdout.splitlines() if "ovnbridge" in line or "ovn0" in line] == []
+
+
+@pytest.mark.parametrize("node", ["node1", "node2"])
+async def test_the_api_server_of_bare_nodes_reaches_a_cluster_ip(node: str) -> None:
+    """The chart's webhook is a pod in the host network, and the API server calls it at its cluster IP."""
+    server = {"image": "nginx:1.29", "ports": [{"containerPort": 80}]}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": WEB}
+    async with real_lab(ovn="none", kube_proxy="nftables") as lab:
+        await lab.apply(pod("web", container=server, nodeName=node, hostNetwork=True))
+        await lab.apply(json.dumps(service))
+        cluster_ip = await lab.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
+
+        async def answers() -> bool:
+            return (await lab.central_exec("curl", "-sm2", cluster_ip, check=False)).stdout.startswith("web")
+
+        await until(answers, "the pod answers at the cluster IP", timeout=90)
 
 
 async def test_an_address_is_free_when_its_pod_has_ended_not_when_it_should_have(lab: Lab) -> None:

@@ -26,6 +26,7 @@ from ovnbridge.model.resource import (
     STATEFUL_SET,
     Resource,
 )
+from tests.support.labs import chart_lab
 
 from .support import install_fake_network, pod, until
 
@@ -34,7 +35,7 @@ pytestmark = pytest.mark.slow
 
 @pytest_asyncio.fixture
 async def lab() -> AsyncIterator[Lab]:
-    async with Lab(controller=False, cni=False) as made:
+    async with chart_lab(controller=False, cni=False) as made:
         install_fake_network(made)
         yield made
         assert (await made.status())["failures"] == []

@@ -12,10 +12,10 @@ def chart_lab(name=None, *, reason="", **options):
 
     `reason` says why a test turns one of them off: with `controller_args`, `webhook=False` or `chart_defaults=False`.
     """
-    has_bare_nodes = options.get("ovn") == "none"  # the test installs the chart itself
-    options.setdefault("chart_defaults", not has_bare_nodes)
-    departs = not has_bare_nodes and _departs_from_chart(options)
-    if departs and not reason:
+    # Without the controller, a test installs the chart itself, or it is about the lab and not about ovnbridge.
+    runs_controller = options.get("controller", True) and options.get("ovn") != "none"
+    options.setdefault("chart_defaults", runs_controller)
+    if runs_controller and _departs_from_chart(options) and not reason:
         raise ValueError("this lab departs from the chart's defaults: pass reason='…'")
     return Lab(name, **options)
 
