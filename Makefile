@@ -6,26 +6,37 @@ VENV := .venv
 BIN := $(VENV)/bin
 SHIM := build/cni-shim/kube-ovn
 KUBE_PROXY ?= nftables
+MINUTES ?= 10
 PYTEST := $(BIN)/python -m pytest
 # Files in their order (those that take long come first), three at a time: many tests wait for other programs.
 SIDE_BY_SIDE := -n 3 --dist loadfile --no-loadscope-reorder
-LONG := -m "slow or real_kubernetes or real_nodes"
+LONG_MARKERS := slow or real_kubernetes or real_nodes
+SHORT := -m "not features and not ($(LONG_MARKERS))"
+FEATURES := -m "features and not ($(LONG_MARKERS))"
+OLDEST_OVN := -m "oldest_ovn and not ($(LONG_MARKERS))"
+LONG := -m "$(LONG_MARKERS)"
+# Each module's tests in a random order. pytest prints the seed, and SEED=… repeats it.
+SHUFFLED := --random-order $(if $(SEED),--random-order-seed=$(SEED))
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
 MATRICES := tests/unit tests/oracle
 OWN_PARTS := $(addprefix tests/,cluster conformance console emulated faults install kernel nat)
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
-# The parts of test-full; CONTRIBUTING.md describes them.
-PARTS := test-image test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real test-console test-faults test-components test-install \
-	test-upgrade test-conformance $(CONFORMANCE) test-matrices test-properties test-properties-live
+# The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
+SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real \
+	test-console test-faults test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
+	test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
+PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-tools $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image console manifests install-demo bench lock crds references annotations docs clean
+.PHONY: help system bytecode demo test test-full test-live test-packages test-tools scheduled-parts $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image console manifests install-demo bench lock crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
-	@echo "make test       all tests that fit in minutes      make test-full  also the long ones"
+	@echo "make test       the short tests, with packets for each feature      make test-full  all tests, in hours"
+	@echo "make test-features  further lab tests of NAT, gateways, migration, flow records and the guides"
+	@echo "make test-combinations MINUTES=10  generated clusters with features in combination, from new seeds"
 	@echo "make test-kernel  one lab on the kernel datapath; CONTRIBUTING.md lists the other parts of test-full"
 	@echo "make lint       ruff, shellcheck, mypy --strict, layer contract, generated files, the manual's links"
 	@echo "make kube       build a real Kubernetes control plane from the Go module registry (cached)"
@@ -59,21 +70,43 @@ bytecode: $(VENV)/.installed
 	@$(BIN)/python -m compileall -q ovnbridge lab/ovnbridge_lab
 
 demo: system $(VENV)/.installed $(SHIM)
-	@$(BIN)/ovnbridge lab run --nodes 3 examples/first-light.yaml
+	@$(IMAGE) ovnbridge lab run --nodes 3 examples/first-light.yaml
 
-test: system bytecode $(SHIM)
-	@$(PYTEST) $(SIDE_BY_SIDE) -m "not features and not slow and not real_kubernetes and not real_nodes"
+test:
+	@$(MAKE) --no-print-directory --keep-going test-image test-oldest-ovn
 
-# All parts use the image's programs. A part that fails does not stop the others.
+# All parts but test-oldest-ovn use the image's programs. A part that fails does not stop the others.
 test-full:
 	@$(MAKE) --no-print-directory --keep-going $(PARTS)
 	@echo "== all parts of test-full passed"
 
-test-tools: system $(VENV)/.installed $(SHIM)
+scheduled-parts:
+	@echo $(SCHEDULED_PARTS)
+
+test-packages: system $(VENV)/.installed $(SHIM)
+	@command -v git > /dev/null || tools/system-packages git
+
+test-tools: test-packages
 	@tools/system-packages prometheus qemu-system-x86 busybox-static cpio kmod
 
-test-image: test-tools
-	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -m "not slow and not real_kubernetes and not real_nodes"
+test-image: test-packages
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHORT)
+
+# With the host's OVN and Python, which are 23.03 and 3.11 on Debian 12.
+test-oldest-ovn: test-packages bytecode
+	@$(PYTEST) $(SIDE_BY_SIDE) $(OLDEST_OVN)
+
+test-features: test-packages
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(FEATURES)
+
+test-image-shuffled: test-packages
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHUFFLED) $(SHORT)
+
+test-features-shuffled: test-packages
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHUFFLED) $(FEATURES)
+
+test-combinations: test-packages
+	@$(IMAGE) python -m tests.combinations --minutes $(MINUTES)
 
 # The first command caches pytest's bytecode, which an emulated processor would compile for minutes.
 test-kernel: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py

@@ -1,0 +1,127 @@
+"""Every test runs in a regular job, and `make test` sends packets through every feature."""
+
+from __future__ import annotations
+
+import argparse
+import collections
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+FEATURES = {
+    "admin-policies",
+    "bfd-routes",
+    "bgp",
+    "cni-chaining",
+    "egress-gateway",
+    "flow-records",
+    "gateway-nodes",
+    "interconnection",
+    "load-balancer-addresses",
+    "metallb",
+    "migration",
+    "mirroring",
+    "multus",
+    "nat-gateway",
+    "nat-outgoing",
+    "network-policies",
+    "node-networks",
+    "openstack",
+    "peering",
+    "pods",
+    "port-security",
+    "private-subnets",
+    "qos",
+    "routes",
+    "security-groups",
+    "services",
+    "submariner",
+    "subnets",
+    "u2o",
+    "underlay",
+    "vpc-load-balancers",
+    "vpcs",
+    "vxlan",
+}
+"""The arguments of the marker `packets`."""
+
+
+def run(*command):
+    inherited = ("MAKE", "MFLAGS", "PYTEST_")  # the options of the make and pytest that run this test
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(inherited)}
+    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout[-2000:] + done.stderr
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def tests():
+    return json.loads(run(sys.executable, "-m", "tests.support.list_tests").splitlines()[-1])
+
+
+def pytest_commands(*targets):
+    """Return the arguments of each pytest command that these make targets run."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("paths", nargs="*")
+    parser.add_argument("-m", dest="markers", default="True")
+    parser.add_argument("-k", dest="keyword", default="")
+    parser.add_argument("--ignore", action="append", default=[])
+    for option in ("-n", "--dist", "--timeout"):
+        parser.add_argument(option)
+    lines = re.findall(r"python -m pytest (?!--collect-only)(.*)", run("make", "--dry-run", *targets))
+    return [parser.parse_known_intermixed_args(shlex.split(line))[0] for line in lines]
+
+
+def selects(command, test):
+    file = Path(test["id"].partition("::")[0])
+    # A marker expression is Python, with a name for each marker.
+    has_marker = collections.defaultdict(bool, dict.fromkeys(test["markers"], True))
+    return (
+        any(file.is_relative_to(path) for path in command.paths or ["tests"])
+        and not any(file.is_relative_to(path) for path in command.ignore)
+        and command.keyword in test["id"]
+        and eval(command.markers, {}, has_marker)
+    )
+
+
+def selected(tests, *targets):
+    commands = pytest_commands(*targets)
+    return [test for test in tests if any(selects(command, test) for command in commands)]
+
+
+def ci_targets():
+    (targets,) = re.findall(r"^for target in (.*); do$", (ROOT / ".ci" / "run").read_text(), re.M)
+    return targets.split()
+
+
+def test_pytest_finds_tests_in_every_test_file(tests):
+    files = {str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("test_*.py")}
+    assert files == {test["id"].partition("::")[0] for test in tests}
+
+
+def test_every_test_runs_in_ci_or_on_the_schedule(tests):
+    in_a_job = selected(tests, *ci_targets(), *run("make", "scheduled-parts").split())
+    assert {test["id"] for test in tests} - {test["id"] for test in in_a_job} == set()
+
+
+def test_make_test_has_a_packet_test_for_each_feature(tests):
+    running = [test for test in selected(tests, "test") if not {"skip", "xfail"} & set(test["markers"])]
+    assert {feature for test in running for feature in test["features"]} == FEATURES
+
+
+def test_ci_runs_every_guide(tests):
+    guides = [test for test in tests if "test_the_commands_print_what_the_guide_shows" in test["id"]]
+    assert guides
+    assert selected(guides, *ci_targets()) == guides
+
+
+def test_the_set_for_the_oldest_ovn_sends_packets(tests):
+    features = {feature for test in selected(tests, "test-oldest-ovn") for feature in test["features"]}
+    assert features >= {"pods", "services", "network-policies"}
