@@ -49,6 +49,7 @@ def release(monkeypatch):
             ["git", "archive", "--prefix=source/", RELEASE, "ovnbridge"], cwd=ROOT, check=True, capture_output=True
         )
         subprocess.run(["tar", "-x", "-C", directory], input=files.stdout, check=True)
+        (directory / "source/build").symlink_to(ROOT / "build")  # the CNI plug-in
         (directory / "sitecustomize.py").write_text(_HOOK)
         (directory / "ovnbridge").write_text(
             f'#!/bin/sh\nPYTHONPATH={directory} exec {sys.executable} -m ovnbridge "$@"\n'
