@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 import json
+import threading
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import pytest_asyncio
@@ -13,12 +16,14 @@ from aiohttp import CookieJar
 from aiohttp.test_utils import TestClient, TestServer
 from console_scene import ADDRESSES, SECRET, Recorded, Reviews, Tokens, custom, flow, manifests, policy
 
-from ovnbridge.console import connections, what_if
+from ovnbridge.console import connections, snapshot, tracing, what_if
 from ovnbridge.console.access import KubernetesAccess, LocalAccess, Rejected, Sessions
 from ovnbridge.console.connections import Connections
+from ovnbridge.console.graph import concerns_only
 from ovnbridge.console.server import Console
 from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.operations.findings import Finding
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROUTES = [("GET", "overview"), ("GET", "topology"), ("GET", "flows"), ("POST", "trace"), ("POST", "what-if")]
@@ -203,10 +208,50 @@ async def test_a_what_if_checks_connections_from_the_selected_pods(ask):
     assert changes(outcome["flows"]) == {("shop/api", "shop/db", "tcp/5432", False)}
 
 
-async def test_a_what_if_says_when_a_limit_ends_it(ask, monkeypatch):
-    monkeypatch.setattr(what_if, "MOST_CHECKS", 3)
+@pytest.mark.parametrize(("limit", "value", "checked"), [("MOST_CHECKS", 3, 3), ("SECONDS", -1, 1)])
+async def test_a_what_if_says_when_a_limit_ends_it(ask, monkeypatch, limit, value, checked):
+    monkeypatch.setattr(what_if, limit, value)
     outcome = await ask("operator", "what-if", manifest=yaml.safe_dump(policy("shop/closed", "api")))
-    assert (outcome["checked"], outcome["complete"]) == (3, False)
+    assert (outcome["checked"], outcome["complete"]) == (checked, False)
+
+
+async def test_a_what_if_counts_the_recorded_packets_of_each_change(ask):
+    outcome = await ask("operator", "what-if", manifest=yaml.safe_dump(policy("shop/only-api", "db", "web")))
+    assert {one["source"]: one["packets"] for one in outcome["flows"]} == {"shop/api": 1, "shop/web": 2}
+
+
+@pytest.mark.parametrize(
+    ("askers", "rejected"),
+    [("aa", ""), ("aaab", "a"), ("aabbccdd", ""), ("abcdefghi", "i")],
+)
+async def test_eight_questions_may_wait_and_two_of_them_for_one_user(snapshots, askers, rejected):
+    done = threading.Event()
+    tasks = [asyncio.create_task(snapshots.compute(Viewer(name), lambda _: done.wait(5))) for name in askers]
+    await asyncio.sleep(0)
+    done.set()
+    outcomes = zip(askers, await asyncio.gather(*tasks, return_exceptions=True), strict=True)
+    assert [(name, one.status) for name, one in outcomes if one is not True] == [(name, 429) for name in rejected]
+
+
+@pytest.mark.parametrize(
+    ("files", "listing_takes", "age", "renewed"),
+    [(None, 0.1, 9, False), (None, 0.1, 11, True), (None, 3, 29, False), (None, 3, 31, True), ("dir", 0.1, 999, False)],
+)
+async def test_a_view_is_at_most_ten_seconds_or_ten_listings_old(monkeypatch, files, listing_takes, age, renewed):
+    now = 1000
+
+    async def take(values):
+        nonlocal now
+        now += listing_takes
+        return object()
+
+    monkeypatch.setattr(snapshot, "take", take)
+    monkeypatch.setattr(snapshot, "time", SimpleNamespace(monotonic=lambda: now))
+    snapshots = Snapshots(argparse.Namespace(from_dir=files))
+    first = await snapshots.get()
+    now += age
+    assert (await snapshots.get() is not first) == renewed
+    snapshots.close()
 
 
 @pytest.mark.parametrize(
@@ -223,6 +268,7 @@ async def test_a_what_if_says_when_a_limit_ends_it(ask, monkeypatch):
         ("kind: NetworkPolicy\napiVersion: projectcalico.org/v3\nmetadata: {name: a}", 422, "NetworkPolicy"),
         ("kind: NetworkPolicy", 422, "metadata.name"),
         ("kind: NetworkPolicy\nmetadata: {name: a}\nspec: {ingress: 7}", 422, "spec.ingress"),
+        ("kind: NetworkPolicy\nmetadata: {name: a/b}", 422, "slash"),
         ("kind: AdminNetworkPolicy\nmetadata: {name: a}", 422, "--enable-anp"),
         (yaml.safe_dump_all(policy(f"shop/p{n}", "db") for n in range(21)), 422, "21 objects"),
     ],
@@ -250,6 +296,32 @@ async def test_no_answer_to_a_tenant_has_a_name_of_others(ask):
     for route, body in questions:
         assert SECRET in json.dumps(await ask("operator", route, **body)), route
         assert SECRET not in json.dumps(await ask("tenant", route, **body)), route
+
+
+async def test_only_an_operator_sees_the_state_of_the_cluster(ask):
+    shown = [await ask(token, "overview") for token in ("operator", "tenant")]
+    assert [(bool(one.get("status")), bool(one.get("limits"))) for one in shown] == [(True, True), (False, False)]
+
+
+@pytest.mark.parametrize(
+    ("objects", "shown"),
+    [
+        (("Pod shop/web", "Service shop/api"), True),
+        (("Pod shop/web", "Pod hush/hush-vault"), False),
+        (("Pod shop/web", "Subnet shop"), False),
+        ((), False),
+    ],
+)
+async def test_a_tenant_sees_a_finding_only_if_all_its_objects_are_theirs(objects, shown):
+    finding = Finding("address-differs", "error", objects, "", "")
+    assert concerns_only(finding, Viewer("ann", frozenset({"shop"}))) == shown
+    assert concerns_only(finding, Viewer("operator"))
+
+
+async def test_a_tenants_trace_does_not_run_ovn_trace(snapshots):
+    live = replace(await snapshots.get(), ovn_trace=lambda packet: pytest.fail("ovn-trace ran"))
+    question = tracing.Question(source="shop/api", target="shop/db", port="tcp/5432")
+    assert tracing.trace(live, question, Viewer("ann", frozenset({"shop"})), seen=False).verdict == "delivered"
 
 
 async def test_a_tenant_sees_flows_with_an_end_of_theirs(ask):

@@ -191,6 +191,12 @@ def test_suggest_says_what_it_cannot_express(suggest, recorded, status, words):
     assert words in messages
 
 
+@pytest.mark.parametrize(("source", "warns"), [(CLIENT, True), (Endpoint(address="10.16.0.1"), False)])
+def test_suggest_warns_of_icmp_unless_it_comes_from_the_subnets_gateway(suggest, source, warns):
+    _, _, messages = suggest(flow(CLIENT, WEB), flow(source, replace(DB, port=0), protocol="icmp"))
+    assert ("flows of protocol icmp will be dropped" in messages) == warns
+
+
 def test_suggest_gives_each_policy_its_own_name_and_marks_a_dry_run(suggest):
     canary = replace(CLIENT, address="10.16.0.8", labels={"app": "canary"})
     _, policies, _ = suggest(flow(CLIENT, DNS), flow(canary, DNS), options=["--dry-run"])

@@ -224,6 +224,17 @@ async def test_a_flood_removes_the_collector_and_leaves_a_gap():
         assert (await node.metrics())["records_paused"] == {("n1",): 1}
 
 
+async def test_records_resume_after_a_pause_and_the_gap_ends(monkeypatch):
+    monkeypatch.setattr("ovnbridge.node.flows.overload.FIRST_PAUSE", 0.5)
+    async with recording(samples=10) as node:
+        await node.record(tcp_record(DROPPED, packets=21))
+        await until(lambda: node.target is None)
+        await until(lambda: node.target is not None)
+        ((start, end),) = (await node.answer()).gaps
+        assert start < end <= time.time()
+        assert (await node.metrics())["records_paused"] == {("n1",): 0}
+
+
 async def test_the_limit_counts_samples_and_not_the_packets_that_they_stand_for():
     async with recording(samples=10, drop_one_in=100) as node:
         for _ in range(3):

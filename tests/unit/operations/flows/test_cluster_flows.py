@@ -36,7 +36,7 @@ def peered(name, other, address):
     return vpc(name, vpcPeerings=[{"remoteVpc": other, "localConnectIP": address}])
 
 
-def cluster_world(*, sampling=Sampling(mode="all", tunnel_key=1)):  # noqa: B008
+def cluster_world(*, sampling=Sampling(mode="all", tunnel_key=1), policy=POLICY):  # noqa: B008
     """Return a reader's World, and the rule numbers of the controller's ACLs by priority."""
     cluster = settled(
         node("n1", "192.168.0.1", chassis="c1"),
@@ -50,7 +50,7 @@ def cluster_world(*, sampling=Sampling(mode="all", tunnel_key=1)):  # noqa: B008
         merged(pod("store/db", "n1", ip_address="10.16.0.4"), {"metadata": {"labels": {"app": "db"}}}),
         pod("store/red", "n1", logical_switch="red-net", ip_address="10.16.0.4"),
         pod("store/blue", "n1", logical_switch="blue-net", ip_address="10.2.0.4"),
-        POLICY,
+        policy,
         options=Options(features=(FlowOptions(flow_records="all"),)),
         database=MemoryDatabase(schema(sampling=True)),
     )
@@ -159,6 +159,29 @@ async def test_a_flow_names_its_ends_and_the_deciding_policy(priority, verdict, 
     assert (named.verdict, named.explanation) == (verdict, explanation)
     assert (named.node, named.vpc, named.source.pod, named.destination.pod) == ("n1", "ovn-cluster", "web-1", "db")
     assert (named.protocol, named.direction, named.time.timestamp()) == ("tcp", "ingress", NOW + 1)
+
+
+async def test_a_flow_that_a_dry_run_would_drop_names_it():
+    trial = merged(POLICY, {"metadata": {"annotations": {"ovn.kubernetes.io/dry_run": "true"}}})
+    world, numbers = cluster_world(policy=trial)
+    agents = Agents(answer(*(record(serial, number) for serial, number in enumerate(numbers.values(), 1))))
+    flows = (await ClusterFlows(world, agents, Options(), Scope()).read()).flows
+    assert [one.explanation for one in flows if one.verdict == "would-drop"] == [
+        "Would be isolated by NetworkPolicy store/only-api, a dry run; no ingress rule allows it."
+    ]
+
+
+async def test_flows_are_in_the_order_of_their_times():
+    agents = Agents(answer(record(2, protocol=17), record(1)))
+    flows = (await ClusterFlows(cluster_world()[0], agents, Options(), Scope()).read()).flows
+    assert [one.protocol for one in flows] == ["tcp", "udp"]
+
+
+async def test_a_pod_is_named_from_an_earlier_answer_of_its_agent():
+    agents = Agents(answer(holders=[holder("web-1", NOW - 9)]), answer(record(1)))
+    reader = ClusterFlows(cluster_world()[0], agents, Options(), Scope())
+    await reader.read()
+    assert [one.source.pod for one in (await reader.read()).flows] == ["web-1"]
 
 
 async def test_each_client_continues_at_its_cursor_and_learns_what_it_missed():
