@@ -172,9 +172,16 @@ class ControllerState:
             for value in delta.added | delta.removed:
                 if target is None:
                     found.add((column, value))
-                elif (named := self.replica.key_of(target, value)) is not None and not self._own(target, named, value):
-                    found.add((column, Ref(target, named)))
-                # A deleted row's references are already gone. Its memberships are compared if it is inserted again.
+                    continue
+                named = self.replica.key_of(target, value)
+                if named is None:
+                    # A deleted row's references are already gone. Its memberships are compared if it is inserted again.
+                    continue
+                member = Ref(target, named)
+                # Our insert brings its memberships, but one may have been withdrawn while it was in flight.
+                is_desired = member in self.engine.desired.members(table, key).get(column, ())
+                if not (is_desired and self._own(target, named, value)):
+                    found.add((column, member))
         return found
 
     def diff(self, table: str, key: Key) -> list[Change]:

@@ -110,3 +110,39 @@ def test_the_first_ports_in_another_vpc_are_not_there_before_its_rules(monkeypat
     assert len(first) == 3
     assert all(first.values())
     assert first == rules()
+
+
+def test_a_port_leaves_a_group_that_it_lost_while_its_insert_was_in_flight(monkeypatch: pytest.MonkeyPatch) -> None:
+    def labelled(name: str, app: str) -> dict[str, Any]:
+        manifest = pod(f"a/{name}", "n1")
+        manifest["metadata"]["labels"] = {"app": app}
+        return manifest
+
+    spec = {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress"]}
+    policy = {"kind": "NetworkPolicy", "metadata": {"name": "deny", "namespace": "a"}, "spec": spec}
+    cluster = Cluster(as_committer=True)
+    cluster.apply(node("n1", "172.20.0.2"), namespace("a"), policy, labelled("old", "web")).run()
+    groups = cluster.database.rows["Port_Group"].values()
+    (group_name,) = (group["name"] for group in groups if "selects" in group["external_ids"] and group["ports"])
+    state, transact = cluster.state, cluster.database.transact
+    group_key, port_key = ("Port_Group", group_name), ("Logical_Switch_Port", "new.a")
+    relabelled = []
+
+    def relabel_before_the_insert_commits(operations: list[dict[str, Any]]) -> Any:
+        for operation in operations:
+            if operation["op"] == "insert" and operation["row"].get("name") == "new.a":
+                state.replica.pending[port_key] = operation["uuid"]
+                relabelled.append(cluster.apply(labelled("new", "db")).hear())
+                # The committer compares the group meanwhile, and finds nothing to remove.
+                assert state.to_write(*group_key) == []
+                cluster.touched.rows.pop(group_key)
+                state.reactor.committed([group_key])
+        results = transact(operations)
+        state.replica.pending.clear()
+        return results
+
+    monkeypatch.setattr(cluster.database, "transact", relabel_before_the_insert_commits)
+    cluster.apply(labelled("new", "web")).run()
+
+    assert len(relabelled) == 1
+    assert cluster.row(*group_key)["ports"] == {("Logical_Switch_Port", "old.a")}
