@@ -45,6 +45,8 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
     - `write_only`: set columns that are not replicated, because other rows imply their content.
     - `inserted`: whether ovnbridge inserts the rows. If not, changes wait until another process creates the row.
     - `replaced`: whether a row that differs is deleted and inserted again instead of updated.
+    - `requires`: a table in which the first column of the key names a row. A row is inserted only with or after that
+      row, and is deleted with it.
     - `rank`: the order of inserts, lowest first. Deletes use the reverse order.
     """
 
@@ -58,6 +60,7 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
     inserted: bool = True
     replaced: bool = False
     rank: int = 50
+    requires: str = ""
 
 
 VENDOR: Final = "kube-ovn"
@@ -188,6 +191,7 @@ _NB: Final = (
         name="BFD",
         key=("logical_port", "dst_ip"),
         columns=("logical_port", "dst_ip", "min_tx", "min_rx", "detect_mult", "status", "external_ids"),
+        requires="Logical_Router_Port",  # ovn-northd 26.03 crashes, also at each restart, while a session has no port.
         rank=42,
     ),
     TableFacts(

@@ -138,6 +138,8 @@ class Transaction:
         deletes.sort(key=lambda item: -item[0])
         final = [made for _, key, delete in deletes if (made := self._delete(key, delete))]
         self._append_mutations()
+        if deletes:
+            self._delete_dependents({delete.uuid: key for _, key, delete in deletes})
         for key, deletion in final:
             self._append(deletion, key)
         if not any(self.owners):  # nothing can be sent yet
@@ -194,6 +196,9 @@ class Transaction:
                 if parent is None:
                     return False
                 self._parents[key] = parent
+            facts = self._facts[change.table]
+            if facts.requires and self._resolve(Ref(facts.requires, str(change.columns[facts.key[0]]))) is None:
+                return False
             for name in self._encoders.mandatory[change.table]:
                 value = change.columns.get(name)
                 if isinstance(value, Ref) and self._resolve(value) is None:
@@ -295,6 +300,24 @@ class Transaction:
                 "mutations": [[column, "delete", reference]],
             }
             self._append(operation, key)
+
+    def _delete_dependents(self, deleted: Mapping[str, RowKey]) -> None:
+        """Delete the rows that require a deleted row, or a child of one. `deleted` has the key of each UUID."""
+        for facts in self._facts.values():
+            if not facts.requires:
+                continue
+            tables = {facts.requires, *(table for table, _ in self._facts[facts.requires].parents)}
+            if tables.isdisjoint(table for table, _ in deleted.values()):
+                continue
+            in_flight = (key for table, key in self._replica.pending if table == facts.name)
+            for name in {key[0] for key in (*self._replica.keys(facts.name), *in_flight)}:
+                required = self._replica.find(facts.requires, str(name))
+                if required is None or (facts.requires, name) in self.inserted:
+                    continue
+                uuids = (required.uuid, *(uuid for _, uuid in self._replica.parents_of(required.uuid)))
+                if owners := [deleted[uuid] for uuid in uuids if uuid in deleted]:
+                    where = [[facts.key[0], "==", name]]
+                    self._append({"op": "delete", "table": facts.name, "where": where}, *owners)
 
     def _append_mutations(self) -> None:
         for (table, uuid), row in self._mutations.items():

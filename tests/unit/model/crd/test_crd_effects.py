@@ -175,7 +175,13 @@ VPC: dict[str, Effect] = {
 
 ACL = {"direction": "to-lport", "priority": 1010, "match": "ip4.src == 10.0.0.0/8", "action": "drop"}
 _ACL_KEY = ("s2", "to-lport", 1010, "ip4.src == 10.0.0.0/8", 2)
-ACLS = keys("ACL", "s2")
+
+
+def acls(cluster):
+    """Return the keys of the subnet's ACLs, without those of priority 0 that accompany every drop."""
+    return {key for key in keys("ACL", "s2")(cluster) if key[2]}
+
+
 DHCP = made(S2, enableDHCP=True)
 OPTIONS = ("DHCP_Options", ("s2", "IPv4", ""))
 OPTIONS6 = ("DHCP_Options", ("s2", "IPv6", ""))
@@ -260,11 +266,11 @@ SUBNET: dict[str, Effect] = {
         True,
     ),
     "mtu": Effect((DHCP,), {"mtu": 1342}, column(*OPTIONS, "options", "mtu"), "1400", "1342"),
-    "private": Effect((S2,), {"private": True}, lambda c: ("s2", "to-lport", 1000, "ip", 2) in ACLS(c), False, True),
+    "private": Effect((S2,), {"private": True}, lambda c: ("s2", "to-lport", 1000, "ip", 2) in acls(c), False, True),
     "allowSubnets": Effect(
         (made(S2, private=True),),
         {"allowSubnets": ["10.99.0.0/24"]},
-        lambda c: any("10.99.0.0/24" in key[3] and key[2] == 1001 for key in ACLS(c)),
+        lambda c: any("10.99.0.0/24" in key[3] and key[2] == 1001 for key in acls(c)),
         False,
         True,
     ),
@@ -296,9 +302,9 @@ SUBNET: dict[str, Effect] = {
         {"address_mode": "dhcpv6_stateful", "max_interval": "30", "min_interval": "5", "send_periodic": "true"},
         {"address_mode": "slaac"},
     ),
-    "acls": Effect((S2,), {"acls": [ACL]}, ACLS, set(), {_ACL_KEY}),
+    "acls": Effect((S2,), {"acls": [ACL]}, acls, set(), {_ACL_KEY}),
     **{
-        f"acls.{name}": Effect((made(S2, acls=[ACL]),), {"acls": [{**ACL, name: value}]}, ACLS, {_ACL_KEY}, {key})
+        f"acls.{name}": Effect((made(S2, acls=[ACL]),), {"acls": [{**ACL, name: value}]}, acls, {_ACL_KEY}, {key})
         for name, value, key in (
             ("direction", "from-lport", ("s2", "from-lport", *_ACL_KEY[2:])),
             ("priority", 7, ("s2", "to-lport", 7, *_ACL_KEY[3:])),
@@ -315,7 +321,7 @@ SUBNET: dict[str, Effect] = {
     "allowEWTraffic": Effect(
         (made(S2, acls=[ACL]),),
         {"allowEWTraffic": True},
-        lambda c: {key[1] for key in ACLS(c) if key[2] == 1900},
+        lambda c: {key[1] for key in acls(c) if key[2] == 1900},
         set(),
         {"to-lport", "from-lport"},
     ),
