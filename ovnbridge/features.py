@@ -30,6 +30,7 @@ from ovnbridge.compile.services import (
 from ovnbridge.compile.subnets import provider_network, vlan
 from ovnbridge.compile.switches import status, switch, u2o
 from ovnbridge.compile.vpcs import (
+    _isolation,
     defaults,
     egress,
     egress_events,
@@ -54,6 +55,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     router.FEATURE,
     mirrored.FEATURE,
     external.FEATURE,
+    flow_records.sampled(_isolation.FEATURE),
     u2o.FEATURE,
     _with_acls(switch.FEATURE),
     status.FEATURE,

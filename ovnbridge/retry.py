@@ -41,8 +41,8 @@ class Backoff:
         return step * self._uniform(0.5, 1.0) if self._jitter else step
 
 
-async def wait_for_event(event: asyncio.Event, seconds: float) -> bool:
-    """Wait until `event` is set. Return False if `seconds` pass first."""
+async def wait_for_event(event: asyncio.Event, seconds: float | None) -> bool:
+    """Wait until `event` is set. Return False if `seconds` pass first. None waits for ever."""
     try:
         async with asyncio.timeout(seconds):
             await event.wait()

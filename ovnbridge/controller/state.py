@@ -15,6 +15,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
 from ovnbridge.compile.vpcs import egress_events as gateway_edits
+from ovnbridge.controller._session_timers import SessionTimers
 from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.samples import with_acl
 from ovnbridge.controller.southbound import Southbound
@@ -56,6 +57,7 @@ class ControllerState:
         self.engine = Engine(self.world, FEATURES.units)
         self.reactor = Reactor(world=self.world, engine=self.engine)
         self.overdue = Overdue(world=self.world, wake=self.reactor.wake, now=now)
+        self.session_timers = SessionTimers(engine=self.engine, wake=self.reactor.wake, now=now)
         self.replica = Replica(database, NORTHBOUND)
         self.memberships = Memberships(self.engine, self.replica)
         self._deletions = Deletions(self.replica, new_token=partial(secrets.token_hex, 8))
@@ -87,6 +89,7 @@ class ControllerState:
         """Compile everything. Call this once all sources have synced."""
         self.describe_schema()
         self.world.put("Options", "", options)
+        self.session_timers.sessions_changed()
         await self.reactor.settled()
         log.info("state complete", evaluations=self.engine.evaluations)
 
@@ -131,6 +134,8 @@ class ControllerState:
         self._touched.clear()
         if self._facts.follow(changes):
             self.reactor.wake()
+        if "BFD" in changes and self._schema is not None:
+            self.session_timers.sessions_changed()
         if self._schema is not None and self._database.schema is not self._schema:
             log.info("database schema changed: comparing all rows")
             self.describe_schema()

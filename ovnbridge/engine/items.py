@@ -126,12 +126,14 @@ class Fault(msgspec.Struct, frozen=True, gc=False):
     """A validation error of an object.
 
     `field` is the path of the field, such as `spec.cidrBlock`. `waits` means that the error can resolve when another
-    object is created or changed.
+    object is created or changed. `yields` means that another object has precedence: nothing breaks if this one is
+    stored, so the webhook admits it with a warning.
     """
 
     field: str
     message: str
     waits: bool = False
+    yields: bool = False
 
     def __post_init__(self) -> None:
         """Truncate and escape the message."""
@@ -147,7 +149,7 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     """A Kubernetes event for an object. It is posted when the item first appears.
 
     `faults` holds the object's validation errors, if the event reports any (`warning`). The webhook rejects an object
-    with an error whose `waits` is false.
+    with an error that neither `waits` nor `yields`.
     """
 
     kind: str

@@ -260,6 +260,7 @@ ANNOTATIONS: Final = (
         (f"{_OVN}resolving", _MESSAGE, "The node's VpcDns pods that answer queries"),
         (f"{_UPLINK}err_mesg", _MESSAGE, "Why the provider bridge is not ready"),
         ("ovnbridge.io/ovn-version-mismatch", _MESSAGE, "ovn-controller and ovn-northd differ in version"),
+        ("ovnbridge.io/pod-mtu", _MESSAGE, "The MTU of the node's overlay pods"),
         ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "The node's addresses that are not tunnel endpoints"),
         ("ovnbridge.io/external-bridge", _MESSAGE, "The NIC for the default VPC's external gateway, as JSON"),
         ("ovnbridge.io/external-next-hop", _MESSAGE, "The addresses and BFD peers of `ovnext0`, as JSON"),
@@ -275,6 +276,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/total-ingress-rate", _IN, "Limit in Mbit/s for all pods together"),
         ("ovnbridge.io/total-egress-rate", _IN, "Limit in Mbit/s for all pods together"),
         (f"{_OVN}bgp", _IN, "`true`, `cluster` or `local`: speakers announce the subnet or its pods"),
+        ("ovnbridge.io/default-vpc-eips", _MESSAGE, "On the join subnet: the EIPs that nodes reach through `ovn0`"),
         ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "On the join subnet: those addresses of all nodes"),
         ("ovnbridge.io/remote-cidrs", _MESSAGE, "On the join subnet: the CIDRs that Submariner connects"),
         ("ovnbridge.io/tenant-grants", _MESSAGE, "On the join subnet: the grants of all namespaces"),
@@ -283,6 +285,8 @@ ANNOTATIONS: Final = (
     *_of("SecurityGroup", ("ovnbridge.io/namespaces", _IN, "Namespaces whose pods may join the group, or `*`")),
     *_of(
         "Vpc",
+        ("ovnbridge.io/isolation", _IN, "`true` or `false`: whether the VPC is [isolated](nat.md#isolation)"),
+        ("ovnbridge.io/default-isolation", _IN, "On the default VPC: the value for VPCs without `isolation`"),
         (f"{_OVN}vpc_lb", _IN, "`on`: a pod forwards external hosts to the VPC's cluster IPs"),
         (f"{_OVN}interconnection", _MESSAGE, "On the default VPC: the settings of OVN-IC"),
     ),
@@ -376,7 +380,7 @@ LABELS: Final = (
         (f"{_UPLINK}ready", _MESSAGE, "`true`: the provider bridge is ready"),
         (f"{_UPLINK}exclude", _MESSAGE, "`true`: the node is not in the provider network"),
         (f"{_UPLINK}interface", _OUT, "The NIC in the provider bridge"),
-        (f"{_UPLINK}mtu", _RECORD, "MTU of that NIC, for pods of underlay subnets"),
+        (f"{_UPLINK}mtu", _RECORD, "MTU of that NIC, for pods of underlay subnets and for external ports"),
         (f"{_UPLINK}vlan_interfaces", _IN, "Written by Kube-OVN. The node agent leaves it"),
     ),
     *_of(

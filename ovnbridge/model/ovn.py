@@ -161,6 +161,7 @@ _NB: Final = (
             "peer",
             "gateway_chassis",
             "ha_chassis_group",
+            "status",
         ),
         parents=(("Logical_Router", "ports"),),
         own_entries={"options": ("route_table", "bfd-only", "gateway_mtu")},

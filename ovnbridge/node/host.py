@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import NON_TUNNEL_IPS, VERSION_MISMATCH
+from ovnbridge.model.names import NON_TUNNEL_IPS, POD_MTU, VERSION_MISMATCH
 from ovnbridge.node import plan
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.dataplane.machine import Machine
@@ -190,13 +190,14 @@ class Host:
         self._watched = {link.index for name, link in state.links.items() if name in names}
 
     async def _annotate_node(self, node: Node) -> None:
-        """Annotate the Node with its chassis, any version mismatch, and its addresses that tunnels do not use."""
+        """Annotate the Node with its chassis, any version mismatch, its pods' MTU and its non-tunnel addresses."""
         wanted = {VERSION_MISMATCH: self._switch.external_ids().get(_VERSION_MISMATCH, "")}
         if chassis := self._switch.external_ids().get("system-id"):
             wanted[CHASSIS] = chassis
         if self._encapsulation is not None:
             others = set(plan.internal_ips(node).values()) - {self._encapsulation.ip}
             wanted[NON_TUNNEL_IPS] = ",".join(sorted(others))
+            wanted[POD_MTU] = str(self._encapsulation.mtu)
         changed = {name: text or None for name, text in wanted.items() if node.metadata.annotation(name) != text}
         if changed:
             await self._reporter.annotate_node(changed)

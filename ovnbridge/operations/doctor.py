@@ -18,6 +18,7 @@ import aiohttp
 import msgspec
 import orjson
 
+from ovnbridge.compile.vpcs._isolation import exposing_subnets
 from ovnbridge.controller import SB_COLUMNS, ControllerState
 from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.engine.items import Event
@@ -164,6 +165,7 @@ async def gather(
         for table in NORTHBOUND
     }
     desired = state.engine.desired
+    reader = Reader(state.engine)
     usage = {name: state.world.get("SubnetUsage", name) for name in state.world.keys("SubnetUsage")}
     return Facts(
         options=options,
@@ -181,7 +183,8 @@ async def gather(
         obstacles=tuple(obstacles.of_objects(state)),
         switches=switches_of_ports(state.replica),
         conflicts=tuple(conflicts(desired)),
-        gateways=tuple(gateways(Reader(state.engine))),
+        gateways=tuple(gateways(reader)),
+        exposures={vpc: subnets for vpc in reader.keys("Vpc") if (subnets := exposing_subnets(reader, vpc))},
     )
 
 

@@ -76,6 +76,7 @@ Check = Literal[
     "tunnel-keys-low",
     "unbound-port",
     "unreadable-object",
+    "vpc-exposed",
 ]
 """The stable names of all findings. `docs/operations/doctor.md` describes each."""
 
@@ -197,6 +198,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """For each pod, the latest event about its missing network."""
     conflicts: tuple[Conflict, ...] = ()
     gateways: tuple[Gateway, ...] = ()
+    exposures: Mapping[str, tuple[str, ...]] = {}
+    """By VPC, the subnets from which hosts can route into it although no setting asks for that."""
 
     def all(self, kind: str) -> Mapping[str, Any]:
         """Return the objects of one kind, by key."""

@@ -19,6 +19,7 @@ from ovnbridge.roles.serving import problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, boolean
 from ovnbridge.validation import Judge, MalformedReview, answer
+from ovnbridge.validation.review import rejects_deletion
 from ovnbridge.webhook.certificate import serve_with_certificate
 from ovnbridge.webhook.server import AdmissionServer
 
@@ -47,7 +48,10 @@ class Webhook:
         self._cache: Cache | None = None
         self._changed = asyncio.Event()
         self.server = AdmissionServer(
-            lambda body: answer(self.judge, body), malformed=MalformedReview, unready=self.not_ready
+            lambda body: answer(self.judge, body),
+            malformed=MalformedReview,
+            unready=self.not_ready,
+            may_be_stale=rejects_deletion,
         )
 
     async def run(self) -> None:

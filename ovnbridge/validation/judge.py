@@ -1,6 +1,6 @@
 """Validates a write against a World that mirrors the cluster.
 
-The controller's units run on the submitted object first, and their validation errors reject it. If there are none, the
+The controller's units run on the submitted object first, and their validation errors reject it. If none does, the
 features' checks run.
 
 An update is validated only if it changes the spec. Metadata, status and terminating objects always pass, so that
@@ -85,9 +85,9 @@ class Judge:
             before = Speculation(self._engine, _INDEXES, request.kind, request.key, _newest(request.old))
             known = set(_compiled(before, request))
             found = {denial: None for denial in found if denial not in known}
-        if not found:
+        if all(isinstance(finding, Caution) for finding in found):
             checks = (check for check in FEATURES.checks if check.kind == request.kind)
-            found = dict.fromkeys(denial for check in checks for denial in check.run(reader, request))
+            found |= dict.fromkeys(denial for check in checks for denial in check.run(reader, request))
         return tuple(found)
 
 
@@ -106,5 +106,8 @@ def _compiled(reader: Reader, request: Request) -> Iterator[Denial]:
         for item in unit.run(reader, request.key) if unit.table == request.kind else ():
             if isinstance(item, Event) and (item.kind, item.key) == (request.kind, request.key):
                 for fault in item.faults:
-                    if not fault.waits:
-                        yield Denial(fault.field.replace(ANNOTATIONS, request.annotations, 1), fault.message)
+                    field = fault.field.replace(ANNOTATIONS, request.annotations, 1)
+                    if fault.yields:
+                        yield Caution(field, fault.message)
+                    elif not fault.waits:
+                        yield Denial(field, fault.message)

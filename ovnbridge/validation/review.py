@@ -49,6 +49,11 @@ def answer(judge: Judge, body: bytes) -> bytes:
     return orjson.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
 
 
+def rejects_deletion(body: bytes, reply: bytes) -> bool:
+    """Return whether a reply rejects a deletion. The object's users may have been deleted just before it."""
+    return not orjson.loads(reply)["response"]["allowed"] and orjson.loads(body)["request"].get("operation") == DELETE
+
+
 def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:
     kind, operation = _kind(submitted), submitted.get("operation")
     if kind is None or operation not in (CREATE, UPDATE, DELETE) or submitted.get("subResource"):

@@ -33,6 +33,7 @@ CONFIGURATION: Final = Resource(
 )
 LARGEST_REVIEW: Final = 8 << 20
 """The size limit of a review, which holds two JSON versions of an object of at most 1.5 MiB each."""
+_CACHE_DELAY_SECONDS: Final = 0.5
 _RELOAD_SECONDS: Final = 30.0
 
 
@@ -59,7 +60,10 @@ async def inject(connection: Connection, configuration: str, authority: bytes) -
 
 
 class AdmissionServer:
-    """Serves `answer(body) -> body` on POST `/validating`. `answer` raises `malformed` for an invalid review."""
+    """Serves `answer(body) -> body` on POST `/validating`. `answer` raises `malformed` for an invalid review.
+
+    If `may_be_stale(body, reply)`, the server answers again once the cache has had time to catch up.
+    """
 
     def __init__(
         self,
@@ -68,7 +72,9 @@ class AdmissionServer:
         malformed: type[Exception],
         unready: Callable[[], str | None],
         observe: Callable[[float], None] = lambda seconds: None,
+        may_be_stale: Callable[[bytes, bytes], bool] = lambda body, reply: False,
     ) -> None:
+        self._may_be_stale = may_be_stale
         self._answer = answer
         self._malformed = malformed
         self._unready = unready
@@ -122,6 +128,9 @@ class AdmissionServer:
         began = asyncio.get_running_loop().time()
         try:
             reply = self._answer(body)
+            if self._may_be_stale(body, reply):
+                await asyncio.sleep(_CACHE_DELAY_SECONDS)
+                reply = self._answer(body)
         except self._malformed as error:
             return web.Response(status=400, text=f"{error}\n")
         self._observe(asyncio.get_running_loop().time() - began)

@@ -186,6 +186,36 @@ async def test_hostile_objects_over_https(
     assert 50 < refusals < 200
 
 
+async def test_a_deletion_is_not_rejected_for_a_user_that_the_cache_still_has(api, kubeconfig, http, tmp_path):
+    """`kubectl delete subnet/a vlan/a` sends the second request before the watch reports the first."""
+    port = free_port()
+    pair = await make_key_pair(("localhost",))
+    (tmp_path / "tls.crt").write_bytes(pair.certificate)
+    (tmp_path / "tls.key").write_bytes(pair.key)
+    subnets = f"{api.url}/apis/kubeovn.io/v1/subnets"
+    async with http.post(subnets, json=subnet("a", cidrBlock="10.1.0.0/24", vlan="a")) as made:
+        assert made.status == 201, await made.text()
+    vlan = crd("Vlan", "a", id=10, provider="net1")
+    deletion = review("DELETE", vlan, object=None, oldObject=vlan)
+    async with serving(kubeconfig, tmp_path, port) as role:
+        _, answer = await post(http, port, pair.certificate, deletion)
+        assert "in use by subnet a" in answer["response"]["status"]["message"]
+
+        findings = role.judge.findings
+        judged = asyncio.Event()
+
+        def judge_and_signal(request):
+            judged.set()
+            return findings(request)
+
+        role.judge.findings = judge_and_signal
+        pending = asyncio.create_task(post(http, port, pair.certificate, deletion))
+        await judged.wait()
+        role.judge.world.put("Subnet", "a", None)
+        _, answer = await pending
+        assert answer["response"]["allowed"]
+
+
 async def test_a_second_replica_serves_the_same_certificate(
     api: ApiServer, kubeconfig: Path, http: aiohttp.ClientSession, tmp_path: Path
 ) -> None:
@@ -445,7 +475,6 @@ RULES: list[tuple[dict[str, Any], tuple[str, ...]]] = [
             ({"ip_address": "10.1.0.50"}, "ip_address", "vip vip"),
             ({"ip_address": "10.1.0.7,10.1.0.8"}, "ip_address", "family"),
             ({"mac_address": "zz"}, "mac_address", "'zz'"),
-            ({"ip_pool": "nobody"}, "ip_pool", "ippool nobody"),
             ({"ip_pool": "10.1.0.7;x"}, "ip_pool", "'x'"),
             ({"ip_family": "IPv4"}, "ip_family", "ipv4 or ipv6"),
             ({"egress_rate": "-1"}, "egress_rate", "'-1'"),
@@ -462,8 +491,6 @@ RULES: list[tuple[dict[str, Any], tuple[str, ...]]] = [
     (crd("IPPool", "n", subnet="ovn-default", ips=["x"]), ("spec.ips[0]", '"x"')),
     (crd("IPPool", "n", subnet="ovn-default", ips=["10.9.0.0/24"]), ("ips", "10.1.0.0/16")),
     (crd("IPPool", "n", subnet="ovn-default", ips=["10.1.0.105"]), ("spec.ips", "ippool pool")),
-    (crd("Vlan", "n", id=10, provider="pn"), ("spec.id", "vlan vl")),
-    (crd("Vlan", "n", id=11, provider=""), ("provider",)),
 ]  # fmt: skip
 EDITS: list[tuple[str, str, dict[str, Any], tuple[str, ...]]] = [
     ("subnet", "ovn-default", {"gateway": "10.1.0.2"}, ("spec.gateway", "ip p.default")),

@@ -103,6 +103,7 @@ async def test_where_packets_go(cluster: Lab) -> None:
     assert "Datapath actions: " in traced
     assert "ls_in_l2_lkup" in await ko(cluster, "ovn-trace", client, address, "tcp", "80")
     assert "no port has the address 10.16.99.99" in await ko(cluster, "trace", client, "10.16.99.99", status=2)
+    assert "no port has the address" in await ko(cluster, "ovn-trace", client, "10.16.99.99", status=0)
     assert (await ko(cluster, "policy", "check", client, web, "80")).startswith("allowed: ")
     capture = asyncio.create_task(ko(cluster, "tcpdump", web, "-c", "1", "icmp"))
     while not capture.done():

@@ -8,12 +8,12 @@ import sys
 from pathlib import Path
 
 import pytest
-from ovnbridge_lab import Lab
 
+from tests.support.labs import chart_lab
 from tests.support.manifests import apply, ovn, pod
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.features
 OUTSIDE, ROUTER, SNAT, ROUTED = "203.0.113.10", "172.31.0.9", "172.31.0.30", "198.51.100.7"
 
 
@@ -34,7 +34,7 @@ def custom(kind, name, annotations=None, **spec):
 
 
 async def test_the_config_map_attaches_a_nic_and_speakers_announce_an_eip():
-    async with Lab(nodes=2, bgp=True) as lab:
+    async with chart_lab(nodes=2, bgp=True) as lab:
 
         async def seen():
             return (await lab.exec("p", "curl", "-sm2", OUTSIDE, check=False)).stdout.strip()

@@ -1,189 +1,70 @@
-"""NAT in OVN with packets, as the lab's outside host sees them, in both families.
-
-The tests share one lab and run in their order. `make test-kernel-nat` runs them on the kernel datapath.
-"""
+"""NAT in OVN with packets, as the lab's outside host sees them, in both families."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import json
-import re
-import signal
-from itertools import pairwise
-
 import pytest
-import pytest_asyncio
-from ovnbridge_lab import Lab, Network
-from ovnbridge_lab.emulation import kernel_datapath
+from nat_lab import INSIDE, OUTSIDE, condition, dnat, eip, external, fip, private, public, settle, status, vpc
+from ovnbridge_lab import LabError
 from ovnbridge_lab.processes import SLOWDOWN
 
-from tests.support.manifests import apply, ovn, pod
+from tests.support.traffic import (
+    FAMILIES,
+    PATIENCE,
+    SERVER,
+    SILENCE,
+    ask,
+    background,
+    custom,
+    expect,
+    output,
+    server,
+    wait_for_rows,
+)
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
-FAMILIES = pytest.mark.parametrize("family", [0, 1], ids=["IPv4", "IPv6"])
-PATIENCE = round(30 * SLOWDOWN)
-OUTSIDE = ("203.0.113.10", "2001:db8:113::10")
-INSIDE = "10.70.0.0/24,fd00:10:70::/112"
-GATEWAY = "ovn.kubernetes.io/external-gw"
-SERVER = """
-import socket, sys, threading
-def text(peer):
-    return f"{sys.argv[1]} {peer[0].removeprefix('::ffff:')}\\n".encode()
-def datagrams():
-    udp = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
-    udp.bind(("::", 80))
-    while True:
-        _, peer = udp.recvfrom(99)
-        udp.sendto(text(peer), peer)
-threading.Thread(target=datagrams).start()
-server = socket.create_server(("", 80), family=socket.AF_INET6, dualstack_ipv6=True)
-while True:
-    connection, peer = server.accept()
-    with connection:
-        connection.recv(999)
-        connection.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n" + text(peer))
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
+features = pytest.mark.features
+DEFAULT_GATEWAY = {
+    "apiVersion": "v1",
+    "kind": "ConfigMap",
+    "metadata": {"name": "ovn-external-gw-config", "namespace": "kube-system"},
+    "data": {"enable-external-gw": "true", "type": "centralized"},
+}
+FULL_SIZE = (1472, 1452)
+"""The ICMP or UDP payload of a packet of 1,500 bytes."""
+ASK_FOR_SIZE = """
+import select, socket, sys
+host, port, padding, size, patience = sys.argv[1:]
+udp = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM)
+udp.sendto(size.encode().ljust(int(padding)), (host, int(port)))
+print(len(udp.recv(65535)) if select.select([udp], [], [], float(patience))[0] else 0)
 """
 
 
-def public(number):
-    return f"172.31.0.{number}", f"fd00:172:31::{number}"
+async def udp_answer_size(lab, place, host, port, *, request, answer):
+    """Send a datagram of one size that asks for one of another size. Return the size that arrives."""
+    arguments = map(str, (host, port, request, answer, SILENCE))
+    return int(await output(lab, place, "/usr/bin/python3", "-c", ASK_FOR_SIZE, *arguments))
 
 
-def private(number):
-    return f"10.70.0.{number}", f"fd00:10:70::{number}"
+async def forget_path_mtus(lab, place):
+    for family in ("-4", "-6"):
+        await output(lab, place, "ip", family, "route", "flush", "cache")
 
 
-def custom(kind, name, **spec):
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+# -- Translations
 
 
-def eip(name, number, **spec):
-    return custom("OvnEip", name, v4Ip=public(number)[0], v6Ip=public(number)[1], **spec)
-
-
-def dnat(name, port, protocol="tcp", target="db.default", **spec):
-    ports = {"externalPort": str(port), "internalPort": "80", "protocol": protocol}
-    return custom("OvnDnatRule", name, **{"ovnEip": "ports", "ipName": target, **ports, **spec})
-
-
-def server(name, node, subnet="", number=0, **annotations):
-    annotations |= {"ip_address": ",".join(private(number))} if number else {}
-    container = {"image": "python", "command": ["/usr/bin/python3", "-c", SERVER, name]}
-    return pod(name, node, ovn(**annotations), subnet=subnet, labels={"name": name}, container=container)
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module", params=["userspace", "kernel"])
-async def lab(request):
-    if request.param == "kernel" and not kernel_datapath():
-        pytest.skip("this kernel has no module openvswitch: use `make test-kernel-nat`")
-    network = Network(
-        pods="10.16.0.0/16,fd00:10:16::/112",
-        join="100.64.0.0/16,fd00:100:64::/112",
-        services="10.96.0.0/12,fd00:10:96::/112",
-    )
-    async with Lab(nodes=3, datapath=request.param, network=network) as lab:
-        await lab.kubectl("label", "node", "node1", "node2", f"{GATEWAY}=true")
-        await apply(
-            lab,
-            custom("ProviderNetwork", "net1", defaultInterface="eth1"),
-            custom("Vlan", "untagged", id=0, provider="net1"),
-            custom("Subnet", "external", vlan="untagged", cidrBlock="172.31.0.0/24,fd00:172:31::/64"),
-            *(custom("Vpc", name, enableExternal=True) for name in ("blue", "red")),
-            *(custom("Subnet", f"{name}-net", vpc=name, cidrBlock=INSIDE) for name in ("blue", "red")),
-            server("web", "node3", "blue-net", 10),
-            server("db", "node3", "blue-net", 11),
-            server("twin", "node3", "red-net", 11),
-            server("plain", "node3"),
-            *(eip(name, number) for name, number in (("blue", 20), ("red", 21), ("web", 22), ("ports", 23))),
-            *(custom("OvnSnatRule", name, ovnEip=name, vpcSubnet=f"{name}-net") for name in ("blue", "red")),
-            custom("OvnFip", "web", ovnEip="web", ipName="web.default"),
-            dnat("db-tcp", 8080),
-            dnat("db-udp", 8080, "udp"),
-        )
-        await lab.wait_pods("default", timeout=PATIENCE)
-        yield lab
-
-
-async def run(lab, place, *command, timeout=PATIENCE):
-    execute = lab.node_exec if place in ("outside", "fabric", *lab.node_names) else lab.exec
-    return await execute(place, *command, check=False, timeout=timeout)
-
-
-async def ask(lab, place, host, port=80, protocol="tcp"):
-    """Return the words of one answer: the outside host names the source, and a pod names itself and the source."""
-    if protocol == "udp":
-        script = f"exec 3<>/dev/udp/{host}/{port}; echo >&3; timeout {SLOWDOWN} head -n1 <&3"
-        return (await run(lab, place, "bash", "-c", script)).stdout.split()
-    url = f"http://[{host}]:{port}/" if ":" in host else f"http://{host}:{port}/"
-    return (await run(lab, place, "curl", "-sg", "--noproxy", "*", "--max-time", "2", url)).stdout.split()
-
-
-async def expect(lab, place, host, wanted, port=80, protocol="tcp"):
-    answers = []
-
-    async def answered():
-        answers.append(await ask(lab, place, host, port, protocol))
-        return answers[-1] == wanted
-
-    try:
-        await until(answered, timeout=PATIENCE)
-    except TimeoutError:
-        pytest.fail(f"{place} -> {host} {protocol} {port}: {answers[-3:]}, not {wanted}")
-
-
-async def status(lab, kind, name):
-    return json.loads(await lab.kubectl("get", kind, name, "-o", "json")).get("status", {})
-
-
-async def active_node(lab, port):
-    found = await lab.sbctl("--bare", "--columns=chassis", "find", "Port_Binding", f"logical_port=cr-{port}")
-    return found.strip() and (await lab.sbctl("--bare", "--columns=name", "list", "Chassis", found.strip())).strip()
-
-
-@contextlib.asynccontextmanager
-async def pinging(lab, place, host, result):
-    """Ping every 50 ms. Afterwards `result` has the number of lost packets and the longest silence in seconds."""
-    prefix = await (lab.remote.in_machine(place) if place == "outside" else lab.pod_prefix(place))
-    prefix = (*prefix, "setpriv", "--pdeathsig", "TERM")  # nsenter forks, and passes no signal on.
-    ping = await asyncio.create_subprocess_exec(
-        *prefix, "ping", "-nD", "-i0.05", f"-w{4 * PATIENCE}", host, stdout=asyncio.subprocess.PIPE
-    )
-    replies = []
-
-    async def read():
-        async for line in ping.stdout:
-            if found := re.match(rb"\[([\d.]+)\] \d+ bytes .*icmp_seq=(\d+)", line):
-                replies.append((float(found[1]), int(found[2])))
-
-    async def flowing():
-        count = len(replies)
-        await until(lambda: len(replies) > count + 20, f"{place} pings {host}", PATIENCE)
-
-    reader = asyncio.create_task(read())
-    try:
-        await flowing()
-        yield
-        await flowing()
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            ping.terminate()
-        await ping.wait()
-        await reader
-    result["lost"] = replies[-1][1] - replies[0][1] + 1 - len({number for _, number in replies})
-    result["silence"] = max(after[0] - before[0] for before, after in pairwise(replies))
-
-
+@pytest.mark.packets("ovn-nat")
 @FAMILIES
 async def test_two_vpcs_with_one_cidr_leave_with_their_own_addresses(lab, family):
-    await expect(lab, "db", OUTSIDE[family], [public(20)[family]])
-    await expect(lab, "twin", OUTSIDE[family], [public(21)[family]])
+    await expect(lab, "blue/db", OUTSIDE[family], [public(20)[family]])
+    await expect(lab, "red/twin", OUTSIDE[family], [public(21)[family]])
 
 
 @FAMILIES
 async def test_a_floating_ip_works_in_both_directions(lab, family):
-    await expect(lab, "web", OUTSIDE[family], [public(22)[family]])
+    await expect(lab, "blue/web", OUTSIDE[family], [public(22)[family]])
     await expect(lab, "outside", public(22)[family], ["web", OUTSIDE[family]])
     assert (await status(lab, "ovn-fip", "web"))["ready"]
 
@@ -196,16 +77,153 @@ async def test_tcp_and_udp_share_a_forwarded_port(lab, family, protocol):
 
 @FAMILIES
 async def test_pods_reach_the_eips_of_their_own_and_of_another_vpc(lab, family):
-    await expect(lab, "db", public(22)[family], ["web", private(11)[family]])
-    await expect(lab, "web", public(23)[family], ["db", private(10)[family]], 8080)
+    await expect(lab, "blue/db", public(22)[family], ["web", private(11)[family]])
+    await expect(lab, "blue/web", public(23)[family], ["db", private(10)[family]], 8080)
     for name, host, port in (("web", public(22)[family], 80), ("db", public(23)[family], 8080)):
-        assert (await ask(lab, name, host, port))[:1] == [name], "a backend calls its own EIP"
-    await expect(lab, "twin", public(22)[family], ["web", public(21)[family]])
+        assert (await ask(lab, f"blue/{name}", host, port))[:1] == [name], "a backend calls its own EIP"
+    await expect(lab, "red/twin", public(22)[family], ["web", public(21)[family]])
 
 
+@features
+async def test_load_balancer_rules_and_services_on_an_eip(lab, edits):
+    port = {"name": "web", "port": 90, "targetPort": 80, "protocol": "TCP"}
+    rule = {"namespace": "blue", "selector": ["name:db"], "ports": [port]}
+    service = {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": "db", "namespace": "blue"},
+        "spec": {"clusterIP": "10.96.0.90", "selector": {"name": "db"}, "ports": [port]},
+    }
+    await edits.apply(
+        custom("RouterLBRule", "db", vpc="blue", ovnEip="ports", **rule),
+        custom("Vip", "db", subnet="blue-net", type="switch_lb_vip", v4ip=private(100)[0]),
+        custom("SwitchLBRule", "db", vip=private(100)[0], **rule),
+        service,
+        dnat("to-rule", 91, target="db", ipType="vip", internalPort="90"),
+        dnat("to-service", 92, target="", vpc="blue", v4Ip="10.96.0.90", internalPort="90"),
+    )
+    for number in (90, 91, 92):
+        await expect(lab, "outside", public(23)[0], ["db", OUTSIDE[0]], number)
+
+    await edits.apply(custom("RouterLBRule", "db", vpc="blue", **rule))
+    await wait_for_rows(lab, "Load_Balancer", "name=vpc-blue-router-tcp-load", "vips!={}", present=False)
+    assert await ask(lab, "outside", public(23)[0], 90) == [], "a rule without ovnEip is detached"
+
+
+@features
+@FAMILIES
+async def test_a_forwarded_port_leaves_the_floating_ip_of_its_pod_working(lab, edits, family):
+    await edits.apply(dnat("web", 8081, target="web.blue"))
+
+    async def centralized():
+        return not (await status(lab, "ovn-fip", "web")).get("macAddress")
+
+    await until(centralized, timeout=PATIENCE)
+    await settle(lab)
+    await expect(lab, "outside", public(23)[family], ["web", OUTSIDE[family]], 8081)
+    await expect(lab, "outside", public(22)[family], ["web", OUTSIDE[family]])
+
+
+@features
+@FAMILIES
+async def test_one_rule_translates_an_internal_address(lab, edits, family):
+    await edits.apply(
+        eip("a", 40), eip("b", 41), eip("c", 42), custom("OvnSnatRule", "a", ovnEip="a", ipName="db.blue")
+    )
+    await expect(lab, "blue/db", OUTSIDE[family], [public(40)[family]])
+
+    await edits.apply(fip("b", "db.blue", type="centralized"))
+    assert "OvnFip b" in (await condition(lab, "ovn-snat-rule", "a", False))["message"]
+    await expect(lab, "blue/db", OUTSIDE[family], [public(41)[family]])
+
+    await edits.apply(fip("c", "db.blue"))
+    assert "OvnFip b" in (await condition(lab, "ovn-fip", "c", False))["message"]
+    assert await ask(lab, "outside", public(41)[family]) == ["db", OUTSIDE[family]]
+
+
+# -- Packet sizes
+
+
+@FAMILIES
+@pytest.mark.parametrize("number", [22, 23], ids=["floating IP", "forwarded port"])
+async def test_a_packet_that_is_too_large_for_the_pod_gets_its_icmp_error(lab, family, number):
+    host, port = public(number)[family], 80 if number == 22 else 8080
+    await expect(lab, "outside", host, ["web" if number == 22 else "db", OUTSIDE[family]], port, "udp")
+    await forget_path_mtus(lab, "outside")
+    assert await udp_answer_size(lab, "outside", host, port, request=FULL_SIZE[family], answer=100) == 0
+    assert " mtu 1400" in await output(lab, "outside", "ip", "route", "get", host)
+
+
+@features
+@FAMILIES
+async def test_a_full_size_reply_reaches_a_client_behind_snat(lab, family):
+    """The first reply gets the ICMP error, and the server then sends fragments."""
+    async with background(lab, "outside", "/usr/bin/python3", "-c", SERVER.replace("80", "7000"), "outside"):
+        await expect(lab, "blue/db", OUTSIDE[family], ["outside", public(20)[family]], 7000, "udp")
+        await forget_path_mtus(lab, "outside")
+        size = FULL_SIZE[family]
+        sizes = [await udp_answer_size(lab, "blue/db", OUTSIDE[family], 7000, request=9, answer=size) for _ in range(2)]
+    assert sizes == [0, size]
+
+
+@features
+@FAMILIES
+@pytest.mark.parametrize("number", [22, 23], ids=["floating IP", "forwarded port"])
+async def test_fragments_pass_in_both_directions(lab, family, number):
+    host, port = public(number)[family], 80 if number == 22 else 8080
+    await expect(lab, "outside", host, ["web" if number == 22 else "db", OUTSIDE[family]], port, "udp")
+    await udp_answer_size(lab, "outside", host, port, request=FULL_SIZE[family], answer=100)  # learns the path MTU
+    assert await udp_answer_size(lab, "outside", host, port, request=4000, answer=4000) == 4000
+
+
+# -- Isolation
+
+
+async def routed_from_the_wire(lab, family):
+    """Return the answer that a host of the external network gets from a pod, with blue's router as its next hop."""
+    route = (INSIDE[family], "via", public(8)[family])
+    await lab.node_exec("fabric", "ip", "route", "replace", *route)
+    try:
+        return await ask(lab, "fabric", private(11)[family])
+    finally:
+        await lab.node_exec("fabric", "ip", "route", "delete", *route)
+
+
+@FAMILIES
+async def test_a_host_of_the_external_network_cannot_route_into_a_vpc(lab, edits, family):
+    await expect(lab, "blue/db", OUTSIDE[family], [public(20)[family]])
+    assert await routed_from_the_wire(lab, family) == []
+
+    await edits.apply(vpc("blue", {"ovnbridge.io/isolation": "false"}))
+    await until(lambda: routed_from_the_wire(lab, family), "a routed VPC answers", PATIENCE)
+    await edits.apply(vpc("blue"))
+    uplink = (await lab.nbctl("get", "Logical_Switch_Port", "external-blue", "_uuid")).strip()
+    await wait_for_rows(lab, "Port_Group", "external_ids:isolates=external", f"ports{{>=}}{uplink}")
+
+
+async def test_a_pod_needs_a_grant_for_the_external_subnet_and_stays_outside_the_vpc(lab, edits):
+    routes = f'[{{"dst": "{INSIDE[0]}", "gw": "{public(8)[0]}"}}]'
+    guest = server("plain/guest", "node3", "external", public(130), routes=routes)
+    with pytest.raises(LabError, match="the router of another VPC is on its network"):
+        await edits.apply(guest)
+
+    await edits.apply(external({"ovnbridge.io/namespaces": "plain"}))
+    await edits.apply(guest)
+    await expect(lab, "plain/guest", public(22)[0], ["web", public(130)[0]])
+    assert await ask(lab, "plain/guest", private(11)[0]) == []
+
+    # node3 has no gateway port.
+    await lab.node_exec("fabric", "ip", "neighbour", "flush", "dev", "external")
+    assert await ask(lab, "outside", public(130)[0]) == ["guest", OUTSIDE[0]]
+
+
+# -- Edits
+
+
+@features
 @pytest.mark.parametrize("kind", ["centralized", "distributed"])
-async def test_the_type_of_a_floating_ip_is_edited_in_place(lab, kind):
-    await apply(lab, custom("OvnFip", "web", ovnEip="web", ipName="web.default", type=kind))
+async def test_the_type_of_a_floating_ip_is_edited_in_place(lab, edits, kind):
+    await edits.apply(fip("web", "web.blue", type=kind))
 
     async def placed():
         return bool((await status(lab, "ovn-fip", "web")).get("macAddress")) == (kind == "distributed")
@@ -216,138 +234,92 @@ async def test_the_type_of_a_floating_ip_is_edited_in_place(lab, kind):
     # OVN announces the new MAC address only for IPv4.
     await lab.node_exec("fabric", "ip", "-6", "neighbour", "flush", "dev", "external")
     for family in (0, 1):
-        await expect(lab, "web", OUTSIDE[family], [public(22)[family]])
+        await expect(lab, "blue/web", OUTSIDE[family], [public(22)[family]])
 
 
-async def test_an_invalid_edit_keeps_the_translation_and_a_valid_one_moves_it(lab):
-    await apply(lab, dnat("db-tcp", 8080, ovnEip="absent"))
-
-    async def reported():
-        return "OvnEip absent does not exist" in json.dumps(await status(lab, "ovn-dnat-rule", "db-tcp"))
-
-    await until(reported, timeout=PATIENCE)
+@features
+async def test_an_invalid_edit_keeps_the_translation_and_a_valid_one_moves_it(lab, edits):
+    await expect(lab, "outside", public(23)[0], ["db", OUTSIDE[0]], 8080)
+    await edits.apply(dnat("db-tcp", 8080, ovnEip="absent"))
+    assert "OvnEip absent does not exist" in (await condition(lab, "ovn-dnat-rule", "db-tcp", False))["message"]
     assert await ask(lab, "outside", public(23)[0], 8080) == ["db", OUTSIDE[0]]
-    await apply(lab, dnat("db-tcp", 8081, ovnEip="red", target="twin.default"))
+
+    moved = dnat("db-tcp", 8081, ovnEip="red", target="twin.red")
+    await edits.apply(moved)
     await expect(lab, "outside", public(21)[0], ["twin", OUTSIDE[0]], 8081)
-    await expect(lab, "outside", public(23)[0], [], 8080)
-    await lab.kubectl("delete", "ovn-dnat-rule", "db-tcp")
-    await expect(lab, "outside", public(21)[0], [], 8081)
-    assert await ask(lab, "twin", OUTSIDE[0]) == [public(21)[0]], "the SNAT on the same EIP stays"
+    assert await ask(lab, "outside", public(23)[0], 8080) == []
+
+    await edits.delete(moved)
+    await wait_for_rows(lab, "Load_Balancer", "name=db-tcp", present=False)
+    assert await ask(lab, "outside", public(21)[0], 8081) == []
+    assert await ask(lab, "red/twin", OUTSIDE[0]) == [public(21)[0]], "the SNAT on the same EIP stays"
 
 
-async def test_load_balancer_rules_on_an_eip(lab):
-    rule = {"selector": ["name:db"], "ports": [{"name": "web", "port": 90, "targetPort": 80, "protocol": "TCP"}]}
-    await apply(
-        lab,
-        custom("RouterLBRule", "db", vpc="blue", ovnEip="ports", **rule),
-        custom("Vip", "db", subnet="blue-net", type="switch_lb_vip", v4ip=private(100)[0]),
-        custom("SwitchLBRule", "db", vip=private(100)[0], **rule),
-        dnat("to-rule", 91, target="db", ipType="vip", internalPort="90"),
+@features
+async def test_a_deleted_snat_rule_stops_translating(lab, edits):
+    await expect(lab, "red/twin", OUTSIDE[0], [public(21)[0]])
+    await edits.delete(custom("OvnSnatRule", "red"), eip("red", 21))
+    await wait_for_rows(lab, "NAT", f"external_ip={public(21)[0]}", present=False)
+    assert await ask(lab, "red/twin", OUTSIDE[0]) == []
+
+
+@features
+async def test_a_second_external_network_leaves_the_first_working(lab, edits):
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+    await edits.apply(
+        custom("Vlan", "second", id=100, provider="net1"),
+        custom("Subnet", "second", vlan="second", cidrBlock="172.29.0.0/24"),
+        vpc("blue", extraExternalSubnets=["second"]),
     )
-    for port in (90, 91):
-        await expect(lab, "outside", public(23)[0], ["db", OUTSIDE[0]], port)
+    await wait_for_rows(lab, "Logical_Router_Port", "name=blue-second")
+    assert await ask(lab, "blue/db", OUTSIDE[0]) == [public(20)[0]]
+    assert await ask(lab, "outside", public(22)[0]) == ["web", OUTSIDE[0]]
+    assert await ask(lab, "outside", public(23)[0], 8080) == ["db", OUTSIDE[0]]
 
 
-async def test_a_deleted_snat_rule_stops_translating(lab):
-    await lab.kubectl("delete", "ovn-snat-rule", "red")
-    await expect(lab, "twin", OUTSIDE[0], [])
-    await lab.kubectl("delete", "ovn-eip", "red")
+# -- The default VPC
 
 
+@features
 @FAMILIES
-async def test_the_default_vpc_uses_rules_and_annotations(lab, family):
+async def test_the_default_vpc_translates_annotated_pods(lab, edits, family):
     """The outside host has a route to the nodes, so a packet with a node's address would get an answer."""
-    nodes = lab.options.node_addresses(3)
-    await apply(
-        lab, server("floating", "node3", eip=",".join(public(30))), server("shared", "node3", snat=public(31)[0])
+    node = lab.options.node_addresses(3)[family]
+    await edits.apply(
+        server("plain/floating", "node3", eip=",".join(public(30))),
+        server("plain/shared", "node3", snat=public(31)[0]),
     )
-    await lab.wait_pods("default", timeout=PATIENCE)
-    assert await ask(lab, "floating", OUTSIDE[family]) != [nodes[family]]
-    config = {"enable-external-gw": "true", "type": "centralized"}
-    meta = {"name": "ovn-external-gw-config", "namespace": "kube-system"}
-    await apply(lab, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": config})
-    await expect(lab, "floating", OUTSIDE[family], [public(30)[family]])
+    assert await ask(lab, "plain/floating", OUTSIDE[family]) != [node]
+
+    await edits.apply(DEFAULT_GATEWAY)
+    await expect(lab, "plain/floating", OUTSIDE[family], [public(30)[family]])
     await expect(lab, "outside", public(30)[family], ["floating", OUTSIDE[family]])
-    await expect(lab, "shared", OUTSIDE[family], [] if family else [public(31)[0]])
-    await expect(lab, "plain", OUTSIDE[family], [nodes[family]])
-    assert (await run(lab, "floating", "ping", "-c1", "-W3", lab.options.node_addresses(1)[family])).returncode == 0
+    await expect(lab, "plain/shared", OUTSIDE[0], [public(31)[0]])
+    assert await ask(lab, "plain/shared", OUTSIDE[1]) == []
+    await expect(lab, "plain/plain", OUTSIDE[family], [node])
+    await lab.exec("floating", "ping", "-c1", "-W3", lab.options.node_addresses(1)[family], namespace="plain")
 
-    await apply(lab, eip("plain", 32), dnat("plain", 8080, ovnEip="plain", target="plain.default"))
-    await expect(lab, "outside", public(32)[family], ["plain", OUTSIDE[family]], 8080)
-    await apply(lab, custom("OvnSnatRule", "plain", ovnEip="plain", ipName="plain.default"))
-    await expect(lab, "plain", OUTSIDE[family], [public(32)[family]])
-    await lab.kubectl("delete", "ovn-snat-rule", "plain")
-
-
-async def test_without_its_annotation_a_pod_leaves_through_its_node(lab):
-    await lab.kubectl("annotate", "pod", "shared", "ovn.kubernetes.io/snat-")
-    await expect(lab, "shared", OUTSIDE[0], [lab.options.node_addresses(3)[0]])
+    await lab.kubectl("annotate", "-n", "plain", "pod", "shared", "ovn.kubernetes.io/snat-")
+    await expect(lab, "plain/shared", OUTSIDE[family], [node])
     assert public(31)[0] not in await lab.nbctl("lr-nat-list", "ovn-cluster")
 
 
-async def test_a_restart_of_the_controller_writes_nothing_and_loses_no_packet(lab):
-    async def rows():
-        tables = ("NAT", "Load_Balancer", "Logical_Router", "Logical_Router_Port", "Logical_Router_Policy")
-        kinds = "ovn-eips,ovn-fips,ovn-snat-rules,ovn-dnat-rules,vpcs"
-        versions = await lab.kubectl("get", kinds, "-o", "jsonpath={.items[*].metadata.resourceVersion}")
-        return [versions, *[await lab.nbctl("list", table) for table in tables]]
-
-    async def settled():
-        before = await rows()
-        await asyncio.sleep(SLOWDOWN)
-        return before == await rows() and before
-
-    before, result = await until(settled, timeout=PATIENCE), {}
-    async with pinging(lab, "db", OUTSIDE[0], result):
-        await lab.component("controller").restart()
-        await apply(lab, custom("Vip", "after-restart", subnet="ovn-default"))
-        await until(lambda: status(lab, "vip", "after-restart"), "the new controller writes", PATIENCE)
-    assert result["lost"] == 0
-    assert await until(settled, timeout=PATIENCE) == before
+@features
+@FAMILIES
+async def test_the_default_vpc_uses_rules(lab, edits, family):
+    await edits.apply(DEFAULT_GATEWAY, eip("plain", 32), dnat("plain", 8080, ovnEip="plain", target="plain.plain"))
+    await expect(lab, "outside", public(32)[family], ["plain", OUTSIDE[family]], 8080)
+    await expect(lab, "node1", public(32)[family], ["plain", lab.options.node_addresses(1)[family]], 8080)
+    await edits.apply(custom("OvnSnatRule", "plain", ovnEip="plain", ipName="plain.plain"))
+    await expect(lab, "plain/plain", OUTSIDE[family], [public(32)[family]])
 
 
-async def test_ecmp_uses_the_nodes_that_answer_bfd(lab):
-    await apply(
-        lab,
-        *(custom("OvnEip", node, type="lsp", v4Ip=public(40 + n)[0]) for n, node in enumerate(("node1", "node2"))),
-        custom("Vpc", "blue", enableExternal=True, enableBfd=True),
-        custom("Subnet", "blue-net", vpc="blue", cidrBlock=INSIDE, enableEcmp=True),
-    )
-
-    async def sessions(*wanted):
-        found = await lab.nbctl("--bare", "--columns=dst_ip", "find", "BFD", "status=up")
-        return sorted(found.split()) == [public(number)[0] for number in wanted]
-
-    await until(lambda: sessions(40, 41), "both sessions are up", PATIENCE)
-    assert (await status(lab, "ovn-eip", "node1"))["ready"]
-    await expect(lab, "db", OUTSIDE[0], [public(20)[0]])
-    for node, other in (("node1", 41), ("node2", 40)):
-        agent = lab.component(f"cni-{node}")
-        await agent.stop()
-        await until(lambda other=other: sessions(other), f"the session with {node} is down", PATIENCE)
-        await expect(lab, "db", OUTSIDE[0], [public(20)[0]])
-        assert [await ask(lab, "db", OUTSIDE[0]) for _ in range(5)] == [[public(20)[0]]] * 5
-        await agent.start()
-        await until(lambda: sessions(40, 41), f"the session with {node} recovers", PATIENCE)
-    await apply(lab, custom("Vpc", "blue", enableExternal=True, enableBfd=False))
-    await lab.kubectl("delete", "ovn-eip", "node1", "node2")
-
-    async def removed():
-        return "ovnext0" not in await lab.vsctl("node1", "list-ports", "br-int")
-
-    await until(removed, timeout=PATIENCE)
-    await expect(lab, "db", OUTSIDE[0], [public(20)[0]])
-
-
-async def test_another_gateway_node_takes_over(lab):
-    """The node loses all links at once, as when its power fails. `bench nat-failover` measures the silence."""
-    before, result = await active_node(lab, "blue-external"), {}
-    async with pinging(lab, "db", OUTSIDE[0], result):
-        await lab.node_exec("fabric", "sh", "-c", f"ip link set u-{before} down; ip link set x-{before} down")
-        for daemon in ("ovn-controller", "cni"):
-            await lab.component(f"{daemon}-{before}").kill(signal.SIGSTOP)
-    print(f"silence of {result['silence']:.2f} s")
-    assert await active_node(lab, "blue-external") not in ("", before)
-    for family in (0, 1):
-        await expect(lab, "db", OUTSIDE[family], [public(20)[family]])
-        await expect(lab, "outside", public(23)[family], ["db", OUTSIDE[family]], 8080, "udp")
+@features
+@FAMILIES
+async def test_nodes_reach_a_floating_ip_of_the_default_vpc(lab, edits, family):
+    await edits.apply(DEFAULT_GATEWAY, eip("plain", 33), fip("plain", "plain.plain"))
+    await expect(lab, "outside", public(33)[family], ["plain", OUTSIDE[family]])
+    for number in (1, 3):
+        await expect(lab, f"node{number}", public(33)[family], ["plain", lab.options.node_addresses(number)[family]])
+        replies = await output(lab, f"node{number}", "ping", "-nc1", f"-W{SILENCE}", public(33)[family])
+        assert f"bytes from {public(33)[family]}:" in replies

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.cli import main
+from ovnbridge.model.names import DEFAULT_ISOLATION
 from tests.oracle import added_acls, database, ecmp, edits, history, judge, ledger, left, others
 from tests.oracle.generate import world
 from tests.oracle.northbound import rows
@@ -35,7 +36,9 @@ def test_a_fresh_cluster(seed: int) -> None:
     rest = [o for o in users.all() if o["kind"] not in kinds]
     rng.shuffle(rest)
     rng.shuffle(kinds["Pod"])
-    cluster.apply(*kinds["Node"], *kinds["Namespace"])
+    cluster.apply(*kinds["Node"], *kinds["Namespace"]).run()
+    # Kube-OVN does not isolate VPCs from physical networks.
+    cluster.api.patch("Vpc", cluster.options.cluster_router, {"metadata": {"annotations": {DEFAULT_ISOLATION: None}}})
     for obj in rest:
         cluster.apply(obj)
         if seed % 2:
@@ -58,13 +61,18 @@ def left_behind(seed: int, *, eips: bool = False) -> tuple[World, list[Row], Dra
     return found, made, drawn
 
 
+def sets_reported_mtu(operation: Json) -> bool:
+    """Return whether an external port gets the MTU that `history.age` lets the nodes report. Kube-OVN sets none."""
+    return operation.get("add") == {"gateway_mtu": "1500"}
+
+
 def plan(objects: Json, nb: Path, flags: list[str], capsys: pytest.CaptureFixture[str]) -> Any:
     (nb.parent / "objects.json").write_text(json.dumps(objects))
     main(["plan", "--from-dir", str(nb.parent), "--nb", str(nb), "--output", "json", *flags])
     out, err = capsys.readouterr()
     assert out, err
     report = json.loads(out)
-    operations = [o for o in report["operations"] if "corrected_once" not in o]
+    operations = [o for o in report["operations"] if "corrected_once" not in o and not sets_reported_mtu(o)]
     report["operations"] = added_acls.other_operations(ecmp.other_operations(operations))
     return report
 

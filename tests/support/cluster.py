@@ -242,6 +242,7 @@ class Cluster:
             self.state.source.replace(resource, {key: _typed(kind, obj) for key, obj in known.items()})
         self.state.describe_schema()
         self.world.put("Options", "", self.options)
+        self.state.session_timers.sessions_changed()
         self.state.reactor.settle()
         self.touched = _Touched()
         self.state.reactor.attach(
@@ -265,6 +266,7 @@ class Cluster:
         """Advance the clock, and fire the timers that expire."""
         self.now += seconds
         self.state.overdue.expire()
+        self.state.session_timers.expire()
         return self
 
     # -- steps

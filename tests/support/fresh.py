@@ -6,6 +6,7 @@ these depend on history and are carried over:
 - allocated addresses: IP objects, Vips, and the address annotations of pods;
 - the active gateway while it is ready: `status.activateGateway`;
 - the order in which a namespace lists its subnets (docs/reference/differences.md): the annotation `logical_switch`;
+- whether VPCs are isolated by default, which depends on the version that created the default Vpc;
 - MAC addresses of router ports and DHCP servers, which `rows` replaces with those of the fresh start;
 - members of a node's group that only one of two rules adds (docs/reference/differences.md), which `rows` omits.
 """
@@ -18,7 +19,7 @@ from typing import Any
 
 from ovnbridge.compile.pods.previous_cidr import CONNECTED_CIDR
 from ovnbridge.engine.items import STANDS, Member
-from ovnbridge.model.names import annotation
+from ovnbridge.model.names import DEFAULT_ISOLATION, annotation
 from ovnbridge.model.ovn import Ref
 from tests.support.cluster import Api, Cluster, Json
 from tests.support.memory import MemoryDatabase
@@ -71,7 +72,9 @@ def beginning(cluster: Cluster, given: Mapping[tuple[str, str], Json]) -> dict[t
 
 
 def _stands(kind: str, name: str) -> bool:
-    return name == _LISTED if kind == "Namespace" else kind == "Pod" and name.endswith(_ALLOCATION)
+    if kind == "Pod":
+        return name.endswith(_ALLOCATION)
+    return (kind, name) in (("Namespace", _LISTED), ("Vpc", DEFAULT_ISOLATION))
 
 
 def statements(cluster: Cluster) -> dict[str, Any]:

@@ -103,6 +103,7 @@ _SCHEMA: dict[str, tuple[dict[str, Any], bool]] = {
             "peer": _SO,
             "gateway_chassis": _ref("Gateway_Chassis", "strong", **_SET),
             "ha_chassis_group": _ref("HA_Chassis_Group", "strong", **_OPTIONAL),
+            "status": _SM,
         },
         False,
     ),

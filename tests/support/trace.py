@@ -30,6 +30,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from ovnbridge.compile._ovn_defects import is_placeholder
 from ovnbridge.compile.options import Options
 from ovnbridge.ovsdb.schema import DatabaseSchema
 from tests.support.cluster import Cluster, Json, ip, mac_of, namespace, node, pod
@@ -321,7 +322,7 @@ class Ovn:
         for row in self.database.content["Logical_Switch_Port"].values():
             if row["external_ids"].get("ls") != switch:
                 continue
-            if row["type"] == "router":
+            if row["type"] == "router" and not is_placeholder(row["name"]):
                 router = self._row("Logical_Router_Port", row["options"]["router-port"])["mac"]
             for entry in row["addresses"]:
                 mac, _, addresses = entry.partition(" ")

@@ -34,6 +34,7 @@ FEATURES = {
     "network-policies",
     "node-networks",
     "openstack",
+    "ovn-nat",
     "peering",
     "pods",
     "port-security",

@@ -144,10 +144,10 @@ def _contenders(reader: Reader, eip: str, host: str, slot: str) -> Iterator[User
     found = dict.fromkeys(users(reader, eip, slot), "") if eip else {}
     for one in _hosts(reader, eip) if eip else (host,):
         found |= dict.fromkeys(reader.by(_SLOTS, f"{one} {slot}"), one)
-    return (user for user in sorted(found) if user.kind != "Pod" or _may_use(reader, user.key, found[user]))
+    return (user for user in sorted(found) if user.kind != "Pod" or may_use(reader, user.key, found[user]))
 
 
-def _may_use(reader: Reader, key: str, host: str) -> bool:
+def may_use(reader: Reader, key: str, host: str) -> bool:
     """Return whether a pod's annotation can take effect. Otherwise it must not block another user."""
     pod, opts = reader.get(Pod, key), options(reader)
     if pod is None or not opts.enable_eip_snat or not reader.query(granted, pod.metadata.namespace).may_take(host):
@@ -199,9 +199,14 @@ def _of_balancer(rule: RouterLBRule) -> Iterable[tuple[str, User]]:
     return () if rule.metadata.deleting else _entries(user_of(rule), rule.spec.ovn_eip, slots, "lb")
 
 
+def requests_nat(pod: Pod) -> bool:
+    """Return whether a pod with a network has the annotation `eip` or `snat`."""
+    given = pod.metadata.annotations or ()
+    return (_EIP in given or _SNAT in given) and not pod.spec.host_network and alive(pod)
+
+
 def _of_pod(pod: Pod) -> Iterable[tuple[str, User]]:
-    given = pod.metadata.annotations
-    if not given or not (_EIP in given or _SNAT in given) or pod.spec.host_network or not alive(pod):
+    if not requests_nat(pod):
         return ()
     uses = ((host, kind) for name, kind in ((_EIP, FLOATING), (_SNAT, "snat")) for host in pod_addresses(pod, name))
     return {entry for host, kind in uses for entry in _entries(user_of(pod), host, (), kind)}

@@ -67,12 +67,16 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
     recorded, kind = eip_lease(eip), reader.query(eip_type, name)
     subnet = recorded.subnet if recorded else eip.spec.external_subnet or options(reader).external_gateway_switch
     if eip.metadata.deleting or eip.metadata.label(external.CREATED_FOR):
-        in_use = _in_use(reader, name, subnet)
-        if not in_use:
-            yield Finalizer(_KIND, name, FINALIZER, present=False) if eip.metadata.deleting else Absent(_KIND, name)
+        in_use = _in_use(reader, name)
+        if eip.metadata.deleting and not in_use:
+            # The controller creates the OvnEip of an attached router again, with the port's addresses.
+            yield Finalizer(_KIND, name, FINALIZER, present=False)
             return
         if eip.metadata.deleting:
             yield deletion.waits(_KIND, name, in_use)
+        elif not in_use and not _is_of_attached_router(reader, name, subnet):
+            yield Absent(_KIND, name)
+            return
     yield Finalizer(_KIND, name, FINALIZER)
     fault = _changed(eip, recorded, kind) if recorded else _fault(reader, eip, subnet)
     lease, reason, problem = recorded, _INVALID, fault.message if fault else ""
@@ -118,14 +122,15 @@ def _ready(reason: str, problem: str) -> Condition:
     return Condition(type="Ready", status="True", reason="Reconciled")
 
 
-def _in_use(reader: Reader, name: str, subnet: str) -> str:
-    """Return the message that names the objects which block the deletion, or ""."""
-    if found := contention.users(reader, name):
-        return deletion.in_use(f"OvnEip {name}", "rule", [str(user) for user in found])
+def _in_use(reader: Reader, name: str) -> str:
+    """Return the message that names the rules which block the deletion, or ""."""
+    users = contention.users(reader, name)
+    return deletion.in_use(f"OvnEip {name}", "rule", [str(user) for user in users]) if users else ""
+
+
+def _is_of_attached_router(reader: Reader, name: str, subnet: str) -> bool:
     vpc = name.removesuffix(f"-{subnet}")
-    if vpc != name and (subnet in reader.query(external.attached_subnets, vpc) or unknown(reader, "ConfigMap")):
-        return f"OvnEip {name} is the address of Vpc {vpc}: its deletion finishes when the Vpc leaves subnet {subnet}"
-    return ""
+    return vpc != name and (subnet in reader.query(external.attached_subnets, vpc) or unknown(reader, "ConfigMap"))
 
 
 def _changed(eip: OvnEip, lease: Lease, kind: str) -> Fault | None:
@@ -134,7 +139,7 @@ def _changed(eip: OvnEip, lease: Lease, kind: str) -> Fault | None:
     for field, given, held in (
         ("externalSubnet", spec.external_subnet, lease.subnet),
         ("v4Ip", spec.v4_ip, lease.v4),
-        ("v6Ip", spec.v6_ip, lease.v6),
+        ("v6Ip", address.shortest(spec.v6_ip.lower()), lease.v6),
         ("macAddress", spec.mac_address.lower(), lease.mac.lower()),
         ("type", spec.type, kind),
     ):
@@ -231,7 +236,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         return
     subnet = eip.spec.external_subnet or options(reader).external_gateway_switch
     if request.operation == DELETE:
-        if in_use := _in_use(reader, request.key, subnet):
+        if in_use := _in_use(reader, request.key):
             yield Caution("", in_use)
     elif request.changes_spec and eip_lease(eip) is None:
         for field, text in (("spec.v4Ip", eip.spec.v4_ip), ("spec.v6Ip", eip.spec.v6_ip)):

@@ -9,13 +9,14 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.compile import priorities
-from ovnbridge.compile.nat import contention, translations, uplinks
+from ovnbridge.compile.nat import _balancers, _sources, contention, translations, uplinks
 from ovnbridge.compile.nat.eip import eip_type
 from ovnbridge.compile.nat.targets import Target
 from ovnbridge.compile.nodes.gateway_config import NAME, enabled_config
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.vpcs._isolation import routed_address
 from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.items import Event, Fault, Hold, Item, warning
 from ovnbridge.engine.reader import Reader
@@ -68,6 +69,12 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
             yield router_policy(view.vpc, priorities.POD_EGRESS, match, "drop", ids=ids)
             continue
         yield router_policy(view.vpc, priorities.POD_EGRESS, match, "reroute", {link.gateway(version)}, ids)
+        rank = _sources.Rank(is_snat=host not in floating, user=contention.user_of(pod))
+        source = _sources.source_of(view.vpc, link.subnet, own)
+        if conflict := _sources.conflict(reader, rank, source, (f"name {target.port}",)):
+            problems.append(f"{host} is not used, because {conflict}")
+            continue
+        yield routed_address(link.subnet, host)
         one = translations.Translation(host, own, target, link)
         yield from _floating(reader, one, pod.spec.node_name) if host in floating else (translations.snat_row(one),)
         if _allocatable(reader, link.subnet, host):
@@ -103,6 +110,7 @@ def _floating(reader: Reader, one: translations.Translation, node: str) -> Itera
         and reader.query(uplinks.reaches, node, subnet)
         and reader.query(eip_type, contention.eip_with(reader, one.external)) != "lrp"
         and not reader.query(contention.host_shared, one.external)
+        and not _balancers.is_router_backend(reader, one.target.vpc, one.internal)
     )
     yield translations.floating_row(one, distributed=distributed, stateless=distributed)
     yield from translations.hairpin(reader, one, "tcp", one.external, one.internal)

@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.nat import contention
+from ovnbridge.compile.nat import contention, uplinks
 from ovnbridge.compile.nat.rules import link_fault, usable_eip
 from ovnbridge.compile.services import rule_service as lb_service
 from ovnbridge.compile.services.placement import ROUTER_NOTE
 from ovnbridge.compile.services.rule_service import WRITES
+from ovnbridge.compile.vpcs._isolation import routed_address
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Absent, Fault, Item
 from ovnbridge.engine.reader import Reader, Unit
@@ -36,6 +37,13 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
         return
     spec = rule.spec
     key, lease = f"{spec.namespace or 'default'}/{_PREFIX}{name}", usable_eip(reader, spec.ovn_eip)
+    if not spec.ovn_eip:  # Emptying the field detaches the rule, as in Kube-OVN.
+        detached = Fault("spec.ovnEip", "the rule serves nothing until ovnEip names an OvnEip", waits=True)
+        yield from lb_service.outcome(rule, "", (*lb_service.faults(spec), detached))
+        service = reader.get(Service, key)
+        if service is not None and service.metadata.annotation(ROUTER_VIP_NOTE):
+            yield Absent("Service", key)
+        return
     conflicts = tuple(_conflicts(reader, rule))
     faults = (*lb_service.faults(spec), *conflicts) or tuple(_missing(reader, rule, lease))
     if faults or isinstance(lease, Fault):
@@ -44,6 +52,9 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
             yield Absent("Service", key)
         return
     vips = [vip for vip in (lease.v4, lease.v6) if vip]
+    link = reader.query(uplinks.uplink, spec.vpc, lease.subnet)
+    if link is not None and not link.on_link:
+        yield from (routed_address(link.subnet, vip) for vip in vips)
     annotations = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
     yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
     yield from lb_service.outcome(rule, key)
@@ -62,8 +73,8 @@ def _missing(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterat
 def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:
     """Yield an error if the OvnEip belongs to another VPC, or an older object uses one of the ports."""
     slots = [contention.port_slot(port.protocol, port.port) for port in rule.spec.ports]
-    if rule.spec.ovn_eip and (taken := _taken(reader, rule, rule.spec.vpc, slots)):
-        yield Fault("spec.ports", taken)
+    if taken := _taken(reader, rule, rule.spec.vpc, slots):
+        yield Fault("spec.ports", taken, yields=True)
 
 
 def _taken(reader: Reader, rule: RouterLBRule, vpc: str, slots: list[str]) -> str:

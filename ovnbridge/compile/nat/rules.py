@@ -7,21 +7,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from ovnbridge.compile import ecmp
 from ovnbridge.compile.lease import eip_addresses
-from ovnbridge.compile.nat import contention, takeover, translations, uplinks
-from ovnbridge.compile.nat.contention import APPLIED, Rule, User, user_of
+from ovnbridge.compile.nat import _balancers, _sources, contention, takeover, translations, uplinks
+from ovnbridge.compile.nat.contention import APPLIED, Rule, user_of
 from ovnbridge.compile.nat.eip import address_labels, eip_type, is_announced
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
 from ovnbridge.compile.nat.translations import DNAT_MARK, Forward, Translation
 from ovnbridge.compile.nodes.gateway_config import enabled_config
 from ovnbridge.compile.options import PROTOCOLS, options, ours, unknown
 from ovnbridge.compile.ownership import marked_with
-from ovnbridge.compile.vpcs import external
+from ovnbridge.compile.vpcs import _isolation, external
 from ovnbridge.engine.admission import CONFLICT, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import (
@@ -37,7 +37,6 @@ from ovnbridge.engine.items import (
     warning,
 )
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Catalogue
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
@@ -56,7 +55,6 @@ from ovnbridge.model.names import FINALIZER, annotation
 from ovnbridge.model.resource import OVN_DNAT_RULE, OVN_FIP, OVN_SNAT_RULE
 
 _KINDS: Final = (Kind(OVN_FIP, OvnFip), Kind(OVN_SNAT_RULE, OvnSnatRule), Kind(OVN_DNAT_RULE, OvnDnatRule))
-_SOURCES: Final = "snat-sources"
 _UNKNOWN_SCOPE: Final = "nat"
 
 
@@ -69,6 +67,15 @@ class _Accepted(msgspec.Struct, frozen=True):
     translations: list[Translation]
     blocker: Fault | None
     """Why the rows cannot carry traffic yet."""
+    lost_family: str = ""
+    """Why another object translates the internal address of one family, or ""."""
+
+
+class _Placement(NamedTuple):
+    """Where a rule is translated. `remark` says why that is not the pod's node, if the spec asks for it."""
+
+    distributed: bool
+    remark: str = ""
 
 
 def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
@@ -92,15 +99,16 @@ def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
         # The status locates the leftovers, so it stays until they are marked.
         return [*items, *leftovers] if leftovers else [*items, _status(rule, None, _condition(kind, fault, ""), "")]
     placement = _placement(reader, accepted)
-    built = list(_rows(reader, name, accepted, distributed=placement is None))
+    built = list(_rows(reader, name, accepted, distributed=placement.distributed))
     wanted = {(item.table, item.key) for item in built if isinstance(item, Row)}
     leftovers = [row for row in leftovers if (row.table, row.key) not in wanted]
     if leftovers or _moves(reader, rule, accepted.target.vpc):
         return [*items, *leftovers]
     applied = {annotation("vpc_eip"): accepted.spec.ovn_eip, APPLIED: msgspec.json.encode(accepted.spec).decode()}
     items += [*built, Annotations(kind, name, applied), Labels(kind, name, _labels(accepted))]
-    condition = _condition(kind, fault, "; ".join(filter(None, (_untranslated(accepted), placement))))
-    return [*items, _status(rule, accepted, condition, accepted.target.mac if placement is None else "")]
+    remarks = (_untranslated(accepted), accepted.lost_family, placement.remark)
+    condition = _condition(kind, fault, "; ".join(filter(None, remarks)))
+    return [*items, _status(rule, accepted, condition, accepted.target.mac if placement.distributed else "")]
 
 
 def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
@@ -117,15 +125,53 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
         message = f"OvnEip {spec.ovn_eip} has no address in the family of {internal}, and OVN cannot translate between"
         return Fault("spec.ovnEip", f"{message} IPv4 and IPv6: use an OvnEip of the same family")
     me = user_of(rule)
-    taken = contention.conflict(reader, me, inside.vpc, contention.slots_of(spec), eip=spec.ovn_eip)
-    if taken or (taken := _duplicate_snat(reader, me, spec, eip)):
-        return Fault("spec.ovnEip", taken)
+    if taken := contention.conflict(reader, me, inside.vpc, contention.slots_of(spec), eip=spec.ovn_eip):
+        return Fault("spec.ovnEip", taken, yields=True)
     link = reader.query(uplinks.uplink, inside.vpc, eip.subnet)
     blocker = link_fault(reader, inside.vpc, eip.subnet, balancer=isinstance(spec, OvnDnatRuleSpec))
     if blocker is not None and link is None and reader.query(external.attached_subnets, inside.vpc):
         return blocker  # OVN would apply the rows on the port of another network
-    found = [Translation(outer, inner, inside, link) for outer, inner in pairs]
-    return _Accepted(spec, eip, inside, found, blocker or _gateway_fault(found))
+    kept: list[Translation] = []
+    lost = ""
+    for outer, inner in pairs:
+        source = _sources.source_of(inside.vpc, link.subnet if link is not None else eip.subnet, inner)
+        if conflict := _source_conflict(reader, rule, spec, source):
+            lost = conflict
+        else:
+            kept.append(Translation(outer, inner, inside, link))
+    if not kept:
+        return Fault("spec", lost, yields=True)
+    blocker = blocker or _gateway_fault(kept) or _cluster_ip_fault(reader, spec, kept)
+    return _Accepted(spec, eip, inside, kept, blocker, lost)
+
+
+def _source_conflict(reader: Reader, rule: Rule, spec: RuleSpec, source: _sources.Source) -> str:
+    if isinstance(spec, OvnDnatRuleSpec):
+        return ""
+    rank = _sources.Rank(is_snat=isinstance(spec, OvnSnatRuleSpec), user=user_of(rule))
+    return _sources.conflict(reader, rank, source, _sources.names_in(spec))
+
+
+def _cluster_ip_fault(reader: Reader, spec: RuleSpec, kept: list[Translation]) -> Fault | None:
+    """Return a fault if a rule leads to a cluster IP that it cannot serve. Only a forwarded port can."""
+    if isinstance(spec, OvnSnatRuleSpec) or spec.ip_name:
+        return None
+    for translation in kept:
+        services = translations.services_with_cluster_ip(reader, translation.internal)
+        if not services:
+            continue
+        if isinstance(spec, OvnDnatRuleSpec) and translations.served_port(reader, translation, _forward(spec)):
+            continue
+        message = (
+            f"{translation.internal} is the cluster IP of Service {services[0]}:"
+            f" use an OvnDnatRule to a port of a Service in Vpc {translation.target.vpc}"
+        )
+        return Fault("spec", message, waits=True)
+    return None
+
+
+def _forward(spec: OvnDnatRuleSpec) -> Forward:
+    return Forward(spec.protocol.lower() or "tcp", int(spec.external_port), int(spec.internal_port))
 
 
 def usable_eip(reader: Reader, name: str) -> Lease | Fault:
@@ -189,44 +235,39 @@ def _default_balancers(reader: Reader) -> frozenset[str]:
     return frozenset(options(reader).load_balancer_names(options(reader).cluster_router))
 
 
-def _source(spec: OvnSnatRuleSpec) -> str:
-    return f"{spec.vpc} {spec.v4_ip_cidr} {spec.v6_ip_cidr} {spec.vpc_subnet or spec.ip_name}"
-
-
-def _duplicate_snat(reader: Reader, me: User, spec: RuleSpec, eip: Lease) -> str:
-    """Return a message if an older rule translates the same source on the same network. OVN would use only one."""
-    for user, name in reader.by(_SOURCES, _source(spec)) if isinstance(spec, OvnSnatRuleSpec) else ():
-        other = reader.query(eip_addresses, name) if user < me and user.key != me.key else None
-        if other is not None and other.subnet == eip.subnet and ((other.v4 and eip.v4) or (other.v6 and eip.v6)):
-            return f"the older {user} translates the same source: split the range with v4IpCidr and v6IpCidr"
-    return ""
-
-
-def _placement(reader: Reader, accepted: _Accepted) -> str | None:
-    """Return None if the pod's node translates. Otherwise return why it does not, if the spec asks for that."""
-    spec, inside, link = accepted.spec, accepted.target, accepted.translations[0].link
+def _placement(reader: Reader, accepted: _Accepted) -> _Placement:
+    """Return whether the pod's node translates. The gateway node translates everything but some floating IPs."""
+    spec = accepted.spec
     if not isinstance(spec, OvnFipSpec) or spec.type == "centralized":
-        return ""
+        return _Placement(distributed=False)
+    reason = _reason_to_centralize(reader, accepted)
+    if not reason:
+        return _Placement(distributed=True)
+    return _Placement(distributed=False, remark=f"the gateway node translates, because {reason}" if spec.type else "")
+
+
+def _reason_to_centralize(reader: Reader, accepted: _Accepted) -> str:
+    eip, inside, link = accepted.spec.ovn_eip, accepted.target, accepted.translations[0].link
     if not inside.mac:
-        why = "the internal address is not a pod's"
-    elif reader.query(eip_type, spec.ovn_eip) == "lrp" or reader.query(
-        contention.in_use, spec.ovn_eip, contention.SHARED
-    ):
-        why = "the OvnEip has other users"
-    elif (link is not None and not link.on_link) or reader.query(is_announced, spec.ovn_eip):
-        why = "the physical network routes the OvnEip to the router port"
-    elif not reader.query(uplinks.reaches, inside.node, accepted.eip.subnet):
-        why = f"node {inside.node} has no bridge to subnet {accepted.eip.subnet}"
-    else:
-        return None
-    return f"the gateway node translates, because {why}" if spec.type else ""
+        return "the internal address is not a pod's"
+    if reader.query(eip_type, eip) == "lrp" or reader.query(contention.in_use, eip, contention.SHARED):
+        return "the OvnEip has other users"
+    if any(_balancers.is_router_backend(reader, inside.vpc, host) for host in (inside.v4, inside.v6) if host):
+        return "an OvnDnatRule or RouterLBRule leads to the same pod"
+    if (link is not None and not link.on_link) or reader.query(is_announced, eip):
+        return "the physical network routes the OvnEip to the router port"
+    if not reader.query(uplinks.reaches, inside.node, accepted.eip.subnet):
+        return f"node {inside.node} has no bridge to subnet {accepted.eip.subnet}"
+    return ""
 
 
 def _rows(reader: Reader, name: str, accepted: _Accepted, *, distributed: bool) -> Iterator[Item]:
     spec = accepted.spec
+    for translation in accepted.translations:
+        if translation.link is not None and not translation.link.on_link:
+            yield _isolation.routed_address(translation.link.subnet, translation.external)
     if isinstance(spec, OvnDnatRuleSpec):
-        ports = Forward(spec.protocol.lower() or "tcp", int(spec.external_port), int(spec.internal_port))
-        yield from translations.forwarded(reader, name, accepted.translations, ports)
+        yield from translations.forwarded(reader, name, accepted.translations, _forward(spec))
         return
     for one in accepted.translations:
         yield from translations.egress(reader, one)
@@ -310,10 +351,6 @@ def _incomplete_input(reader: Reader, _: str) -> Iterator[Item]:
         yield Hold(_UNKNOWN_SCOPE)
 
 
-def _by_source(rule: OvnSnatRule) -> list[tuple[str, tuple[User, str]]]:
-    return [] if rule.metadata.deleting else [(_source(rule.spec), (user_of(rule), rule.spec.ovn_eip))]
-
-
 _OWNS: Final = {
     "NAT": ours,
     "Load_Balancer": marked_with(DNAT_MARK),
@@ -329,9 +366,10 @@ FEATURE: Final = Feature(
         Unit("ovn-dnat-rule", "OvnDnatRule", partial(_rule, "OvnDnatRule")),
         Unit("ovn-nat-input", "Options", _incomplete_input),
         takeover.UNIT,
+        _balancers.UNIT,
     ),
-    indexes=(*contention.INDEXES, *translations.INDEXES, Catalogue(_SOURCES, "OvnSnatRule", _by_source)),
-    facts=takeover.FACTS,
+    indexes=(*contention.INDEXES, *translations.INDEXES, *_sources.INDEXES, *_balancers.INDEXES),
+    facts=(*takeover.FACTS, *_balancers.FACTS),
     owns=_OWNS,
     scopes={table: lambda row, _, own=own: (_UNKNOWN_SCOPE,) if own(row) else () for table, own in _OWNS.items()},  # type: ignore[misc]
     checks=tuple(Check(kind.resource.kind, _check) for kind in _KINDS),

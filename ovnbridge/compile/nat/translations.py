@@ -20,13 +20,14 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.loadbalancer import SwitchLBRule
-from ovnbridge.model.kube import Service
+from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.ovn import Ref
-from ovnbridge.model.service import Backend, chosen, slice_ports
+from ovnbridge.model.service import Backend, chosen, cluster_addresses, slice_ports
 
 DNAT_MARK: Final = "ovn-dnat-vpc"
 """External ID of an OvnDnatRule's load balancer: the VPC whose router has it."""
 _SWITCH_RULES: Final = "switch-lb-rule-by-vip"
+_CLUSTER_IPS: Final = "service-by-cluster-ip"
 
 
 class Translation(msgspec.Struct, frozen=True):
@@ -107,26 +108,43 @@ def forwarded(reader: Reader, name: str, translations: list[Translation], ports:
     yield Member("Logical_Router", vpc, "load_balancer", Ref("Load_Balancer", name))
 
 
-def _backends(reader: Reader, one: Translation, ports: Forward) -> list[Backend]:
-    """Return the internal address, or the endpoints if a SwitchLBRule has that address and port.
+def services_with_cluster_ip(reader: Reader, host: str) -> list[str]:
+    """Return the keys of the Services that have a cluster IP."""
+    return reader.by(_CLUSTER_IPS, host)
 
-    A switch does not load-balance the packets that come from its router.
-    """
+
+def served_port(reader: Reader, one: Translation, ports: Forward) -> tuple[str, ServicePort] | None:
+    """Return the key and port of the VPC's Service or SwitchLBRule that has the internal address and port."""
+    keys = services_with_cluster_ip(reader, one.internal)
     for name in reader.by(_SWITCH_RULES, one.internal):
-        rule = reader.get(SwitchLBRule, name)
-        key = f"{rule.spec.namespace or 'default'}/slr-{name}" if rule is not None else ""
+        if (rule := reader.get(SwitchLBRule, name)) is not None:
+            keys.append(f"{rule.spec.namespace or 'default'}/slr-{name}")
+    for key in keys:
         service = reader.get(Service, key)
         if service is None or vpc_of_service(reader, key) != one.target.vpc:
             continue
         for port in service.spec.ports or ():
             if (port.protocol.lower(), port.port) == (ports.protocol, ports.internal):
-                slices = filter(None, (permitted_slice(reader, found) for found in reader.by(SLICES_BY_SERVICE, key)))
-                served = [entry for found in slices for entry in slice_ports(found)]
-                return sorted(chosen(served, address.host_family(one.internal) or 4, port.name, port.protocol))
-    return [Backend(one.internal, ports.internal)]
+                return key, port
+    return None
+
+
+def _backends(reader: Reader, one: Translation, ports: Forward) -> list[Backend]:
+    """Return the internal address, or the endpoints if a Service or SwitchLBRule has that address and port.
+
+    A switch does not load-balance the packets that come from its router.
+    """
+    served = served_port(reader, one, ports)
+    if served is None:
+        return [Backend(one.internal, ports.internal)]
+    key, port = served
+    slices = filter(None, (permitted_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key)))
+    entries = [entry for endpoints in slices for entry in slice_ports(endpoints)]
+    return sorted(chosen(entries, address.host_family(one.internal) or 4, port.name, port.protocol))
 
 
 INDEXES: Final = (
+    Index(_CLUSTER_IPS, "Service", lambda service: {address.shortest(host) for host in cluster_addresses(service)}),
     Index(
         _SWITCH_RULES, "SwitchLBRule", lambda rule: {address.shortest(vip.strip()) for vip in rule.spec.vip.split(",")}
     ),

@@ -44,10 +44,26 @@ def external_chassis(reader: Reader) -> tuple[str, ...]:
 
 
 def is_gateway(reader: Reader, name: str) -> bool:
-    """Return whether a node has the external gateway label, or the ConfigMap lists it. Memoised query."""
+    """Return whether a node has the external gateway label, or the ConfigMap lists it. Memoised query.
+
+    With `type: distributed`, the list counts only while no node has the label. Kube-OVN labels the listed nodes while
+    the type is centralized, so they stay gateways when the type changes.
+    """
     node, config = reader.get(Node, name), enabled_config(reader)
-    listed = config is not None and not config.distributed and name in config.nodes
-    return node is not None and (listed or node.metadata.label(EXTERNAL_GATEWAY) == "true")
+    if node is None:
+        return False
+    if _has_label(node):
+        return True
+    if config is None or name not in config.nodes:
+        return False
+    return not (config.distributed and reader.any(_LABELLED.name, ""))
+
+
+def _has_label(node: Node) -> bool:
+    return node.metadata.label(EXTERNAL_GATEWAY) == "true"
+
+
+_LABELLED: Final = Index("labelled-gateway-nodes", "Node", lambda node: ("",) if _has_label(node) else ())
 
 
 def spread(vpc: str, chassis: tuple[str, ...]) -> list[str]:
@@ -106,7 +122,7 @@ def _by_node(found: Registered) -> tuple[str, ...]:
     return (found.node,)
 
 
-INDEXES = (Index("chassis-node", CHASSIS, _by_node),)
+INDEXES = (Index("chassis-node", CHASSIS, _by_node), _LABELLED)
 
 
 FEATURE = Feature(

@@ -37,6 +37,13 @@ class GatewayOptions(msgspec.Struct, frozen=True):
             " 0 leaves OVN's setting unchanged"
         ),
     ] = 400
+    gateway_retry_interval: Annotated[
+        int,
+        Option(
+            "time in ms after which a VPC with enableBfd tries the next gateway node, while its session with the"
+            " external gateway is down; it must exceed the time that OVN needs to move a port (ovnbridge only)"
+        ),
+    ] = 3000
 
 
 class GatewayConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -77,15 +77,18 @@ def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: 
         if not here:
             return
         found += here
-    # If the address is in use in one subnet, omit that it is outside the others.
-    yield from [problem for problem in found if problem.code == CONFLICT] or found
+    # If the address is in one subnet, omit that it is outside the others.
+    inside = [problem for problem in found if problem.code == CONFLICT or isinstance(problem, Caution)]
+    yield from inside or found
 
 
 def _places(reader: Reader, new: Pod, view: SubnetView, field: str, parts: list[str]) -> Iterator[Denial]:
     for part in parts:
         problem = place_problem(view.cidr_block, view.gateway, part)
         if problem:
-            yield Denial(field, f"{problem} of subnet {view.name}")
+            # The pod stays pending with an event, and starts if the subnet gets another gateway.
+            finding = Caution if address.canonical(part) in map(address.canonical, view.gateway.split(",")) else Denial
+            yield finding(field, f"{problem} of subnet {view.name}")
             continue
         other = holder(reader, view.name, part, own=_own(reader, new, view.name, part))
         if other:
@@ -107,10 +110,10 @@ def _own(reader: Reader, new: Pod, subnet: str, part: str) -> set[str]:
 def _pool(
     reader: Reader, new: Pod, views: list[SubnetView], field: str, text: str, *, template: bool
 ) -> Iterator[Denial]:
-    """Check `ip_pool`. A named IPPool must exist. In a list, a pod needs one free entry and a workload needs all."""
+    """Check `ip_pool`. In a list, a pod needs one free entry and a workload needs all."""
     if not is_list(text):
         if reader.get(IPPool, text) is None:
-            yield Denial(field, f"ippool {text} does not exist")
+            yield Caution(field, f"ippool {text} does not exist: the pod stays pending until it does")
         return
     problems = [list(_group(reader, new, views, field, entry)) for entry in groups(text)]
     if template or all(problems):

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.deployment import ADOPTED, LABEL, owner_reference, workload
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
-from ovnbridge.compile.indexes import SLICES_BY_SERVICE
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE, VPC_DNS_BY_SUBNET
 from ovnbridge.compile.options import Options, options, unknown
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.feature import Feature, Kind, Write
@@ -192,6 +192,10 @@ FEATURE = Feature(
         Unit("vpc-dns-deployment", "Deployment", _orphaned_deployment),
         Unit("vpc-dns-rule", "SwitchLBRule", _orphaned_rule),
     ),
-    indexes=(Index("vpc-dns-vpc", _KIND, _by_vpc), Index("vpc-dns-resolving", "Node", _resolving)),
+    indexes=(
+        Index("vpc-dns-vpc", _KIND, _by_vpc),
+        Index(VPC_DNS_BY_SUBNET, _KIND, lambda dns: (dns.spec.subnet,)),
+        Index("vpc-dns-resolving", "Node", _resolving),
+    ),
     writes=(Write(DEPLOYMENTS.resource, ("create", "patch", "delete")),),
 )

@@ -96,22 +96,25 @@ def _vlan(reader: Reader, name: str) -> Iterator[Item]:
         yield Spec("Vlan", name, {"provider": options(reader).default_provider_name})
     if view.conflict:
         message = f"id {view.tag} on provider network {view.network} is already used by vlan {view.conflict}"
-        yield warning("Vlan", name, "VlanConflict", Fault("spec.id", message))
+        yield warning("Vlan", name, "VlanConflict", Fault("spec.id", message, yields=True))
     subnets = tuple(sorted(reader.by("subnet-vlan", name)))
     yield Status("Vlan", name, msgspec.structs.replace(vlan.status, subnets=subnets, conflict=bool(view.conflict)))
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Reject the deletion of a Vlan that has subnets, and a Vlan without a provider network or a valid tag."""
-    users = reader.by("subnet-vlan", request.key)
-    if request.operation == DELETE and users:
-        yield Denial("", f"vlan {request.key} is in use by subnet {abridged(users)}", FORBIDDEN)
+    """Reject the deletion of a Vlan whose subnets are not being deleted, and an invalid tag."""
+    if request.operation == DELETE:
+        if users := _remaining_subnets(reader, request.key):
+            yield Denial("", f"vlan {request.key} is in use by subnet {abridged(users)}: delete that first", FORBIDDEN)
+        return
     new = request.value
-    if request.operation != DELETE and isinstance(new, Vlan):
-        if not (new.spec.provider or new.spec.provider_interface_name):
-            yield Denial("spec.provider", "a provider network is required")
-        if not 0 <= (new.spec.id or new.spec.vlan_id) <= 4095:
-            yield Denial("spec.id", f"{new.spec.id or new.spec.vlan_id} is not between 0 and 4095")
+    if isinstance(new, Vlan) and not 0 <= _tag(new) <= 4095:
+        yield Denial("spec.id", f"{_tag(new)} is not between 0 and 4095")
+
+
+def _remaining_subnets(reader: Reader, vlan: str) -> list[str]:
+    subnets = (reader.get(Subnet, name) for name in reader.by("subnet-vlan", vlan))
+    return [subnet.metadata.name for subnet in subnets if subnet is not None and not subnet.metadata.deleting]
 
 
 def _by_tag(vlan: Vlan) -> tuple[str, ...]:

@@ -68,7 +68,7 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
         if found is None or isinstance(found, Waiting):
             return  # A subnet that waits for its Vlan keeps its conditions.
         problem = found if isinstance(found, SubnetProblem) else _not_ready(reader, name, found, spec)
-    if problem is None and isinstance(found, SubnetView) and not _is_counted(reader, found):
+    if problem is None and isinstance(found, SubnetView) and not _is_complete(reader, found, spec):
         return
     if subnet.metadata.deleting and clusters_own(name, options(reader)):
         message = "the cluster requires this subnet: it is not deleted and keeps working"
@@ -92,8 +92,13 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     yield Status("Subnet", name, value, after_commit=problem is None)
 
 
-def _is_counted(reader: Reader, view: SubnetView) -> bool:
-    """Return whether the address counts match the subnet's current range. Clients read them once it is Ready."""
+def _is_complete(reader: Reader, view: SubnetView, spec: object) -> bool:
+    """Return whether the subnet's own addresses and its counts are known. Clients read them once it is Ready."""
+    if view.is_ovn and view.u2o and not view.u2o_ip:
+        return False
+    snoops = view.is_ovn and bool(view.cidr_block) and isinstance(spec, SubnetSpec) and spec.enable_multicast_snoop
+    if snoops and querier_lease(reader, view.name) is None:
+        return False
     config = reader.get(COUNTED, view.name)
     return config is not None and (config.cidr_block, config.exclude_ips) == (view.cidr_block, view.exclude_ips)
 

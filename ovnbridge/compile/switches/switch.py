@@ -106,8 +106,9 @@ def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
     if view.enable_lb and opts.enable_lb:
         lbs = (*opts.load_balancer_names(view.vpc), *shards(view.vpc, opts))
         lbs += tuple(reader.query(extra_load_balancers, view.vpc))
-        if view.logical:  # An external switch must pass the EIPs on to the router.
-            lbs += tuple(balancer.name for balancer in eip_balancers(reader, view.vpc))
+    # An external switch must pass the EIPs on to the router.
+    if view.needs_router and (view.enable_lb or view.name == opts.node_switch):
+        lbs += tuple(balancer.name for balancer in eip_balancers(reader, view.vpc))
     return Row(
         "Logical_Switch",
         view.name,
@@ -177,7 +178,10 @@ def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Ite
         yield Denial("spec.cidrBlock", "cidrBlock cannot be added to or removed from an existing subnet")
     router = options(reader).cluster_router
     if new.vpc != old.vpc and not (old.vpc == "" and new.vpc == router):
-        yield Denial("spec.vpc", f"a subnet cannot change its vpc; this one is in {old.vpc or router}")
+        if old.vlan and new.vlan:  # This is how an underlay subnet joins a VPC. Its pods stay on their VLAN.
+            yield Caution("spec.vpc", f"the subnet leaves vpc {old.vpc or router}, and loses its Services and routes")
+        else:
+            yield Denial("spec.vpc", f"an overlay subnet cannot change its vpc; this one is in {old.vpc or router}")
     used = reader.by(IPS_BY_SUBNET, name)
     if used and new.gateway != old.gateway and new.gateway != _defaulted(old):
         yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {abridged(used)}")

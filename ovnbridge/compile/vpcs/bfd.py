@@ -34,18 +34,23 @@ def bfd_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
     if found is None or not _enabled(found):
         return ()
     selector = found.spec.bfd_port.node_selector if found.spec.bfd_port is not None else None
-    names = [name for name in reader.query(node_names) if reader.query(chassis_of, name)]
-    if selector is not None:
-        names = [
-            name
-            for name in names
-            if (node := reader.get(Node, name)) is not None and matches(selector, node.metadata.all_labels())
-        ]
+    names = [name for name in reader.query(_selected_nodes, vpc) if reader.query(chassis_of, name)]
     # The current hosts keep their order, so that the active one does not change.
     hosting = [name for name in reader.query(_hosts, vpc) if name in names]
     names = list(dict.fromkeys([*hosting, *names]))
     chosen = [name for name in names if reader.query(node_ready, name)] or names
     return tuple(chosen if selector is not None else chosen[:_MOST_NODES])
+
+
+def _selected_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
+    """Return the nodes that the selector of a VPC's BFD port matches. Memoised query."""
+    owner = reader.get(Vpc, vpc)
+    port = owner.spec.bfd_port if owner is not None else None
+    names = reader.query(node_names)
+    if port is None or port.node_selector is None:
+        return tuple(names)
+    nodes = filter(None, (reader.get(Node, name) for name in names))
+    return tuple(node.metadata.name for node in nodes if matches(port.node_selector, node.metadata.all_labels()))
 
 
 def _hosts(reader: Reader, vpc: str) -> tuple[str, ...]:
@@ -69,11 +74,16 @@ def obstacles(reader: Reader, vpc: Vpc) -> list[Fault]:
     """Return an error if no node can host the port yet."""
     if not _enabled(vpc) or faults(vpc) or reader.query(bfd_nodes, vpc.metadata.name):
         return []
+    if not reader.query(_selected_nodes, vpc.metadata.name):
+        return [Fault("spec.bfdPort", "bfdPort: nodeSelector matches no node: label one", waits=True)]
     return [Fault("spec.bfdPort", "bfdPort: none of the selected nodes has a chassis", waits=True)]
 
 
 def _possible(reader: Reader, vpc: Vpc) -> bool:
-    return not (faults(vpc) or obstacles(reader, vpc))
+    """Return whether the port can be compiled. If the selector matches no node, the port is on none."""
+    name = vpc.metadata.name
+    waits_for_chassis = reader.query(_selected_nodes, name) and not reader.query(bfd_nodes, name)
+    return not (faults(vpc) or waits_for_chassis)
 
 
 def _addresses(port: BfdPort) -> list[str]:
@@ -124,8 +134,7 @@ def own_group(row: ActualRow) -> bool:
 def own_session(row: ActualRow) -> bool:
     """Return whether a BFD row is an egress gateway's session on a VPC's BFD port.
 
-    The row is kept while the port exists. It must be deleted with the port, because ovn-northd 26.03 crashes on a
-    session without a port.
+    The row is kept while the port exists.
     """
     return ours(row) and str(row.columns.get("logical_port", "")).startswith(bfd_port_name(""))
 

@@ -16,7 +16,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node, ServiceCIDR
-from ovnbridge.model.names import ENCRYPTS, annotation
+from ovnbridge.model.names import DEFAULT_ISOLATION, ENCRYPTS, annotation
 from ovnbridge.model.ovn import Value
 from ovnbridge.model.resource import NODE, PROVIDER_NETWORK, SERVICE_CIDR, SUBNET, VLAN, VPC
 
@@ -38,7 +38,9 @@ def _cluster(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _objects(opts: Options) -> Iterator[Item]:
-    yield Object("Vpc", opts.cluster_router, _body("Vpc", opts.cluster_router, {}))
+    # The default Vpc of an upgraded cluster exists without the annotation, so its routed setups keep working.
+    metadata = {"name": opts.cluster_router, "annotations": {DEFAULT_ISOLATION: "true"}}
+    yield Object("Vpc", opts.cluster_router, {**_body("Vpc", opts.cluster_router, {}), "metadata": metadata})
     gateway = default_gateway(opts.node_switch_cidr, opts.node_switch_gateway)
     yield Object(
         "Subnet",

@@ -18,11 +18,11 @@ from ovnbridge.compile.nodes.gateway_config import GatewayConfig, GatewayOptions
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, options_of, router_mac
 from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
-from ovnbridge.compile.rows import gateway_chassis, marked, router_port, switch_port
+from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_route, switch_port
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import bfd, failover, next_hops
+from ovnbridge.compile.vpcs import _gateway_session, _mtu, _nat_users, bfd, failover, next_hops
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact, Feature, Kind
@@ -44,6 +44,8 @@ _NETWORKS: Final = "GatewayPortNetworks"
 """World table: the `networks` of each existing router port that has gateway chassis. Key: name."""
 _GATEWAYS: Final = "GatewayPortNextHops"
 """World table: the last valid gateways of the ConfigMap's port, which its external IDs record. Key: name."""
+_UNUSED_TABLE: Final = "bfd_restart"
+"""A route table of no port. Its route makes OVN run a BFD session that no other route refers to."""
 _MANY_ROUTERS: Final = 100
 """With more routers on a switch, flooding an ARP request to all of them nears Open vSwitch's limit of resubmits."""
 
@@ -77,11 +79,29 @@ def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     ):
         return ()
     named = external_subnets(vpc, opts)
-    if name != opts.cluster_router:
-        return named
-    config = reader.query(gateway_config.gateway_config)
-    enabled = config.enabled if config is not None else vpc.spec.enable_external and not named
-    return tuple(dict.fromkeys((opts.external_gateway_switch, *named))) if enabled else named
+    config = reader.query(gateway_config.gateway_config) if name == opts.cluster_router else None
+    if config is not None:
+        has_default = config.enabled
+    else:
+        has_default = vpc.spec.enable_external and (not named or _keeps_default_subnet(reader, vpc, named))
+    return tuple(dict.fromkeys((opts.external_gateway_switch, *named))) if has_default else named
+
+
+def _keeps_default_subnet(reader: Reader, vpc: Vpc, named: tuple[str, ...]) -> bool:
+    """Return whether a VPC that lists other subnets still uses the port that it had on the default one.
+
+    Kube-OVN never removes that port when `extraExternalSubnets` is set, so users add a network with this edit.
+    """
+    name, subnet = vpc.metadata.name, options(reader).external_gateway_switch
+    port = router_port_name(name, subnet)
+    if subnet in named or not (reader.get(_NETWORKS, port) or reader.query(eip_addresses, port)):
+        return False
+    hops = [route.next_hop_ip for route in vpc.spec.static_routes]
+    hops += [hop.strip() for policy in vpc.spec.policy_routes for hop in policy.next_hop_ip.split(",")]
+    network = reader.query(described, subnet)
+    cidrs = network.spec.cidr_block if network is not None else ""
+    routes_through_it = any(address.host_family(hop) and address.contains(cidrs, hop) for hop in hops)
+    return routes_through_it or vpc.spec.enable_bfd or reader.query(_nat_users.uses_subnet, name, subnet)
 
 
 def _config(reader: Reader, vpc: str, subnet: str) -> GatewayConfig | None:
@@ -161,6 +181,42 @@ def has_port(reader: Reader, vpc: str, subnet: str) -> bool:
     return desired or reader.get(ROUTER_MAC, router_port_name(vpc, subnet)) is not None
 
 
+def port_networks(reader: Reader, vpc: str, subnet: str) -> tuple[str, ...]:
+    """Return the addresses, with prefix lengths, of an external port that is desired or held. Memoised query."""
+    port = reader.query(attachment, vpc, subnet)
+    if isinstance(port, Attachment):
+        return port.networks
+    return reader.get(_NETWORKS, router_port_name(vpc, subnet)) or ()
+
+
+class _Watched(msgspec.Struct, frozen=True):
+    """The BFD session with which a VPC watches the gateway of the default external subnet."""
+
+    row: Ref
+    gateway: str
+    state: failover.Session
+
+
+def _watched(reader: Reader, name: str) -> _Watched | None:
+    """Return a VPC's session with the external gateway, if it has one. Memoised query."""
+    vpc, opts = reader.get(Vpc, name), options(reader)
+    subnet = opts.external_gateway_switch
+    if vpc is None or not _wants_bfd(vpc, opts) or subnet not in reader.query(attached_subnets, name):
+        return None
+    attached = reader.query(attachment, name, subnet)
+    if not isinstance(attached, Attachment) or not attached.gateway:
+        return None
+    port = router_port_name(name, subnet)
+    state = _gateway_session.next_state(reader, port, attached.gateway, attached.chassis)
+    return _Watched(Ref("BFD", (port, attached.gateway)), attached.gateway, state)
+
+
+def restarting_gateway(reader: Reader, vpc: str) -> str:
+    """Return the next hop whose BFD session is being restarted, or "". No route may depend on the session then."""
+    watched = reader.query(_watched, vpc)
+    return watched.gateway if watched is not None and watched.state.phase else ""
+
+
 def default_subnet(reader: Reader, name: str, version: int) -> str:
     """Return the external subnet that a custom VPC's default route of one family uses, or "". Memoised query.
 
@@ -192,6 +248,8 @@ def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref |
         return {}
     gateway = reader.query(gateways, name, subnet)[version == 6]
     if version == 6 or subnet != opts.external_gateway_switch or not _wants_bfd(vpc, opts):
+        return {gateway: None}
+    if gateway == restarting_gateway(reader, name) and not ecmp_nodes(reader, vpc):
         return {gateway: None}
     hops = ecmp_nodes(reader, vpc) or (gateway,)
     return {hop: Ref("BFD", (router_port_name(name, subnet), hop)) for hop in hops}
@@ -272,15 +330,18 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
         allocates = reader.query(described, subnet) is not None and not reader.query(closing, subnet)
         if allocates and (config is None or not (config.networks or config.faults)):
             yield Object("OvnEip", name, _eip(reader, name, router, subnet))
-        watched = subnet == opts.external_gateway_switch and _wants_bfd(vpc, opts)
+        is_watched = subnet == opts.external_gateway_switch and _wants_bfd(vpc, opts)
+        watched = reader.query(_watched, router) if is_watched else None
         if isinstance(found, Attachment):
-            lost_on = _failover_state(reader, router, found).lost_on if watched else ()
+            lost_on = watched.state.lost_on if watched is not None else ()
             yield from _port(reader, router, name, found, tuple(failover.ranked(found.chassis, lost_on)))
         else:
             yield Hold(port_scope(name))
-        if watched and isinstance(found, Attachment) and found.gateway:
-            yield _session(name, found.gateway, opts, failover.marks(_failover_state(reader, router, found)))
-        if watched and has_port(reader, router, subnet):
+        if watched is not None:
+            yield _session(name, watched.gateway, opts, failover.marks(watched.state))
+        if watched is not None and watched.state.phase == failover.VERIFY:
+            yield static_route(router, f"{watched.gateway}/32", watched.gateway, table=_UNUSED_TABLE, bfd=watched.row)
+        if is_watched and has_port(reader, router, subnet):
             yield from (_session(name, hop, opts, {}) for hop in ecmp_nodes(reader, vpc))
 
 
@@ -301,6 +362,13 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
         return others
     message = presentable("; ".join(fault.message for fault in obstacles(reader, vpc, opts)))
     status, reason = ("False", "VpcIncomplete") if message else ("True", "Attached")
+    watched = reader.query(_watched, vpc.metadata.name)
+    if not message and watched is not None and failover.is_outage(watched.state):
+        status, reason = "False", "GatewayUnreachable"
+        message = (
+            f"the BFD session with {watched.gateway} is down, and the controller tries each gateway node in turn:"
+            " check the nodes' uplinks, and that the gateway answers BFD"
+        )
     return (Condition(type=CONDITION, status=status, reason=reason, message=message), *others)
 
 
@@ -315,7 +383,7 @@ def _eip(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any]:
 
 
 def _port(reader: Reader, router: str, name: str, found: Attachment, chassis_order: tuple[str, ...]) -> Iterator[Item]:
-    mtu = _smallest_mtu(reader, router, found.subnet)
+    mtu = _mtu.smallest(reader, router, found.subnet)
     columns: dict[str, Value] = {
         "networks": frozenset(found.networks),
         "peer": None,
@@ -336,21 +404,8 @@ def _port(reader: Reader, router: str, name: str, found: Attachment, chassis_ord
         yield Member("Logical_Switch", found.subnet, "other_config", "broadcast-arps-to-all-routers", "false")
 
 
-def _smallest_mtu(reader: Reader, vpc: str, external: str) -> int:
-    """Return the smallest `mtu` of the VPC's subnets and the external one, or 0 if none sets it."""
-    views = (reader.query(subnet_view, name) for name in (external, *reader.query(subnets_of_vpc, vpc)))
-    routed = (view for view in views if view is not None and (view.needs_router or view.name == external))
-    return min((view.mtu for view in routed if view.mtu), default=0)
-
-
 def _has_many_routers(reader: Reader, subnet: str) -> bool:
     return len(reader.by(next_hops.EIPS_BY_TYPE, f"{subnet} lrp")) > _MANY_ROUTERS
-
-
-def _failover_state(reader: Reader, router: str, found: Attachment) -> failover.Session:
-    """Return the failover state to store for the BFD session with the external gateway."""
-    known = reader.get(failover.SESSIONS, failover.session_key(router_port_name(router, found.subnet), found.gateway))
-    return failover.after(found.chassis, known or failover.Session())
 
 
 def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:
@@ -373,8 +428,13 @@ def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
 FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
-    indexes=next_hops.INDEXES,
-    facts=(Fact("Logical_Router_Port", _NETWORKS, _networks), Fact("Logical_Router_Port", _GATEWAYS, _gateways)),
+    indexes=(*next_hops.INDEXES, *_nat_users.INDEXES, _mtu.INDEX),
+    facts=(
+        Fact("Logical_Router_Port", _NETWORKS, _networks),
+        Fact("Logical_Router_Port", _GATEWAYS, _gateways),
+        _gateway_session.FACT,
+        *_nat_users.FACTS,
+    ),
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
         "Logical_Switch_Port": _switch_port_scopes,

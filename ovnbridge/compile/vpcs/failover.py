@@ -1,8 +1,16 @@
-"""Orders the gateway chassis of an external port, so that a chassis that lost the external gateway comes last.
+"""Orders the gateway chassis of an external port, so that the port ends on a chassis that reaches the external gateway.
 
 OVN moves a port when its chassis is unreachable, but not when that chassis cannot reach the gateway. The BFD session
-detects that case. Its external_ids record where it was last up and which chassis lost it, so the order survives a
-restart.
+detects that case. A chassis on which the session goes down, or does not come up in time, moves to the end of the order.
+
+ovn-controller writes the session's status only when its own state changes. A chassis that takes the port over and never
+reaches the gateway therefore leaves its predecessor's `up` in the row. After each move of a session that is up, the
+controller restarts the session in two phases, while the routes forward without it:
+
+- `RESET`: no route refers to the session, so OVN sets it to `admin_down` and ovn-controller forgets its state.
+- `VERIFY`: a route that no packet uses refers to it, so it starts again from `down`.
+
+The session's external_ids hold the state, so it survives a restart. `controller/_session_timers.py` measures the time.
 """
 
 from __future__ import annotations
@@ -11,21 +19,35 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 SESSIONS: Final = "ExternalSession"
 """World table: the BFD rows of NB as `Session`. Key: `session_key`."""
+TIMED_OUT: Final = "ExternalSessionTimedOut"
+"""World table: each `Session` that has stayed unchanged for its `timeout`. Key: `session_key`."""
+RESET: Final = "reset"
+VERIFY: Final = "verify"
 _UP_ON: Final = "up-on"
 _LOST_ON: Final = "lost-on"
-MARKS: Final = frozenset({_UP_ON, _LOST_ON})
+_TRIED_ON: Final = "tried-on"
+_PHASE: Final = "phase"
+MARKS: Final = frozenset({_UP_ON, _LOST_ON, _TRIED_ON, _PHASE})
 """The external_ids in which a BFD row stores its failover state."""
+_NOT_UP: Final = ("down", "init")
 
 
 class Session(msgspec.Struct, frozen=True):
-    """A BFD session's OVN status, the chassis on which it was last up, and those that lost it, oldest first."""
+    """A BFD session's status in OVN, and its failover state. At most one of `up_on` and `tried_on` is set."""
 
     status: str = ""
     up_on: str = ""
+    """The chassis on which the session is known to be up."""
     lost_on: tuple[str, ...] = ()
+    """The chassis that did not reach the gateway, oldest first."""
+    tried_on: str = ""
+    """The chassis on which the session is expected to come up."""
+    phase: str = ""
+    """`RESET`, `VERIFY`, or "" while the routes depend on the session."""
 
 
 def session_key(port: str, address: str) -> str:
@@ -36,28 +58,73 @@ def session_key(port: str, address: str) -> str:
 def session(row: Mapping[str, Any]) -> Session:
     """Return the `Session` stored in a BFD row."""
     ids = row.get("external_ids") or {}
-    lost = tuple(filter(None, ids.get(_LOST_ON, "").split(",")))
-    return Session(row.get("status") or "", ids.get(_UP_ON, ""), lost)
+    return Session(
+        status=row.get("status") or "",
+        up_on=ids.get(_UP_ON, ""),
+        lost_on=tuple(filter(None, ids.get(_LOST_ON, "").split(","))),
+        tried_on=ids.get(_TRIED_ON, ""),
+        phase=ids.get(_PHASE, ""),
+    )
 
 
-def after(chassis: Sequence[str], found: Session) -> Session:
-    """Return the next failover state of a session. `chassis` are the port's candidates in their default order."""
-    lost = [one for one in found.lost_on if one in chassis]
-    first = next(iter(ranked(chassis, lost)), "")
-    others = [one for one in lost if one != first]
+def after(chassis: Sequence[str], found: Session, host: str = "", *, timed_out: bool = False) -> Session:
+    """Return the next failover state of a session.
+
+    `chassis` are the port's candidates in their default order. `host` is the chassis that has the port, if OVN reports
+    it. `timed_out` means that `found` has not changed for its `timeout`.
+    """
+    lost_on = tuple(name for name in found.lost_on if name in chassis)
+    if host not in chassis:
+        host = next(iter(ranked(chassis, lost_on)), "")
+    other_losers = tuple(name for name in lost_on if name != host)
+    has_moved = host != (found.up_on or found.tried_on or host)
+
+    up = Session(found.status, up_on=host, lost_on=other_losers)
+    trying = Session(found.status, lost_on=lost_on, tried_on=host)
+    given_up = replace(trying, lost_on=(*other_losers, host))
+    resetting = replace(trying, phase=RESET)
+    verifying = replace(trying, phase=VERIFY)
+
+    if found.phase == RESET:
+        if has_moved or not timed_out:
+            return resetting
+        # Another status means that a row of another program still refers to the session.
+        return verifying if found.status == "admin_down" else trying
+    if has_moved and (found.status == "up" or found.phase == VERIFY):
+        return resetting
     if found.status == "up":
-        return Session("up", first, tuple(others))
-    if found.status == "down" and found.up_on == first:
-        return Session("down", found.up_on, (*others, first))
-    return Session(found.status, found.up_on, tuple(lost))
+        return up
+    if found.phase == VERIFY:
+        return given_up if timed_out else verifying
+    if found.status not in _NOT_UP:  # No route needs the session.
+        return Session(found.status, lost_on=lost_on)
+    if has_moved:
+        return trying
+    if timed_out and given_up == found and len(chassis) > 1:
+        return resetting  # The port has nowhere to go, and the chassis that had it before may have written `down`.
+    return given_up if found.up_on or timed_out else trying
+
+
+def timeout(state: Session, retry_seconds: float) -> float | None:
+    """Return for how many seconds a session may stay in a state, or None if it may stay for ever."""
+    if not state.tried_on:
+        return None
+    if state.phase == RESET and state.status == "admin_down":
+        return retry_seconds / 3  # ovn-controller only has to see the status.
+    return retry_seconds
+
+
+def is_outage(state: Session) -> bool:
+    """Return whether the port is on a chassis that has already failed to reach the gateway, and still does not."""
+    return state.tried_on in state.lost_on and state.status != "up"
 
 
 def ranked(chassis: Iterable[str], lost: Sequence[str]) -> list[str]:
     """Return the chassis by priority. Those that lost the gateway come last, with the most recent loss at the end."""
-    return [*(one for one in chassis if one not in lost), *lost]
+    return [*(name for name in chassis if name not in lost), *lost]
 
 
 def marks(found: Session) -> dict[str, str]:
     """Return the external_ids that store a session's failover state."""
-    given = {_UP_ON: found.up_on, _LOST_ON: ",".join(found.lost_on)}
-    return {key: value for key, value in given.items() if value}
+    ids = {_UP_ON: found.up_on, _LOST_ON: ",".join(found.lost_on), _TRIED_ON: found.tried_on, _PHASE: found.phase}
+    return {key: value for key, value in ids.items() if value}

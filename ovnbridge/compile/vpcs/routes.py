@@ -137,6 +137,8 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
             yield Hold(Ref("Logical_Router_Static_Route", (router, *key)))
             continue
         wanted[key] = {"bfd": given.bfd_id, "options": {_SYMMETRIC: "true"}} if given.bfd_id else _PLAIN
+        if given.bfd_id and given.next_hop_ip == external.restarting_gateway(reader, router):
+            wanted[key] = {**wanted[key], "bfd": None}
     if router != opts.cluster_router and not by_source and not broken:
         # An invalid route keeps its previous row. An additional default route would take half of its traffic.
         wanted |= dict(_external_routes(reader, vpc, subnets, wanted))

@@ -171,7 +171,9 @@ def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ..
         attachment = f"{element.name}.{element.namespace}"
         kind = reader.query(attachment_kind, f"{element.namespace}/{element.name}")
         if isinstance(kind, str):
-            faults.append(annotation_fault(name, kind))
+            # The attachment may come later in the manifest, or its CRD may just have been installed.
+            is_missing = reader.get(NetworkAttachmentDefinition, f"{element.namespace}/{element.name}") is None
+            faults.append(msgspec.structs.replace(annotation_fault(name, kind), yields=is_missing))
             kind = next((p != attachment for p in held if p == attachment or p.startswith(f"{attachment}.ovn")), None)
         if kind is None:
             continue

@@ -15,11 +15,12 @@ from typing import Final
 from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.announcement import POLICIES
 from ovnbridge.compile.bounds import listed
-from ovnbridge.compile.indexes import IPPOOLS_BY_SUBNET, VIPS_BY_ADDRESS
+from ovnbridge.compile.indexes import IPPOOLS_BY_SUBNET, VIPS_BY_ADDRESS, VPC_DNS_BY_SUBNET
 from ovnbridge.compile.lease import vip_subnet
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.vpcs._isolation import foreign_vpcs
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
@@ -222,14 +223,20 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
     own = reader.query(namespace_subnets, namespace)
     if found is None or name in own or _allows(found.metadata.annotation(NAMESPACES), namespace):
         return ""
+    if namespace == options(reader).namespace and reader.any(VPC_DNS_BY_SUBNET, name):
+        return ""  # An administrator chose the subnet for the pods of a VpcDns.
     space = reader.get(Namespace, namespace)
     if space is not None and _allows(space.metadata.annotation(SUBNETS), name):
         return ""
     spec, view = found.spec, reader.query(subnet_view, name)
     bound = spec.namespaces or spec.namespace_selectors or spec.private
-    if view is not None and view.vpc in reader.query(namespace_vpcs, namespace) and not bound:
-        return ""
-    return f"namespace {namespace} may not use subnet {name}: an administrator can list it in annotation {NAMESPACES}"
+    denied = f"namespace {namespace} may not use subnet {name}"
+    advice = f"an administrator can list it in annotation {NAMESPACES}"
+    if view is None or bound or view.vpc not in reader.query(namespace_vpcs, namespace):
+        return f"{denied}: {advice}"
+    if reader.query(foreign_vpcs, name):
+        return f"{denied}, because the router of another VPC is on its network: {advice}"
+    return ""
 
 
 def pool_problem(reader: Reader, namespace: str, name: str) -> str:

@@ -81,11 +81,10 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
     lease = vip_lease(vip)
     user = _user(reader, name, vip)
     if vip.metadata.deleting:
-        paired = _paired_pods(reader, name, vip)
-        if not (user or paired):
+        if not user:  # A pod that only names it in `aaps` loses the address pair.
             yield Finalizer("Vip", name, FINALIZER, present=False)
             return
-        yield deletion.waits("Vip", name, deletion.in_use(f"vip {name}", "pod", [user] if user else paired))
+        yield deletion.waits("Vip", name, deletion.in_use(f"vip {name}", "pod", [user]))
     yield Finalizer("Vip", name, FINALIZER)
     subnet = vip_subnet(vip)
     if lease is None and _awaits_router(reader, vip, subnet):
@@ -113,12 +112,6 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
         yield Hold(lease.subnet)
     elif view.is_ovn:
         yield from _port(reader, name, vip, lease, view)
-
-
-def _paired_pods(reader: Reader, name: str, vip: Vip) -> list[str]:
-    """Return the live pods whose `aaps` annotation names the Vip."""
-    keys = reader.by(PODS_BY_ADDRESS_PAIR, f"{vip.spec.namespace}/{name}") if vip_lease(vip) is not None else ()
-    return [key for key in keys if (pod := reader.get(Pod, key)) is not None and alive(pod)]
 
 
 def _fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault | None:
@@ -329,7 +322,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     if not spec.subnet:
         yield Denial("spec.subnet", "a subnet is required")
     elif request.operation == CREATE and reader.query(described, spec.subnet) is None:
-        yield Denial("spec.subnet", f"subnet {spec.subnet} does not exist: create it before the vip")
+        yield Caution("spec.subnet", f"subnet {spec.subnet} does not exist: the vip gets no address until it does")
     if spec.mac_address and not address.valid_mac(spec.mac_address):
         yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
     view = reader.query(subnet_view, spec.subnet)
@@ -337,10 +330,10 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     yield from holders.check_address(reader, spec.subnet, view, "spec.v6ip", spec.v6_ip, {f"vip {request.key}"})
 
 
-def _by_any_use(pod: Pod) -> Iterable[str]:
-    """Return the Vips in a pod's `aaps` and `vip` annotations."""
-    names = ",".join(pod.metadata.annotation(annotation(name)) for name in ("aaps", "vip"))
-    return {name.strip() for name in names.split(",") if name.strip()}
+def _by_address_user(pod: Pod) -> Iterable[str]:
+    """Return the Vip in a pod's `vip` annotation."""
+    name = pod.metadata.annotation(annotation("vip")).strip()
+    return (name,) if name else ()
 
 
 def _by_vip(pod: Pod) -> tuple[str, ...]:
@@ -375,6 +368,6 @@ FEATURE = Feature(
     kinds=(Kind(VIP, Vip),),
     units=(Unit("vip", "Vip", _vip),),
     indexes=INDEXES,
-    checks=(Check("Vip", _check, (*holders.INDEXES, Index("admission-pod-vip", "Pod", _by_any_use))),),
+    checks=(Check("Vip", _check, (*holders.INDEXES, Index("admission-pod-vip", "Pod", _by_address_user))),),
     leases=(LeaseRecord("Vip", vip_owner, vip_lease, shared_with=lambda vip: vip.metadata.label(LABEL_IP_RESERVED)),),
 )

@@ -1,4 +1,4 @@
-"""Computes the host's routes through `ovn0` to the subnets of the default VPC."""
+"""Computes the host's routes through `ovn0` to the subnets and EIPs of the default VPC."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kernel import ROUTE
 from ovnbridge.model.kube import Node
+from ovnbridge.model.names import OWN_EIPS, annotation
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile import rows
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, this_node
+from ovnbridge.node.compile.subnets import prefixes
 
 
 def routed(reader: Reader) -> tuple[str, ...]:
@@ -22,12 +24,19 @@ def routed(reader: Reader) -> tuple[str, ...]:
     return tuple(plan.routed_cidrs(reader.all(Subnet), cluster_router=options(reader).cluster_router))
 
 
+def _own_eips(reader: Reader, node: Node) -> tuple[str, ...]:
+    """Return the default VPC's EIPs as prefixes. The join switch translates them."""
+    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch")))
+    return prefixes(join.metadata.annotation(OWN_EIPS)) if join is not None else ()
+
+
 def _routes(reader: Reader, _: str) -> Iterator[Item]:
     node = this_node(reader)
     port = plan.node_port(node) if node is not None else None
     if node is None or port is None:
         return
-    for route in plan.host_routes(reader.query(routed), port, node, local_ips=host_addresses(reader)):
+    destinations = (*reader.query(routed), *_own_eips(reader, node))
+    for route in plan.host_routes(destinations, port, node, local_ips=host_addresses(reader)):
         yield rows.route(
             route.destination,
             gateway=route.gateway,

@@ -23,6 +23,7 @@ from ovnbridge.model.ovn import Key
 from ovnbridge.operations.checks import limits as doctor_limits
 from ovnbridge.operations.checks import matches as doctor_matches
 from ovnbridge.operations.checks import observed as doctor_observed
+from ovnbridge.operations.checks._exposure import exposed_vpcs
 from ovnbridge.operations.checks._workarounds import active_workarounds
 from ovnbridge.operations.checks.conflicts import conflicts
 from ovnbridge.operations.checks.pods import (
@@ -306,6 +307,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     doctor_limits.cluster_size,
     doctor_limits.unsupported_settings,
     active_workarounds,
+    exposed_vpcs,
     doctor_matches.unresolved_matches,
     failing_conditions,
     gateways_not_ready,

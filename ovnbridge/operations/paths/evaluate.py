@@ -94,7 +94,7 @@ def _compile(node: match.Expression) -> Test:
 def _predicate(name: str) -> Test:
     if name in ("ip", "arp", "tcp", "udp", "sctp", "icmp"):
         return lambda packet, sets: name in ("ip", packet.protocol)
-    if name in ("nd", "nd_ns", "nd_na", "nd_rs", "nd_ra"):
+    if name in ("nd", "nd_ns", "nd_na", "nd_rs", "nd_ra", "eth.mcast"):
         return lambda packet, sets: False
     if name in ("ip4", "ip6"):
         return lambda packet, sets: packet.version == int(name[2])
@@ -159,6 +159,8 @@ def _field(name: str) -> Callable[[Packet], int | None]:
         return lambda packet: echo[packet.reply] if (packet.protocol, packet.version) == ("icmp", version) else None
     if name == "flags.loopback":
         return lambda packet: 0  # connections of a pod to itself are not evaluated
+    if name in ("eth.dst", "arp.op", "arp.tpa"):
+        return lambda packet: None  # the packet has no Ethernet header, and is not ARP
     if name == "ct_mark.blocked":
         return lambda packet: 0  # only new connections and their replies are evaluated
     if name == "ip.proto":

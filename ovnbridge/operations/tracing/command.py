@@ -149,7 +149,7 @@ def lines(report: Report) -> Iterator[str]:
         yield f"{reached} of {len(report.paths)} backends can be reached; the others:"
         yield from (f"  {verdict_line(path)}" for path in others)
     yield from (f"note: {limit}" for limit in report.limits)
-    for text in report.ovn_trace or ():
-        yield from ("", *text.splitlines())
+    if report.ovn_trace:  # Scripts read the last line. The other runs, such as that of the reply, are in the JSON.
+        yield from ("", *report.ovn_trace[0].splitlines())
     if report.openflow is not None:
         yield f"openflow {report.openflow.node} {report.openflow.port} {report.openflow.flow}"

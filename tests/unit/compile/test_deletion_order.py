@@ -9,7 +9,7 @@ import pytest
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.node import plan
-from tests.support.admission import accepted, judge, refused, review, warned
+from tests.support.admission import accepted, judge, review, warned
 from tests.support.cluster import Cluster, key_of, namespace, node, pod, settled, subnet, vpc
 from tests.support.everything import made
 from tests.support.scenarios.tenancy import told
@@ -21,9 +21,8 @@ NETWORKS = (
     subnet("lan", cidrBlock="10.21.0.0/24"),
     made("IPPool", "pool", subnet="inner", ips=["10.20.0.64/28"], enableAddressSet=True),
     made("Vip", "taken", subnet="lan", namespace="app"),
-    made("Vip", "paired", subnet="inner", namespace="app"),
 )
-PODS = (pod("app/a", "n-1", ip_pool="pool", aaps="paired"), pod("app/b", "n-1", vip="taken"))
+PODS = (pod("app/a", "n-1", ip_pool="pool"), pod("app/b", "n-1", vip="taken"))
 
 
 def running() -> Cluster:
@@ -63,7 +62,15 @@ def test_a_node_keeps_its_route_to_a_subnet_that_waits_for_pods() -> None:
     assert plan.routed_cidrs([waiting], cluster_router="ovn-cluster") == ["10.22.0.0/24"]
 
 
-def test_a_vip_needs_its_subnet() -> None:
+def test_a_vip_that_pods_only_list_as_an_address_pair_is_deleted_at_once() -> None:
+    cluster = settled(*BASE, made("Vip", "paired", subnet="ovn-default", namespace="app"))
+    cluster.apply(pod("app/a", "n-1", aaps="paired")).run()
+    cluster.delete("Vip", "paired").run()
+    assert ("Vip", "paired") not in cluster.api.objects
+    assert not [key for key in cluster.memory.row_keys() if "paired" in str(key)]
+
+
+def test_a_vip_may_be_created_before_its_subnet() -> None:
     wish = made("Vip", "v", subnet="s")
-    refused(review(judge(), "CREATE", wish), "spec.subnet", "subnet s does not exist")
+    warned(review(judge(), "CREATE", wish), "spec.subnet", "subnet s does not exist")
     accepted(review(judge(subnet("s", cidrBlock="10.22.0.0/24")), "CREATE", wish))

@@ -17,6 +17,7 @@ import pytest
 import yaml
 
 from ovnbridge.compile.options import TIMEOUT, Options
+from ovnbridge.model.names import DEFAULT_ISOLATION
 from tests.support.cluster import _KINDS, Cluster, Json, merged
 from tests.support.parity import PARITY, SCENARIOS
 
@@ -207,6 +208,8 @@ def test_a_new_cluster(scenario: str) -> None:
         if kind in ("Node", "Namespace") or (kind, key) == ("Service", "default/kubernetes"):
             cluster.api._store(kind, key, _fresh(obj))
     cluster.run()
+    # Kube-OVN does not isolate VPCs from physical networks.
+    cluster.api.patch("Vpc", "ovn-cluster", {"metadata": {"annotations": {DEFAULT_ISOLATION: None}}})
     for obj in filter(None, yaml.safe_load_all((PARITY / scenario / "objects.yaml").read_text())):
         if obj["kind"] not in _KINDS:
             continue

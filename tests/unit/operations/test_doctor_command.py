@@ -37,8 +37,10 @@ class TestOffline:
     @pytest.mark.parametrize("scenario", ["01-basics", "02-vpc", "07-underlay"])
     def test_what_kube_ovn_wrote_is_healthy(self, scenario: str, capsys: pytest.CaptureFixture[str]) -> None:
         status, document = run(capsys, *self.inputs(scenario))
-        assert (status, checks(document)) == (0, set())
-        notes = {"foreign-rows", "foreign-entries", "not-supported", "ovn-workaround"}
+        # Kube-OVN lets physical hosts route through a U2O address.
+        exposed = (2, {("vpc-exposed", "Vpc ovn-cluster")})
+        assert (status, checks(document)) == (exposed if scenario == "07-underlay" else (0, set()))
+        notes = {"foreign-rows", "foreign-entries", "not-supported", "ovn-workaround", "vpc-exposed"}
         assert {f["check"] for f in document["findings"]} <= notes
 
     def test_addresses(self, capsys: pytest.CaptureFixture[str]) -> None:

@@ -157,3 +157,11 @@ def test_forms(world: tuple[ControllerState, Run], line: str, begins: str) -> No
 def test_bad_input(world: tuple[ControllerState, Run], line: str, said: str) -> None:
     with pytest.raises(InputError, match=said):
         traced(world, line)
+
+
+def test_the_text_of_ovn_trace_ends_with_the_delivery_of_the_request(world):
+    request = trace_command.parse("app/client", "10.16.0.7", ["tcp", "80"])
+    result = trace_command.trace(world[0], request, world[1], texts=True)
+    lines = list(result.lines(result.value))
+    assert sum(line.startswith("# tcp,") for line in lines) == 1
+    assert 'output to "open.app"' in lines[-1]

@@ -28,7 +28,6 @@ ONLY_BEFORE = re.compile(
     r"the name is already used"
     r"|cannot change its vpc|the gateway cannot change|cannot be added to or removed from"
     r"|cannot be changed from|cannot change once it is assigned|must be in lower case|a subnet is required"
-    r"|create it before the vip"
 )
 """Rules that only the webhook has: about names, about what an update changes, about how it is written."""
 
@@ -69,7 +68,9 @@ def agree(cluster: Cluster, operation: str, new: Json, old: Json | None) -> None
     told = list(filter(lasts, warnings(cluster, kind, key)))
     said = "" if verdict["allowed"] else verdict["status"]["message"]
     if verdict["allowed"]:
-        assert not told, f"admitted: {operation} {new}"
+        cautions = " ".join(verdict.get("warnings", ()))
+        unannounced = [event for event in told if event.message not in cautions]
+        assert not unannounced, f"admitted without a warning: {operation} {new}"
     elif not ONLY_BEFORE.search(said):
         assert warnings(cluster, kind, key), f"refused, though it works: {said}: {operation} {new}"
 
@@ -94,11 +95,12 @@ def test_both_say_the_same(kind: str, rounds: int) -> None:
 
 
 def test_there_is_something_to_agree_upon() -> None:
-    """Each kind has candidates that pass and candidates that do not."""
+    """Each kind has valid candidates, and candidates that are rejected or get a warning."""
     cluster = stage()
     cluster.run()
     at = follower(cluster)
     for kind in KINDS:
         pick = random.Random(f"{kind} both")
-        verdicts = [review(at, "CREATE", candidate(kind, pick))["allowed"] for _ in range(60)]
-        assert 5 <= sum(verdicts) <= 55, (kind, sum(verdicts))
+        verdicts = [review(at, "CREATE", candidate(kind, pick)) for _ in range(60)]
+        clean = sum(verdict["allowed"] and not verdict.get("warnings") for verdict in verdicts)
+        assert 5 <= clean <= 55, (kind, clean)

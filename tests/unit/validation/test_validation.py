@@ -171,9 +171,9 @@ class TestDeletion:
 
     def test_vip_in_use(self) -> None:
         old = vip("v", "s", v4ip="10.20.0.9")
-        at = judge(subnet("s", **CIDR), old, pod("app/p", aaps="x,v"))
+        at = judge(subnet("s", **CIDR), old, pod("app/p", vip="v"))
         warned(review(at, "DELETE", old=old), "app/p")
-        accepted(review(judge(subnet("s", **CIDR), old, pod("app/p", aaps="x")), "DELETE", old=old))
+        accepted(review(judge(subnet("s", **CIDR), old, pod("app/p", aaps="v")), "DELETE", old=old))
 
 
 class TestVpc:
@@ -276,7 +276,7 @@ class TestLedger:
         """The second vlan with a tag on a provider network is in conflict."""
         network, vlan = underlay("v1", 10)
         at = judge(network, vlan)
-        refused(review(at, "CREATE", underlay("v2", 10)[1]), "spec.id", "vlan v1")
+        warned(review(at, "CREATE", underlay("v2", 10)[1]), "spec.id", "vlan v1")
         accepted(review(at, "CREATE", underlay("v2", 11)[1]))
 
     def test_an_assigned_vip_stays(self) -> None:
@@ -312,14 +312,12 @@ class TestLedger:
 ANNOTATIONS: list[tuple[dict[str, str], str, str]] = [
     ({"ip_address": "10.16.0.300"}, "ip_address", "10.16.0.300"),
     ({"ip_address": "10.17.0.3"}, "ip_address", "ovn-default"),
-    ({"ip_address": "10.16.0.1"}, "ip_address", "gateway"),
     ({"ip_address": "10.16.0.5"}, "ip_address", "ip p.other"),
     ({"ip_address": "10.16.0.7,10.16.0.8"}, "ip_address", "family"),
     ({"mac_address": "00:11:22"}, "mac_address", "00:11:22"),
     ({"ip_family": "IPv5"}, "ip_family", "IPv5"),
     ({"north_gateway": "x"}, "north_gateway", "'x'"),
     ({"ingress_rate": "-3"}, "ingress_rate", "-3"),
-    ({"ip_pool": "nobody"}, "ip_pool", "nobody"),
     ({"ip_pool": "10.16.0.7;10.16.0.x"}, "ip_pool", "10.16.0.x"),
 ]
 
@@ -350,6 +348,14 @@ class TestWorkloads:
         """10.16.0.5 is the workload's own, from before."""
         at = judge(ip("app/web-0", "ovn-default", "10.16.0.5"), pool("pool", "ovn-default", "10.16.0.40"))
         accepted(review(at, "CREATE", pod("app/web-0", **notes) if kind == "Pod" else workload(kind, **notes)))
+
+    @pytest.mark.parametrize(
+        ("notes", "word"), [({"ip_address": "10.16.0.1"}, "gateway"), ({"ip_pool": "nobody"}, "ippool nobody")]
+    )
+    @pytest.mark.parametrize("kind", ["Pod", "Deployment"])
+    def test_a_request_that_another_edit_can_satisfy_gets_a_warning(self, kind, notes, word) -> None:
+        subject = pod("app/web", **notes) if kind == "Pod" else workload(kind, **notes)
+        warned(review(judge(), "CREATE", subject), word)
 
     def test_a_pod_of_a_workload_needs_one_free_address_of_the_list(self) -> None:
         at = judge(ip("app/web-1", "ovn-default", "10.16.0.5"), ip("other/q", "ovn-default", "10.16.0.6"))

@@ -27,9 +27,9 @@ def answer(cluster, *request):
     [
         (dnat("new", "e", 82), True, ""),
         (dnat("new", "later", 80, "later.app"), True, ""),
-        (dnat("new", "e", 80), False, "the older OvnDnatRule old"),
+        (dnat("new", "e", 80), True, "the older OvnDnatRule old"),
         (dnat("new", "e", 0), False, "from 1 to 65535"),
-        (fip("new", "e", "db.app"), False, "the older OvnFip f"),
+        (fip("new", "e", "db.app"), True, "the older OvnFip f"),
         (eip("new", 20), False, "held by eip e"),
     ],
 )

@@ -744,7 +744,7 @@ def test_a_crowd_of_subnets_compiles_within_a_bound_of_runs() -> None:
     for obj in subnets.objects(2000, 100, 50):
         subnets.put(engine, obj)
     engine.settle()
-    assert engine.evaluations <= 8 * 2010 + 4 * 200
+    assert engine.evaluations <= 8 * 2010 + 5 * 200
     before = engine.evaluations
     subnets.put(engine, subnets.subnet(2001, 100))
     engine.settle()

@@ -264,6 +264,17 @@ def test_bfd_port_on_selected_nodes() -> None:
     assert {key[1] for key in keys(cluster, "HA_Chassis")} == {f"chassis-{n}" for n in range(1, 6)}
 
 
+def test_bfd_port_leaves_a_node_that_the_selector_no_longer_matches() -> None:
+    selector = {"matchLabels": {"ovn.kubernetes.io/egress": "yes"}}
+    spec = {"enabled": True, "ip": "10.255.255.255", "nodeSelector": selector}
+    cluster = ready(gateway("n-1", "192.168.0.11", "chassis-1", egress="yes"), vpc("v1", bfdPort=spec))
+    assert status(cluster, "v1")["bfdPort"]["nodes"] == ["n-1"]
+    cluster.apply(gateway("n-1", "192.168.0.11", "chassis-1", egress="no")).run()
+    assert not status(cluster, "v1")["bfdPort"].get("nodes")
+    assert not keys(cluster, "HA_Chassis")
+    assert "nodeSelector matches no node" in warnings(cluster, "v1")[0]
+
+
 def test_bfd_port_without_a_chassis() -> None:
     cluster = ready(vpc("v1", bfdPort={"enabled": True, "ip": "10.255.255.255"}))
     assert "bfdPort: none of the selected nodes has a chassis" in warnings(cluster, "v1")[0]

@@ -241,15 +241,21 @@ def test_rows_that_only_gateways_use_are_valid(ovn: Ovn) -> None:
     external = subnet("external", cidrBlock="172.16.0.0/16", vlan="vlan1")
     cluster = cluster_of(ovn, *tenants(spec, {}), *gateways, *underlay("vlan1"), external, eip)
     tables = ("Gateway_Chassis", "HA_Chassis", "HA_Chassis_Group", "BFD")
-    assert [len(ovn.database.content[table]) for table in tables] == [2, 2, 1, 1]
+
+    def counts() -> list[int]:
+        """Count the rows of each table, without the chassis of the underlay-arp workaround."""
+        rows = (ovn.database.content[table].values() for table in tables)
+        return [sum(row.get("chassis_name") != "no_chassis" for row in found) for found in rows]
+
+    assert counts() == [2, 2, 1, 1]
     assert ovn.trace("a1.app", "10.31.0.12").reaches("a2.app")
     (session,) = ovn.southbound("BFD")
     assert session["logical_port"] == "va-external"
     (group,) = [g for g in ovn.southbound("HA_Chassis_Group") if g["name"] == "bfd@va"]
     assert len(group["ha_chassis"][1]) == 2
     redirects = {row["logical_port"] for row in ovn.southbound("Port_Binding") if row["type"] == "chassisredirect"}
-    assert redirects == {"cr-va-external", "cr-bfd@va"}
+    assert {name for name in redirects if "arp_workaround" not in name} == {"cr-va-external", "cr-bfd@va"}
     cluster.apply(vpc("va")).run()
     assert ovn.southbound("BFD") == []
-    assert not any(ovn.database.content[table] for table in tables)
+    assert counts() == [0, 0, 0, 0]
     assert ovn.trace("a1.app", "10.31.0.12").reaches("a2.app")

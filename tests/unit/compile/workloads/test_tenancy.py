@@ -8,6 +8,7 @@ import pytest
 from ovnbridge.compile.options import OPEN, STRICT, Options
 from tests.support.admission import judge, review
 from tests.support.cluster import Json, mac_of, namespace, pod, subnet
+from tests.support.everything import everything
 from tests.support.scenarios.tenancy import VICTIM, cluster, listing, told, vip
 from tests.support.trace import OUTSIDE, UNPATCHED, Ovn, at, cluster_of, needs_ovn
 
@@ -156,3 +157,11 @@ def test_the_webhook_says_the_same(tenancy: str) -> None:
         response = review(at, "CREATE", pod("mine/p", logical_switch=place))
         assert response["allowed"] == right, response
         assert right or place in response["status"]["message"]
+
+
+def test_the_pods_of_a_vpc_dns_may_use_its_subnet() -> None:
+    cluster = everything("strict")
+    cluster.apply(pod("kube-system/dns", "n-1", logical_switch="s2"), pod("default/dns", "n-1", logical_switch="s2"))
+    cluster.run()
+    assert ("IP", "dns.kube-system") in cluster.api.objects
+    assert ("IP", "dns.default") not in cluster.api.objects

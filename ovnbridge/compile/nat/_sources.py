@@ -1,0 +1,143 @@
+"""Decides which object translates an internal address on one external network.
+
+OVN uses only one of two NAT rows with the same internal address, and which one can change at any restart. So the
+controller writes one: a floating IP comes before SNAT, and then the older object wins. The contenders are OvnFips,
+OvnSnatRules, and pods with the annotation `eip` or `snat`.
+
+An index cannot resolve the name of an IP object or subnet. It therefore lists a rule under the names and addresses in
+its spec, and under the addresses in its status, which a winner always has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from ovnbridge.compile.lease import eip_addresses
+from ovnbridge.compile.nat import contention, uplinks
+from ovnbridge.compile.nat.contention import User, user_of
+from ovnbridge.compile.nat.targets import RuleSpec, Target, target
+from ovnbridge.compile.options import options
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model import address
+from ovnbridge.model.crd.ovn_nat import OvnFip, OvnFipSpec, OvnSnatRule, OvnSnatRuleSpec
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import annotation
+
+_CONTENDERS: Final = "nat-by-source"
+_POD_ADDRESSES: Final = annotation("ip_address")
+
+
+class Source(NamedTuple):
+    """An internal address or CIDR of a VPC, on the way to one external subnet."""
+
+    vpc: str
+    external_subnet: str
+    internal: str
+
+
+class Rank(NamedTuple):
+    """A contender's place. The lowest wins."""
+
+    is_snat: bool
+    user: User
+
+
+def source_of(vpc: str, external_subnet: str, internal: str) -> Source:
+    """Return a source in the form in which all spellings of an address are equal."""
+    return Source(vpc, external_subnet, _canonical(internal))
+
+
+def _canonical(internal: str) -> str:
+    if address.family(internal) is None:
+        return ""
+    return address.normalise(internal if "/" in internal else f"{internal}/{32 if '.' in internal else 128}")
+
+
+def names_in(spec: RuleSpec) -> tuple[str, ...]:
+    """Return the names by which a spec refers to its internal addresses."""
+    subnet = spec.vpc_subnet if isinstance(spec, OvnSnatRuleSpec) else ""
+    return tuple(f"name {name}" for name in (spec.ip_name, subnet) if name)
+
+
+def conflict(reader: Reader, me: Rank, source: Source, names: tuple[str, ...]) -> str:
+    """Return a message that names the object which translates a source in place of `me`, or ""."""
+    contenders = {user for handle in (source.internal, *names) for user in reader.by(_CONTENDERS, handle)}
+    ranks = []
+    for user in contenders:
+        if (user.kind, user.key) != (me.user.kind, me.user.key):
+            claims = reader.query(_claims, user)
+            ranks += [Rank(is_snat, user) for claimed, is_snat in claims if claimed == source]
+    winner = min(ranks, default=me)
+    if winner >= me:
+        return ""
+    internal = source.internal.removesuffix("/32").removesuffix("/128")
+    if me.is_snat and not winner.is_snat:
+        return f"{winner.user} translates {internal}, because a floating IP comes before SNAT: delete one of the two"
+    return f"the older {winner.user} translates the same source {internal}: delete one of the two"
+
+
+def _claims(reader: Reader, user: User) -> frozenset[tuple[Source, bool]]:
+    """Return the sources that an object translates unless it loses them, and whether by SNAT. Memoised query."""
+    owner = reader.get(user.kind, user.key)
+    if owner is None:
+        return frozenset()
+    if isinstance(owner, Pod):
+        return frozenset(_claims_of_pod(reader, owner))
+    specs = (owner.spec, contention.applied_spec(owner) or owner.spec)
+    return frozenset(claim for spec in specs for claim in _claims_of_spec(reader, user, spec))
+
+
+def _claims_of_spec(reader: Reader, user: User, spec: RuleSpec) -> Iterator[tuple[Source, bool]]:
+    inside, eip = target(reader, spec), reader.query(eip_addresses, spec.ovn_eip)
+    if not isinstance(inside, Target) or eip is None:
+        return
+    if contention.conflict(reader, user, inside.vpc, contention.slots_of(spec), eip=spec.ovn_eip):
+        return
+    link = reader.query(uplinks.uplink, inside.vpc, eip.subnet)
+    external_subnet = link.subnet if link is not None else eip.subnet
+    for external, internal in ((eip.v4, inside.v4), (eip.v6, inside.v6)):
+        if external and internal:
+            yield source_of(inside.vpc, external_subnet, internal), not isinstance(spec, OvnFipSpec)
+
+
+def _claims_of_pod(reader: Reader, pod: Pod) -> Iterator[tuple[Source, bool]]:
+    opts = options(reader)
+    for internal in _pod_hosts(pod):
+        for suffix in ("eip", "snat"):
+            hosts = contention.pod_addresses(pod, annotation(suffix))
+            host = next((host for host in hosts if address.family(host) == address.family(internal)), "")
+            slots = (contention.FLOATING,) if suffix == "eip" else ()
+            if not host or not contention.may_use(reader, pod.metadata.key, host):
+                continue
+            if not contention.conflict(reader, user_of(pod), opts.cluster_router, slots, host=host):
+                yield source_of(opts.cluster_router, opts.external_gateway_switch, internal), suffix == "snat"
+
+
+def _pod_hosts(pod: Pod) -> list[str]:
+    return [host for host in pod.metadata.annotation(_POD_ADDRESSES).split(",", 2) if address.host_family(host)]
+
+
+def _handles_of_rule(rule: OvnFip | OvnSnatRule) -> set[tuple[str, User]]:
+    if rule.metadata.deleting:
+        return set()
+    if isinstance(rule, OvnFip):
+        texts = (rule.spec.v4_ip, rule.spec.v6_ip, rule.status.v4_ip, rule.status.v6_ip)
+    else:
+        texts = (rule.spec.v4_ip_cidr, rule.spec.v6_ip_cidr, rule.status.v4_ip_cidr, rule.status.v6_ip_cidr)
+    handles = (*names_in(rule.spec), *map(_canonical, texts))
+    return {(handle, user_of(rule)) for handle in handles if handle}
+
+
+def _handles_of_pod(pod: Pod) -> list[tuple[str, User]]:
+    if not contention.requests_nat(pod):
+        return []
+    return [(_canonical(host), user_of(pod)) for host in _pod_hosts(pod)]
+
+
+INDEXES: Final = (
+    Catalogue(_CONTENDERS, "OvnFip", _handles_of_rule),
+    Catalogue(_CONTENDERS, "OvnSnatRule", _handles_of_rule),
+    Catalogue(_CONTENDERS, "Pod", _handles_of_pod),
+)

@@ -1,0 +1,217 @@
+"""Keeps the hosts of a physical network from routing into a VPC.
+
+Two kinds of router port are on such a network: the external port of a VPC, and the port of a `u2oInterconnection`
+subnet. A host that names one as its next hop would reach every pod of the VPC. ACLs on the switch drop those packets.
+They see a packet before the router translates it, and need no connection tracking.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile import rows
+from ovnbridge.compile.indexes import IPS_BY_SUBNET, VLANS_BY_NETWORK
+from ovnbridge.compile.lease import ip_object
+from ovnbridge.compile.options import has_column, options, router_mac
+from ovnbridge.compile.ownership import marked_with
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs import _nat_users, external
+from ovnbridge.engine.feature import Feature
+from ovnbridge.engine.items import Item, Member, Row, annotation_fault, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.model import address
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.names import (
+    DEFAULT_ISOLATION,
+    ISOLATION,
+    ROUTER_NODES,
+    localnet_port_name,
+    router_port_name,
+    switch_router_port_name,
+)
+from ovnbridge.model.ovn import Ref
+
+_MARK: Final = "isolates"
+_EXTERNAL_VPCS: Final = Index("vpcs-with-external", "Vpc", lambda vpc: ("",) if vpc.spec.enable_external else ())
+_U2O_SUBNETS: Final = Index("u2o-subnets", "Subnet", lambda subnet: ("",) if subnet.spec.u2o_interconnection else ())
+_ADMIT: Final = 32767
+_DROP: Final = 32766
+"""The priorities in tier 0, which comes before the ACLs of every object."""
+_UNTIERED_ADMIT: Final = 2
+_UNTIERED_DROP: Final = 1
+"""An OVN without tiers has no `pass`, and an `allow` must not override the drops of other ACLs."""
+
+
+# -- The setting
+
+
+def _setting(reader: Reader, vpc: str, name: str) -> str:
+    """Return an annotation of a Vpc. Memoised query."""
+    owner = reader.get(Vpc, vpc)
+    return owner.metadata.annotation(name) if owner is not None else ""
+
+
+def is_isolated(reader: Reader, vpc: str) -> bool:
+    """Return whether a VPC asks for isolation, or the cluster does. An invalid value isolates. Memoised query."""
+    default = reader.query(_setting, options(reader).cluster_router, DEFAULT_ISOLATION)
+    return (reader.query(_setting, vpc, ISOLATION) or default or "false") != "false"
+
+
+def exposing_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
+    """Return the subnets from which hosts could route into a VPC, although it neither asks for that nor is isolated."""
+    if reader.query(is_isolated, vpc) or reader.query(_setting, vpc, ISOLATION):
+        return ()
+    interconnected = (view.name for view in _views(reader, vpc) if _is_u2o(view))
+    return (*_translated_subnets(reader, vpc), *interconnected)
+
+
+def _translated_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
+    """Return the external subnets of a VPC that uses NAT. Without NAT, routing is the only use of an external port."""
+    attached = reader.query(external.attached_subnets, vpc)
+    if not attached or not reader.query(_nat_users.uses_nat, vpc):
+        return ()
+    return attached
+
+
+def _views(reader: Reader, vpc: str) -> Iterator[SubnetView]:
+    return filter(None, (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc)))
+
+
+def _is_u2o(view: SubnetView) -> bool:
+    return view.is_ovn and bool(view.vlan and view.u2o_ip) and not view.logical
+
+
+def _vpc(reader: Reader, name: str) -> Iterator[Item]:
+    if reader.get(Vpc, name) is None:
+        return
+    for setting in (ISOLATION, DEFAULT_ISOLATION):
+        value = reader.query(_setting, name, setting)
+        if value not in ("", "true", "false"):
+            message = f"annotation {setting} is {value!r}, which counts as true: write true or false"
+        elif value and setting == DEFAULT_ISOLATION and name != options(reader).cluster_router:
+            message = f"annotation {setting} has an effect only on the default Vpc: use {ISOLATION}"
+        else:
+            continue
+        yield warning("Vpc", name, "InvalidIsolation", annotation_fault(setting, message))
+    if reader.query(is_isolated, name):
+        for subnet in _translated_subnets(reader, name):
+            yield from _external_port(reader, name, subnet)
+
+
+# -- External ports
+
+
+def _group_name(subnet: str) -> str:
+    """Return a name without the subnet's, in which OVN could not tell a dash from a dot."""
+    return f"isolated.h{hashlib.blake2s(subnet.encode(), digest_size=8).hexdigest()}"
+
+
+def _destinations(subnet: str, version: int) -> str:
+    return f"{_group_name(subnet)}.destinations{version}"
+
+
+def routed_address(subnet: str, eip: str) -> Member:
+    """Return the item that admits packets to an EIP which is not in the external subnet's own CIDR."""
+    return Member("Address_Set", _destinations(subnet, address.family(eip) or 4), "addresses", eip)
+
+
+def _external_port(reader: Reader, vpc: str, subnet: str) -> Iterator[Item]:
+    """Yield the rows that admit only packets to external addresses. All isolated ports of a switch share them."""
+    networks = reader.query(external.port_networks, vpc, subnet)
+    if not networks:
+        return
+    group = Ref("Port_Group", _group_name(subnet))
+    port = Ref("Logical_Switch_Port", switch_router_port_name(subnet, vpc))
+    yield rows.port_group(_group_name(subnet), {_MARK: subnet})
+    yield Member(group.table, group.key, "ports", port)
+    for network in networks:
+        yield routed_address(subnet, address.normalise(network))
+    to_router = f"outport == @{group.key}"
+    for version in (4, 6):
+        destinations = _destinations(subnet, version)
+        yield rows.address_set(destinations, {_MARK: subnet})
+        yield _admit(reader, group, "to-lport", f"{to_router} && ip{version}.dst == ${destinations}")
+    yield _drop(reader, group, "to-lport", f"{to_router} && ip && !eth.mcast")
+
+
+def _admit(reader: Reader, parent: Ref, direction: str, match: str) -> Row:
+    priority, action = (_ADMIT, "pass") if has_column(reader, "ACL", "tier") else (_UNTIERED_ADMIT, "allow")
+    return rows.acl(parent, direction, priority, match, action, ids={"parent": str(parent.key)})
+
+
+def _drop(reader: Reader, parent: Ref, direction: str, match: str) -> Row:
+    priority = _DROP if has_column(reader, "ACL", "tier") else _UNTIERED_DROP
+    return rows.acl(parent, direction, priority, match, "drop", ids={"parent": str(parent.key)})
+
+
+# -- U2O
+
+
+def _subnet(reader: Reader, name: str) -> Iterator[Item]:
+    """Yield the ACLs that hide a U2O address from the physical network. Each node routes for its own pods."""
+    view = reader.query(subnet_view, name)
+    if view is None or not _is_u2o(view) or not reader.query(is_isolated, view.vpc):
+        return
+    switch = Ref("Logical_Switch", name)
+    from_wire = f'inport == "{localnet_port_name(name)}"'
+    mac = view.u2o_mac or router_mac(reader, router_port_name(view.vpc, name))
+    to_router = f"{from_wire} && eth.dst == {mac}"
+    yield _drop(reader, switch, "from-lport", f"{to_router} && ip")
+    subnet = reader.query(described, name)
+    if subnet is not None and subnet.metadata.annotation(ROUTER_NODES):
+        yield from _own_pods(reader, switch, to_router)
+    elif router_address := address.split(view.u2o_ip)[0]:
+        yield _drop(reader, switch, "from-lport", f"{from_wire} && arp.op == 1 && arp.tpa == {router_address}")
+
+
+def _own_pods(reader: Reader, switch: Ref, to_router: str) -> Iterator[Item]:
+    """Admit the subnet's pods. They reach a router port that is bound to one node through the physical network."""
+    subnet = str(switch.key)
+    leases = [lease for name in reader.by(IPS_BY_SUBNET, subnet) if (lease := ip_object(reader, name)) is not None]
+    for version in (4, 6):
+        sources = f"{_group_name(subnet)}.sources{version}"
+        hosts = (lease.spec.v4_ip_address if version == 4 else lease.spec.v6_ip_address for lease in leases)
+        yield rows.address_set(sources, {_MARK: subnet}, filter(address.host_family, hosts))
+        yield _admit(reader, switch, "from-lport", f"{to_router} && ip{version}.src == ${sources}")
+
+
+# -- Tenancy
+
+
+def foreign_vpcs(reader: Reader, name: str) -> tuple[str, ...]:
+    """Return the other VPCs that have a router port on a subnet, or on another subnet of its VLAN. Memoised query."""
+    view = reader.query(subnet_view, name)
+    if view is None:
+        return ()
+    segment = {other.name: other for other in _same_vlan(reader, view)}
+    vpcs = {other.vpc for other in segment.values() if other.needs_router}
+    for vpc in (options(reader).cluster_router, *reader.by(_EXTERNAL_VPCS.name, "")):
+        if not segment.keys().isdisjoint(reader.query(external.attached_subnets, vpc)):
+            vpcs.add(vpc)
+    return tuple(sorted(vpcs - {view.vpc}))
+
+
+def _same_vlan(reader: Reader, view: SubnetView) -> Iterator[SubnetView]:
+    yield view
+    if not view.vlan:
+        return
+    for vlan in reader.by(VLANS_BY_NETWORK, view.network):
+        for name in reader.by("subnet-vlan", vlan):
+            other = reader.query(subnet_view, name)
+            if other is not None and other.tag == view.tag:
+                yield other
+
+
+FEATURE: Final = Feature(
+    name="isolation",
+    units=(
+        Unit("vpc-isolation", "Vpc", _vpc),
+        Unit("u2o-isolation", "Subnet", _subnet, needed=lambda reader: reader.any(_U2O_SUBNETS.name, "")),
+    ),
+    indexes=(_EXTERNAL_VPCS, _U2O_SUBNETS),
+    owns=dict.fromkeys(("Port_Group", "Address_Set"), marked_with(_MARK)),
+)

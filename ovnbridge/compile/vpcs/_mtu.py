@@ -1,0 +1,45 @@
+"""Computes the largest packet that passes between a VPC's pods and an external network, from what the nodes report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import POD_MTU
+
+_OVERLAY: Final = ""
+_PROVIDER_LABEL: Final = ".provider-network.kubernetes.io/mtu"
+_POSSIBLE: Final = range(576, 65536)
+
+
+def _reported(node: Node) -> Iterator[tuple[str, int]]:
+    """Yield the MTU of a node's overlay pods, and that of each of its provider networks."""
+    texts = {_OVERLAY: node.metadata.annotation(POD_MTU)}
+    for name, text in node.metadata.all_labels().items():
+        if name.endswith(_PROVIDER_LABEL):
+            texts[name.removesuffix(_PROVIDER_LABEL)] = text
+    for network, text in texts.items():
+        if text.isascii() and text.isdecimal() and len(text) <= 5 and int(text) in _POSSIBLE:
+            yield network, int(text)
+
+
+INDEX: Final = Catalogue("mtus-by-network", "Node", _reported)
+
+
+def smallest(reader: Reader, vpc: str, external: str) -> int:
+    """Return the smallest MTU of the VPC's routed subnets and an external subnet, or 0 if none is known."""
+    mtus = []
+    for name in (external, *reader.query(subnets_of_vpc, vpc)):
+        view = reader.query(subnet_view, name)
+        if view is not None and (view.needs_router or name == external):
+            mtus.append(_of_subnet(reader, view))
+    return min(filter(None, mtus), default=0)
+
+
+def _of_subnet(reader: Reader, view: SubnetView) -> int:
+    network = view.network if view.vlan else _OVERLAY
+    return view.mtu or min(reader.by(INDEX.name, network), default=0)

@@ -1,0 +1,131 @@
+"""NAT in OVN keeps working while the controller restarts and while next hops or gateway nodes fail."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import signal
+
+import pytest
+from nat_lab import OUTSIDE, active_node, inside, public, status, vpc
+from ovnbridge_lab.processes import SLOWDOWN
+
+from tests.support.traffic import PATIENCE, ask, background, custom, expect
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
+
+
+@contextlib.asynccontextmanager
+async def pinging(lab, place, host):
+    """Ping every 50 ms, from before the block until after it. Yield the list of the answered sequence numbers."""
+    answered = []
+
+    async def flowing():
+        count = len(answered)
+        await until(lambda: len(answered) > count + 20, f"{place} pings {host}", PATIENCE)
+
+    async def read(ping):
+        async for line in ping.stdout:
+            if reply := re.match(rb"\d+ bytes .*icmp_seq=(\d+)", line):
+                answered.append(int(reply[1]))
+
+    async with background(lab, place, "ping", "-n", "-i0.05", f"-w{4 * PATIENCE}", host) as ping:
+        reader = asyncio.create_task(read(ping))
+        try:
+            await flowing()
+            yield answered
+            await flowing()
+        finally:
+            reader.cancel()
+
+
+async def test_a_restart_of_the_controller_writes_nothing_and_loses_no_packet(lab, edits):
+    async def rows():
+        tables = ("NAT", "Load_Balancer", "Logical_Router", "Logical_Router_Port", "Logical_Router_Policy", "ACL")
+        kinds = "ovn-eips,ovn-fips,ovn-snat-rules,ovn-dnat-rules,vpcs"
+        versions = await lab.kubectl("get", kinds, "-o", "jsonpath={.items[*].metadata.resourceVersion}")
+        return [versions, *[await lab.nbctl("list", table) for table in tables]]
+
+    async def settled():
+        before = await rows()
+        await asyncio.sleep(SLOWDOWN)
+        return before == await rows() and before
+
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+    before = await until(settled, timeout=PATIENCE)
+    async with pinging(lab, "blue/db", OUTSIDE[0]) as answered:
+        await lab.component("controller").restart()
+        await edits.apply(custom("Vip", "after-restart", subnet="ovn-default"))
+        await until(lambda: status(lab, "vip", "after-restart"), "the new controller writes", PATIENCE)
+    assert set(answered) == set(range(min(answered), max(answered) + 1))
+    assert await until(settled, timeout=PATIENCE) == before
+
+
+async def test_ecmp_uses_the_nodes_that_answer_bfd(lab, edits):
+    next_hops = [
+        custom("OvnEip", "node1", type="lsp", v4Ip=public(40)[0]),
+        custom("OvnEip", "node2", type="lsp", v4Ip=public(41)[0]),
+    ]
+    await edits.apply(*next_hops, inside("blue", enableEcmp=True), vpc("blue", enableBfd=True))
+
+    async def sessions(*wanted):
+        peers = await lab.nbctl("--bare", "--columns=dst_ip", "find", "BFD", "status=up")
+        return sorted(peers.split()) == [public(number)[0] for number in wanted]
+
+    await until(lambda: sessions(40, 41), "both sessions are up", PATIENCE)
+    assert (await status(lab, "ovn-eip", "node1"))["ready"]
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+    for node, other in (("node1", 41), ("node2", 40)):
+        agent = lab.component(f"cni-{node}")
+        await agent.stop()
+        try:
+            await until(lambda other=other: sessions(other), f"the session with {node} is down", PATIENCE)
+            await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+            assert [await ask(lab, "blue/db", OUTSIDE[0]) for _ in range(5)] == [[public(20)[0]]] * 5
+        finally:
+            await agent.start()
+        await until(lambda: sessions(40, 41), f"the session with {node} recovers", PATIENCE)
+    await edits.apply(vpc("blue"))
+    await edits.delete(*next_hops)
+
+    async def removed():
+        return "ovnext0" not in await lab.vsctl("node1", "list-ports", "br-int")
+
+    await until(removed, timeout=PATIENCE)
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+
+
+@contextlib.asynccontextmanager
+async def without_power(lab, node):
+    """Take all links of a node down at once, and stop its daemons."""
+    daemons = [lab.component(f"{daemon}-{node}") for daemon in ("ovn-controller", "cni")]
+    await lab.node_exec("fabric", "sh", "-c", f"ip link set u-{node} down; ip link set x-{node} down")
+    for daemon in daemons:
+        await daemon.kill(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        await lab.node_exec("fabric", "sh", "-c", f"ip link set u-{node} up; ip link set x-{node} up")
+        for daemon in daemons:
+            await daemon.kill(signal.SIGCONT)
+
+
+async def test_another_gateway_node_takes_over(lab):
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+    order = await lab.nbctl("lrp-get-gateway-chassis", "blue-external")
+    first, second = re.findall(r"blue-external-(\S+)", order)
+
+    async def hosted_by(node):
+        return await active_node(lab, "blue-external") == node
+
+    await until(lambda: hosted_by(first), f"{first} has the port", PATIENCE)
+    async with without_power(lab, first):
+        await until(lambda: hosted_by(second), f"{second} takes the port", PATIENCE)
+        for family in (0, 1):
+            await expect(lab, "blue/db", OUTSIDE[family], [public(20)[family]])
+            await expect(lab, "outside", public(23)[family], ["db", OUTSIDE[family]], 8080, "udp")
+    await until(lambda: hosted_by(first), f"{first} has the port again", PATIENCE)
+    await lab.nbctl("--wait=hv", "sync")
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])

@@ -1,0 +1,157 @@
+"""The gateway port of a VPC with `enableBfd` ends on a chassis that reaches the gateway, from every state.
+
+`Ovn` stands in for ovn-northd and ovn-controller. As they do, it writes a session's status only when the state of the
+chassis that has the port changes.
+"""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+
+from tests.support.cluster import node, vpc
+from tests.support.scenarios.nat import GATEWAY, ready, tenant
+
+PORT = "blue-external"
+CHASSIS = ("c1", "c2", "c3")
+RETRY_SECONDS = 3
+TICK = 0.5
+NODE3 = node("n-3", "192.168.0.13", labels={GATEWAY: "true"}, chassis="c3")
+
+
+class Ovn:
+    def __init__(self):
+        self.cluster = tenant(NODE3, vpc("blue", enableExternal=True, enableBfd=True))
+        self.alive = set(CHASSIS)
+        self.with_uplink = set(CHASSIS)
+        self.host = ""
+        self.is_up = False
+
+    def rows(self, table):
+        return self.cluster.database.content[table].values()
+
+    def order(self):
+        return [row["chassis_name"] for row in sorted(self.rows("Gateway_Chassis"), key=lambda row: -row["priority"])]
+
+    @property
+    def status(self):
+        (session,) = self.rows("BFD")
+        return session["status"]
+
+    def write(self, table, name, **columns):
+        def update(content):
+            for row in content[table].values():
+                if row.get("name", name) == name:
+                    row.update(columns)
+
+        self.cluster.database.edit(update)
+        self.cluster.run()
+
+    def tick(self):
+        host = next((name for name in self.order() if name in self.alive), "")
+        if host != self.host:
+            self.host, self.is_up = host, False
+            self.write("Logical_Router_Port", PORT, status={"hosting-chassis": host} if host else {})
+        if not any(route["bfd"] for route in self.rows("Logical_Router_Static_Route")):
+            self.is_up = False
+            self.write("BFD", PORT, status="admin_down")
+        elif self.status in (None, "admin_down"):
+            self.write("BFD", PORT, status="down")
+        elif self.is_up != (self.host in self.with_uplink):
+            self.is_up = not self.is_up
+            self.write("BFD", PORT, status="up" if self.is_up else "down")
+        self.cluster.pass_time(TICK).run()
+
+    def forwards(self):
+        routes = self.rows("Logical_Router_Static_Route")
+        (route,) = (row for row in routes if (row["ip_prefix"], row["nexthop"]) == ("0.0.0.0/0", "172.16.0.1"))
+        return self.host in self.with_uplink and (not route["bfd"] or self.status == "up")
+
+    def run(self, seconds):
+        """Return whether egress works, at each tick."""
+        history = []
+        for _ in range(int(seconds / TICK)):
+            self.tick()
+            history.append(self.forwards())
+        return history
+
+    def settles(self):
+        self.run(4 * RETRY_SECONDS)
+        order = self.order()
+        return all(self.run(2 * RETRY_SECONDS)) and self.status == "up" and self.order() == order
+
+
+@pytest.mark.parametrize("working", CHASSIS)
+def test_chassis_that_never_reach_the_gateway_are_left(working):
+    ovn = Ovn()
+    ovn.with_uplink = {working}
+    assert ovn.settles()
+    assert ovn.host == working
+
+
+@pytest.mark.parametrize(("first", "second"), list(itertools.permutations(CHASSIS, 2)))
+def test_the_port_follows_the_only_working_chassis(first, second):
+    ovn = Ovn()
+    for working in (first, second):
+        ovn.with_uplink = {working}
+        assert ovn.settles()
+
+
+def test_a_pause_of_the_gateway_does_not_leave_the_port_on_a_chassis_without_uplink():
+    ovn = Ovn()
+    ovn.with_uplink = {ovn.order()[1]}
+    assert ovn.settles()
+    working, ovn.with_uplink = ovn.with_uplink, set()
+    ovn.run(2)
+    ovn.with_uplink = working
+    assert ovn.settles()
+
+
+def test_a_status_that_a_dead_chassis_left_up_is_not_believed():
+    ovn = Ovn()
+    assert ovn.settles()
+    first, _, third = ovn.order()
+    ovn.alive.remove(first)
+    ovn.with_uplink = {third}
+    assert ovn.settles()
+
+
+@pytest.mark.parametrize("others_live", [True, False])
+def test_a_status_that_another_chassis_left_down_is_reset(others_live):
+    ovn = Ovn()
+    assert ovn.settles()
+    ovn.with_uplink = {ovn.host}
+    ovn.alive = ovn.alive if others_live else {ovn.host}
+    ovn.write("BFD", PORT, status="down")
+    assert ovn.settles()
+
+
+def test_the_check_after_a_move_interrupts_nothing():
+    ovn = Ovn()
+    assert ovn.settles()
+    ovn.alive.remove(ovn.host)
+    assert all(ovn.run(3 * RETRY_SECONDS))
+    assert ovn.status == "up"
+    assert {route["route_table"] for route in ovn.rows("Logical_Router_Static_Route")} == {""}
+
+
+def test_a_restart_of_the_controller_continues_the_search():
+    ovn = Ovn()
+    ovn.with_uplink = {ovn.order()[2]}
+    ovn.run(RETRY_SECONDS + 2)
+    ovn.cluster.start()
+    assert ovn.settles()
+
+
+def test_the_vpc_reports_the_outage_until_it_ends():
+    ovn = Ovn()
+    assert ovn.settles()
+    ovn.with_uplink = set()
+    ovn.run(3 * RETRY_SECONDS)
+    is_ready, message = ready(ovn.cluster, "Vpc", "blue", "ExternalGateway")
+    assert not is_ready
+    assert "BFD session with 172.16.0.1 is down" in message
+    ovn.with_uplink = {"c2"}
+    assert ovn.settles()
+    assert ready(ovn.cluster, "Vpc", "blue", "ExternalGateway") == (True, "")

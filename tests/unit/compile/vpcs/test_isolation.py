@@ -1,0 +1,134 @@
+"""Who can route into a VPC from a physical network, as ovn-trace shows it, and what an upgrade and `doctor` do."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from ovnbridge.compile.vpcs._isolation import exposing_subnets
+from ovnbridge.engine.reader import Reader
+from ovnbridge.operations.checks.cluster import examine
+from ovnbridge.operations.findings import Facts
+from tests.support.cluster import Cluster, namespace, pod, subnet, underlay, vpc
+from tests.support.everything import noted
+from tests.support.scenarios.nat import EXTERNAL, TENANT, UNPATCHED, custom, eip, events, fip, snat, tenant
+from tests.support.trace import needs_ovn, northd
+
+ISOLATION, DEFAULT = "ovnbridge.io/isolation", "ovnbridge.io/default-isolation"
+NAT = (eip("a", 100), snat("all", "a"))
+BLUE = vpc("blue", enableExternal=True)
+U2O = {"vlan": "w", "cidrBlock": "172.17.0.0/24", "u2oInterconnection": True, "u2oInterconnectionIP": "172.17.0.2"}
+PLANT = (*underlay("w", 20), subnet("plant", vpc="blue", **U2O))
+UPGRADED = vpc("ovn-cluster")
+"""The default Vpc as an earlier release or Kube-OVN created it."""
+STRICT = msgspec.structs.replace(UNPATCHED, tenancy="strict")
+
+
+@pytest.fixture
+def ovn():
+    with northd() as ovn:
+        yield ovn
+
+
+def started(ovn, *objects):
+    cluster = Cluster(database=ovn.database, options=UNPATCHED)
+    cluster.apply(namespace("app"), *TENANT, *objects).run()
+    return cluster
+
+
+def from_the_wire(ovn, switch, destination, source="172.16.0.77"):
+    """Return whether a host's packet to the router's MAC address reaches the pod `db`."""
+    packet = (
+        f"eth.src == 0a:00:00:00:00:77 && eth.dst == {ovn.router_mac(f'blue-{switch}')}"
+        f" && ip4.src == {source} && ip4.dst == {destination} && ip.ttl == 64 && tcp.dst == 80"
+    )
+    return ovn.inject(f"localnet.{switch}", packet).reaches("db.app")
+
+
+@needs_ovn
+@pytest.mark.parametrize(
+    ("objects", "is_reachable"),
+    [
+        pytest.param([], True, id="without NAT"),
+        pytest.param(NAT, False, id="with NAT"),
+        pytest.param([*NAT, noted(BLUE, {ISOLATION: "false"})], True, id="routed"),
+        pytest.param([*NAT, UPGRADED], True, id="upgraded"),
+        pytest.param([*NAT, UPGRADED, noted(BLUE, {ISOLATION: "true"})], False, id="upgraded and annotated"),
+        pytest.param([*NAT, noted(UPGRADED, {DEFAULT: "true"})], False, id="upgraded with a new default"),
+        pytest.param([*NAT, noted(BLUE, {ISOLATION: "no"})], False, id="an invalid value"),
+    ],
+)
+def test_a_host_of_the_external_network(ovn, objects, is_reachable):
+    started(ovn, *objects)
+    assert from_the_wire(ovn, "external", "10.70.0.11") == is_reachable
+
+
+@needs_ovn
+def test_an_eip_of_a_routed_range_stays_reachable(ovn):
+    routed_range = subnet("range", cidrBlock="198.51.100.0/24", provider="range.app")
+    routed = custom("OvnEip", "routed", externalSubnet="range", v4Ip="198.51.100.7")
+    started(ovn, routed_range, routed, fip("db", "routed", target="db.app"))
+    assert from_the_wire(ovn, "external", "198.51.100.7")
+    assert not from_the_wire(ovn, "external", "10.70.0.11")
+
+
+@needs_ovn
+@pytest.mark.parametrize("annotations", [{}, {"ovnbridge.io/router-nodes": "n-1"}], ids=["distributed", "router-nodes"])
+def test_only_pods_use_a_u2o_address(ovn, annotations):
+    on_the_vlan = pod("app/under", "n-2", logical_switch="plant", ip_address="172.17.0.9")
+    cluster = started(ovn, *PLANT, noted(PLANT[-1], annotations), on_the_vlan)
+    assert ovn.trace("under.app", "10.70.0.11").reaches("db.app")
+    assert not from_the_wire(ovn, "plant", "10.70.0.11", source="172.17.0.77")
+    # A pod's packets cross the physical network only to a router port that is bound to another node.
+    assert from_the_wire(ovn, "plant", "10.70.0.11", source="172.17.0.9") == bool(annotations)
+    cluster.apply(noted(BLUE, {ISOLATION: "false"})).run()
+    assert from_the_wire(ovn, "plant", "10.70.0.11", source="172.17.0.77")
+
+
+@needs_ovn
+def test_a_u2o_address_answers_no_arp_from_the_wire(ovn):
+    cluster = started(ovn, *PLANT)
+    request = (
+        "eth.src == 0a:00:00:00:00:77 && eth.dst == ff:ff:ff:ff:ff:ff && arp.op == 1"
+        " && arp.sha == 0a:00:00:00:00:77 && arp.spa == 172.17.0.77 && arp.tpa == 172.17.0.2"
+    )
+    assert ovn.inject("localnet.plant", request).dropped
+    cluster.apply(noted(BLUE, {ISOLATION: "false"})).run()
+    assert "localnet.plant" in ovn.inject("localnet.plant", request).ports
+
+
+@pytest.mark.parametrize(
+    ("objects", "exposed_on"),
+    [
+        ([*NAT, *PLANT], ()),
+        ([UPGRADED], ()),
+        ([UPGRADED, *NAT, *PLANT], ("external", "plant")),
+        ([UPGRADED, *NAT, *PLANT, noted(BLUE, {ISOLATION: "false"})], ()),
+    ],
+)
+def test_doctor_reports_an_exposure_that_no_setting_asks_for(objects, exposed_on):
+    assert exposing_subnets(Reader(tenant(*objects).engine), "blue") == exposed_on
+    findings = examine(Facts(exposures={"blue": exposed_on} if exposed_on else {}))
+    assert [finding.check for finding in findings] == (["vpc-exposed"] if exposed_on else [])
+
+
+@pytest.mark.parametrize(("name", "value"), [(ISOLATION, "yes"), (DEFAULT, "true")])
+def test_an_annotation_without_its_effect_is_reported(name, value):
+    assert f"annotation {name}" in events(tenant(noted(BLUE, {name: value})), "Vpc", "blue")
+
+
+@pytest.mark.parametrize(
+    ("objects", "wanted", "is_permitted"),
+    [
+        pytest.param([], "external", False, id="another VPC's port"),
+        pytest.param([subnet("near", vlan="v", cidrBlock="172.18.0.0/24")], "near", False, id="the same VLAN"),
+        pytest.param([*PLANT, subnet("near", vlan="w", cidrBlock="172.18.0.0/24")], "near", False, id="a U2O port"),
+        pytest.param([*underlay("w", 20), subnet("far", vlan="w", cidrBlock="172.18.0.0/24")], "far", True, id="none"),
+        pytest.param([noted(EXTERNAL, {"ovnbridge.io/namespaces": "guests"})], "external", True, id="granted"),
+    ],
+)
+def test_a_subnet_with_the_router_of_another_vpc_needs_a_grant(objects, wanted, is_permitted):
+    cluster = tenant(namespace("guests"), *objects, options=STRICT)
+    cluster.apply(pod("guests/p", "n-1", logical_switch=wanted)).run()
+    assert (("IP", "p.guests") in cluster.api.objects) == is_permitted
+    assert ("router of another VPC" in events(cluster, "Pod", "guests/p")) != is_permitted
