@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile import deletion
-from ovnbridge.compile.addresses import holders
+from ovnbridge.compile.addresses import _eips
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.announcement import BGP
 from ovnbridge.compile.gateways import iptables_slots, nat_progress, nat_setup
@@ -20,7 +20,7 @@ from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import Annotations, Fault, Finalizer, Item, Labels, Spec, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
-from ovnbridge.ipam import AddressRequest, Lease, Mode
+from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import IptablesEIP, IptablesEIPStatus, VpcNatGateway
 from ovnbridge.model.names import FINALIZER, LABEL_SUBNET, annotation, label_value
@@ -60,9 +60,10 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
     lease = iptables_eip_lease(eip)
     subnet = lease.subnet if lease else _subnet(reader, eip)
     in_use = _in_use(reader, eip) if eip.metadata.deleting and lease else ""
-    fault = _changed(eip, lease) if lease else _fault(reader, eip, subnet)
+    fault = _eips.edit_fault(eip, lease) if lease else _fault(reader, eip, subnet)
     if lease or not (fault or eip.metadata.deleting):
-        held = claimed(reader, (_KIND, name), iptables_eip_owner(name), _request(eip, subnet, lease), recorded=lease)
+        request = _eips.request(eip, subnet, lease)
+        held = claimed(reader, (_KIND, name), iptables_eip_owner(name), request, recorded=lease)
         yield from held.items
         lease = held.lease
         if held.refusal:
@@ -141,16 +142,9 @@ def _binding(reader: Reader, eip: IptablesEIP, lease: Lease, limits: tuple[Limit
 
 
 def _defaults(reader: Reader, eip: IptablesEIP, lease: Lease, gateway: str) -> Iterator[Item]:
-    """Fill in the fields that Kube-OVN fills in. With them, a backup restores the same addresses."""
-    spec, found = eip.spec, reader.query(nat_setup.setup, gateway)
-    fields = {
-        "v4ip": (spec.v4_ip, lease.v4),
-        "v6ip": (spec.v6_ip, lease.v6),
-        "macAddress": (spec.mac_address, lease.mac),
-        "externalSubnet": (spec.external_subnet, lease.subnet),
-        "namespace": (spec.namespace, found.workload.partition("/")[0] if isinstance(found, nat_setup.Setup) else ""),
-    }
-    if missing := {field: value for field, (given, value) in fields.items() if value and not given}:
+    found = reader.query(nat_setup.setup, gateway)
+    namespace = found.workload.partition("/")[0] if isinstance(found, nat_setup.Setup) else ""
+    if missing := _eips.defaults(eip, lease, ("namespace", eip.spec.namespace, namespace)):
         yield Spec(_KIND, eip.metadata.name, missing)
 
 
@@ -178,45 +172,10 @@ def _gateway_fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | Non
 
 def _fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | None:
     """Validate an EIP that has no address yet."""
-    spec, view = eip.spec, reader.query(subnet_view, subnet)
-    if spec.mac_address and not address.valid_mac(spec.mac_address):
-        return Fault("spec.macAddress", f"macAddress {spec.mac_address!r} is not a MAC address: correct or remove it")
-    for field, text, version in (("v4ip", spec.v4_ip, 4), ("v6ip", spec.v6_ip, 6)):
-        if text and address.host_family(text) != version:
-            return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address: correct or remove it")
-        if text and view and view.cidr_block and (wrong := holders.place_problem(view.cidr_block, view.gateway, text)):
-            return Fault(f"spec.{field}", f"{wrong} of subnet {subnet}: request another address, or none")
     misplaced = _gateway_fault(reader, eip, subnet)
-    # A requested address is reserved before its gateway exists, so that no pod takes it.
-    if misplaced and not (misplaced.waits and spec.external_subnet):
-        return misplaced
-    if view is None or not view.cidr_block:
-        message = f"subnet {subnet} does not exist or has no valid cidrBlock: create it, or set externalSubnet"
-        return Fault("spec.externalSubnet", message, waits=True)
-    return None
-
-
-def _changed(eip: IptablesEIP, lease: Lease) -> Fault | None:
-    spec = eip.spec
-    fields = (("externalSubnet", spec.external_subnet, lease.subnet), ("v4ip", spec.v4_ip, lease.v4))
-    for field, given, held in (*fields, ("v6ip", spec.v6_ip, lease.v6)):
-        if given and given != held:
-            advice = "restore the field, or create another IptablesEIP and edit the rules"
-            return Fault(f"spec.{field}", f"{field} cannot change from {held or 'nothing'} to {given}: {advice}")
-    return None
-
-
-def _request(eip: IptablesEIP, subnet: str, lease: Lease | None) -> AddressRequest:
-    if lease is not None:
-        return AddressRequest(subnets=(subnet,), mode=Mode.KEEP, pod=eip.metadata.name)
-    static = address.join(eip.spec.v4_ip, eip.spec.v6_ip)
-    return AddressRequest(
-        subnets=(subnet,),
-        addresses=(static,) if static else (),
-        mac=eip.spec.mac_address,
-        mode=Mode.GRANT,
-        pod=eip.metadata.name,
-    )
+    if misplaced and misplaced.waits and eip.spec.external_subnet:
+        misplaced = None  # A requested address is reserved before its gateway exists, so that no pod takes it.
+    return _eips.spec_fault(reader, eip, subnet) or misplaced or _eips.subnet_fault(reader, subnet)
 
 
 def _hosts(eip: IptablesEIP) -> tuple[str, ...]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from ovnbridge.compile.addresses._slots import port_slot, refusal
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
@@ -39,10 +40,6 @@ def _user(rule: Rule) -> User:
     return User(rule.metadata.creation_timestamp, type(rule).__name__, rule.metadata.name, shares)
 
 
-def _port(protocol: str, number: int) -> str:
-    return f"{protocol.lower() or 'tcp'} port {number}"
-
-
 def users(reader: Reader, eip: str, gateway: str, hosts: tuple[str, ...]) -> list[str]:
     """Return the rules that name an EIP or still have one of its addresses."""
     keys = [key for use in KINDS.values() for key in _keys(eip, gateway, hosts, use)]
@@ -64,20 +61,15 @@ def conflict(reader: Reader, rule: Rule, gateway: str, wanted: Translation) -> s
     if wanted.kind == SNAT:
         return ""
     me = _user(rule)
-    slot = _port(wanted.protocol, wanted.external_port) if wanted.kind == DNAT else FIP
+    slot = port_slot(wanted.protocol, wanted.external_port) if wanted.kind == DNAT else FIP
     holders = reader.by(_INDEX, f"held {gateway} {wanted.external} {slot}")
     if me in holders:  # An edit of `type` must not take the port from the rules that share it.
         rivals = [user for user in holders if user < me or user.shares]
     else:
         asking = reader.by(_INDEX, f"asked {rule.spec.eip} {address.family(wanted.external)} {slot}")
         rivals = [*holders, *(user for user in asking if user < me)]
-    for user in rivals:
-        if (user.kind, user.name) == (me.kind, me.name) or (me.shares and user.shares):
-            continue
-        if slot == FIP:
-            return f"{user} uses the address of IptablesEIP {rule.spec.eip}: use another EIP"
-        return f"{user} uses {slot} of IptablesEIP {rule.spec.eip}: use another port, or give both rules type share"
-    return ""
+    reason = refusal(me, slot, f"IptablesEIP {rule.spec.eip}", rivals)
+    return f"{reason}, or give both rules type share" if reason and slot != FIP else reason
 
 
 def precedences(reader: Reader, rule: Rule) -> Iterator[str]:
@@ -106,14 +98,14 @@ def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
         if one.kind == FIP:
             yield f"source {rule.status.nat_gw_dp} {address.network(one.internal)}", me
         if one.kind == DNAT:
-            yield f"{held} {_port(one.protocol, one.external_port)}", me
+            yield f"{held} {port_slot(one.protocol, one.external_port)}", me
     if isinstance(rule, IptablesSnatRule):
         return
     for version in internals(rule.spec.internal_ip, ranges=False):
         if isinstance(rule, IptablesFIPRule):
             yield f"asked {eip} {version} {FIP}", me
         elif port_number(rule.spec.internal_port) and (number := port_number(rule.spec.external_port)):
-            yield f"asked {eip} {version} {_port(rule.spec.protocol, number)}", me
+            yield f"asked {eip} {version} {port_slot(rule.spec.protocol, number)}", me
 
 
 INDEXES: Final = tuple(Catalogue(_INDEX, kind, _slots) for kind in KINDS)

@@ -18,6 +18,9 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from ovnbridge.compile.addresses._slots import FLOATING as FLOATING
+from ovnbridge.compile.addresses._slots import port_slot as port_slot
+from ovnbridge.compile.addresses._slots import refusal
 from ovnbridge.compile.lease import eip_addresses, eip_lease
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
 from ovnbridge.compile.options import options
@@ -38,7 +41,6 @@ APPLIED: Final = "ovnbridge.io/applied-spec"
 """Annotation of a rule: the spec that is in force, in JSON. The rule falls back to it after an invalid edit."""
 
 ANY: Final = "any"
-FLOATING: Final = "fip"
 SHARED: Final = "shared"
 """The slot of every user that is no floating IP. It has no winner."""
 _SLOTS: Final = "eip-slots"
@@ -52,6 +54,7 @@ class User(NamedTuple):
     created: str
     kind: str
     key: str
+    shares: bool = False
 
     def __str__(self) -> str:
         return f"{self.kind} {self.key}"
@@ -60,11 +63,6 @@ class User(NamedTuple):
 def user_of(obj: Rule | RouterLBRule | Pod) -> User:
     """Return an object as a user. An object under admission has no creation time yet, and is the youngest."""
     return User(obj.metadata.creation_timestamp or "~", type(obj).__name__, obj.metadata.key)
-
-
-def port_slot(protocol: str, port: int | str) -> str:
-    """Return the slot of a forwarded port."""
-    return f"{protocol.lower() or 'tcp'} port {str(port).lstrip('0')}"
 
 
 def slots_of(spec: RuleSpec) -> tuple[str, ...]:
@@ -120,10 +118,8 @@ def conflict(reader: Reader, me: User, vpc: str, slots: Iterable[str], *, eip: s
         return f"{what} belongs to Vpc {owner}, where {who}: use another address"
     for slot in slots:
         winner = reader.query(_oldest, eip, host, slot)
-        if winner is not None and winner < me and winner[1:] != me[1:]:
-            if slot == FLOATING:
-                return f"the older {winner} uses {what} as its floating IP: use another address"
-            return f"the older {winner} uses {slot} of {what}: use another port or address"
+        if winner is not None and winner < me and (reason := refusal(me, slot, what, [winner])):
+            return f"the older {reason}"
     return ""
 
 

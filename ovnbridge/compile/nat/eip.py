@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile import deletion
-from ovnbridge.compile.addresses import holders
+from ovnbridge.compile.addresses import _eips, holders
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.lease import eip_lease, eip_owner, others_lease
@@ -21,7 +21,6 @@ from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import (
     Absent,
     Annotations,
-    Fault,
     Finalizer,
     Hold,
     Item,
@@ -32,7 +31,7 @@ from ovnbridge.engine.items import (
     warning,
 )
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.ipam import AddressRequest, Lease, Mode
+from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip, OvnEipStatus
@@ -78,13 +77,17 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
             yield Absent(_KIND, name)
             return
     yield Finalizer(_KIND, name, FINALIZER)
-    fault = _changed(eip, recorded, kind) if recorded else _fault(reader, eip, subnet)
+    if recorded:
+        fault = _eips.edit_fault(eip, recorded, ("type", eip.spec.type, kind))
+    else:
+        fault = _eips.spec_fault(reader, eip, subnet) or _eips.subnet_fault(reader, subnet)
     lease, reason, problem = recorded, _INVALID, fault.message if fault else ""
     if fault is not None:
         reason = _INCOMPLETE if fault.waits else _INVALID
         yield warning(_KIND, name, reason, fault)
     if recorded or fault is None:
-        held = claimed(reader, (_KIND, name), eip_owner(name), _request(eip, subnet, recorded), recorded=recorded)
+        request = _eips.request(eip, subnet, recorded)
+        held = claimed(reader, (_KIND, name), eip_owner(name), request, recorded=recorded)
         yield from held.items
         lease = held.lease
         if held.refusal:
@@ -133,64 +136,9 @@ def _is_of_attached_router(reader: Reader, name: str, subnet: str) -> bool:
     return vpc != name and (subnet in reader.query(external.attached_subnets, vpc) or unknown(reader, "ConfigMap"))
 
 
-def _changed(eip: OvnEip, lease: Lease, kind: str) -> Fault | None:
-    """Return the first field that was edited after the allocation."""
-    spec = eip.spec
-    for field, given, held in (
-        ("externalSubnet", spec.external_subnet, lease.subnet),
-        ("v4Ip", spec.v4_ip, lease.v4),
-        ("v6Ip", address.shortest(spec.v6_ip.lower()), lease.v6),
-        ("macAddress", spec.mac_address.lower(), lease.mac.lower()),
-        ("type", spec.type, kind),
-    ):
-        if given and given != held:
-            advice = "restore the field, or create another OvnEip and edit the rules"
-            return Fault(f"spec.{field}", f"{field} cannot change from {held or 'nothing'} to {given}: {advice}")
-    return None
-
-
-def _fault(reader: Reader, eip: OvnEip, subnet: str) -> Fault | None:
-    """Validate an OvnEip that has no address yet."""
-    spec, view = eip.spec, reader.query(subnet_view, subnet)
-    if spec.mac_address and not address.valid_mac(spec.mac_address):
-        return Fault("spec.macAddress", f"macAddress {spec.mac_address!r} is not a MAC address")
-    for field, text, version in (("v4Ip", spec.v4_ip, 4), ("v6Ip", spec.v6_ip, 6)):
-        if text and address.host_family(text) != version:
-            return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address")
-        if text and view and view.cidr_block and (wrong := holders.place_problem(view.cidr_block, view.gateway, text)):
-            return Fault(f"spec.{field}", f"{wrong} of subnet {subnet}: request another address, or none")
-    if view is None:
-        message = f"subnet {subnet} does not exist or is not valid: create it, or set externalSubnet"
-        return Fault("spec.externalSubnet", message, waits=True)
-    if not view.cidr_block:
-        return Fault("spec.externalSubnet", f"subnet {subnet} has no cidrBlock: name a subnet with addresses")
-    return None
-
-
-def _request(eip: OvnEip, subnet: str, recorded: Lease | None) -> AddressRequest:
-    if recorded is not None:
-        return AddressRequest(subnets=(subnet,), mode=Mode.KEEP, pod=eip.metadata.name)
-    static = address.join(eip.spec.v4_ip, eip.spec.v6_ip)
-    return AddressRequest(
-        subnets=(subnet,),
-        addresses=(static,) if static else (),
-        mac=eip.spec.mac_address,
-        mode=Mode.GRANT,
-        pod=eip.metadata.name,
-    )
-
-
 def _metadata(name: str, eip: OvnEip, lease: Lease, kind: str) -> Iterator[Item]:
-    """Yield the spec fields and labels that Kube-OVN writes. With them, a backup restores the same addresses."""
-    spec = eip.spec
-    fields = (
-        ("externalSubnet", spec.external_subnet, lease.subnet),
-        ("v4Ip", spec.v4_ip, lease.v4),
-        ("v6Ip", spec.v6_ip, lease.v6),
-        ("macAddress", spec.mac_address, lease.mac),
-        ("type", spec.type, kind),
-    )
-    if missing := {field: held for field, given, held in fields if held and not given}:
+    """Yield the spec fields and labels that Kube-OVN writes."""
+    if missing := _eips.defaults(eip, lease, ("type", eip.spec.type, kind)):
         yield Spec(_KIND, name, missing)
     own = {LABEL_SUBNET: label_value(lease.subnet), annotation("ovn_eip_type"): kind}
     yield Labels(_KIND, name, {**own, **address_labels(lease.v4, lease.v6)})
