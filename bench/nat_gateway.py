@@ -102,8 +102,9 @@ async def _cut_once(lab: Lab, flows: int) -> dict[str, float]:
     async def inside(pod: str, *command: str) -> str:
         return (await lab.exec(pod, *command, namespace="kube-system", timeout=60)).stdout
 
-    for pod in _REPLICAS:  # the flows must outlast the round
+    for pod in _REPLICAS:  # the flows must outlast their round, and only that
         await inside(pod, "sysctl", "-w", "net.netfilter.nf_conntrack_udp_timeout=300")
+        await inside(pod, "sh", "-c", "conntrack -D -p udp >/dev/null 2>&1 || true")
     await lab.exec("web", "/usr/bin/python3", "-c", _FLOWS, str(flows), namespace="shop", timeout=300)
     (active,) = [pod for pod in _REPLICAS if "10.70.0.254/" in await inside(pod, "ip", "address")]
     node = await lab.kubectl("get", "pod", "-n", "kube-system", active, "-o", "jsonpath={.spec.nodeName}")

@@ -10,7 +10,8 @@ import pytest
 from ovnbridge._gateway.nat import agent
 from ovnbridge._gateway.nat.watch import KINDS
 from ovnbridge.model.crd.codec import convert
-from ovnbridge.model.nat_gateway import REPORTS, Report, Translation, decode, fingerprint
+from ovnbridge.model.nat_gateway import GATEWAY, REPORTS, Report, Translation, decode, fingerprint
+from ovnbridge.model.resource import IPTABLES_DNAT_RULE
 from ovnbridge.node.cluster import ClusterView
 from tests.support.scenarios.nat_gateways import POD, created, dnat, eip, gateway, problem, start_pod
 from tests.support.waiting import until
@@ -115,3 +116,22 @@ async def test_a_pod_that_only_has_the_name_of_the_gateways_pod_is_left_alone(no
     node.cluster.api.patch(*POD, {"metadata": {"ownerReferences": []}})
     node.sync()
     await until(lambda: node.report is None, timeout=5)
+
+
+async def test_a_pod_is_left_alone_until_the_controller_has_read_what_kube_ovn_applied(node):
+    taken_over = {**dnat(), "status": {"ready": True}}
+    taken_over["metadata"]["labels"] = {GATEWAY: "g"}
+    node.objects.apply(IPTABLES_DNAT_RULE, "d", convert(taken_over, KINDS[IPTABLES_DNAT_RULE]))
+    assert node.objects.wanted("g", node.applied.plan) is None
+
+
+async def test_the_agent_closes_a_new_gateway_pod_and_no_other(node):
+    calls = []
+
+    async def run(work, *arguments):
+        calls.append(work.__name__)
+
+    node.run = run
+    await node.gateways.connected("default/other")
+    await node.gateways.connected(POD[1])
+    assert calls == ["close"]

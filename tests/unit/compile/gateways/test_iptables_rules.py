@@ -218,6 +218,10 @@ def test_an_invalid_eip_gets_no_address(spec: Json, message: str) -> None:
     assert applied(cluster).bindings == ()
 
 
+def test_an_ipv6_address_in_another_notation_is_no_edit() -> None:
+    assert problem(running(eip(v6ip="2001:db8:0:0::8")), *EIP) == ""
+
+
 def test_a_copied_eip_does_not_share_the_address() -> None:
     cluster = running(E)
     copied = copy.deepcopy(cluster.get(*EIP))
