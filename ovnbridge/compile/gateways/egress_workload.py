@@ -105,7 +105,8 @@ def _side(
             why = kind if isinstance(kind, str) else f"{_attachment(view)} does not use the provider {view.provider}"
             return Fault(field, f"subnet {name} needs an attachment that uses kube-ovn: {why}", waits=True)
     if pool and ((facts := reader.query(pool_facts, pool)) is None or facts.subnet != name):
-        return Fault(f"spec.{side}IPPool", f"{pool} is not a valid IPPool of subnet {name}: name one", waits=not facts)
+        problem = f"{pool} is not a valid IPPool of subnet {name}: name one"
+        return Fault(f"spec.{side}IPPool", problem, waits=not facts, yields=facts is not None)
     problem = pool_problem(reader, namespace, pool) if pool and limited else ""
     if problem:
         return Fault(f"spec.{side}IPPool", problem)

@@ -88,7 +88,7 @@ def _accept(reader: Reader, rule: Rule) -> Rule | Fault:
             message = f"the subnet of VpcNatGateway {eip.gateway} has no IPv{version} addresses: add a CIDR to it"
             return Fault("spec.eip", message, waits=True)
         if taken := iptables_slots.conflict(reader, rule, eip.gateway, one):
-            return Fault("spec.eip", taken)
+            return Fault("spec.eip", taken, yields=True)
     return accepted
 
 
