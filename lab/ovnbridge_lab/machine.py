@@ -155,8 +155,9 @@ async def build_fabric(options: LabOptions) -> None:
             creation.append(f"link add name x-{name} netns {FABRIC} type veth peer name eth1 netns {name}")
     await run("ip", "-batch", "-", stdin="\n".join(creation) + "\n")
     wiring = ["link set lo up"]
-    for bridge in ("underlay", "external"):
-        wiring += [f"link add {bridge} type bridge mcast_snooping 0", f"link set {bridge} up"]
+    # Without an address of its own, a bridge changes its MAC when a test removes one of its ports.
+    for bridge, mac in (("underlay", "02:00:00:fa:00:01"), ("external", "02:00:00:fa:00:02")):
+        wiring += [f"link add {bridge} address {mac} type bridge mcast_snooping 0", f"link set {bridge} up"]
     wiring.append(f"addr add {options.external_host(1)} dev external")
     ipv6 = ipaddress.ip_network(options.network.external_ipv6)
     wiring.append(f"addr add {ipv6[1]}/{ipv6.prefixlen} dev external nodad")

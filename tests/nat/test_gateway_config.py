@@ -44,6 +44,7 @@ async def test_the_config_map_attaches_a_nic_and_speakers_announce_an_eip():
             messages = " ".join(condition.get("message", "") for condition in status.get("conditions", ()))
             return f"interface {nic}" in messages and "set external-gw-nic to a spare interface" in messages
 
+        await lab.kubectl("annotate", "namespace", "default", f"ovnbridge.io/external-ips={SNAT}")
         await apply(lab, config("eth1"), pod("p", "node2", ovn(snat=SNAT)), pod("routed", "node2"))
         await lab.wait_pods("default")
         assert await until(seen, timeout=40) == SNAT

@@ -6,15 +6,18 @@ import asyncio
 import contextlib
 import re
 import signal
+import sys
+from pathlib import Path
 
 import pytest
-from nat_lab import OUTSIDE, active_node, inside, public, status, vpc
+from nat_lab import OUTSIDE, active_node, condition, inside, public, status, vpc
 from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support.traffic import PATIENCE, ask, background, custom, expect
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
+BFD_PEER = Path(__file__).parents[1] / "support" / "bfd_peer.py"
 
 
 @contextlib.asynccontextmanager
@@ -129,3 +132,39 @@ async def test_another_gateway_node_takes_over(lab):
     await until(lambda: hosted_by(first), f"{first} has the port again", PATIENCE)
     await lab.nbctl("--wait=hv", "sync")
     await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+
+
+async def set_uplink(lab, node, *, connected):
+    """Change a node's uplink at the router, so that the node sees no loss of carrier."""
+    await lab.node_exec(
+        "fabric", "ip", "link", "set", f"x-{node}", *(("master", "external") if connected else ("nomaster",))
+    )
+
+
+@pytest.mark.parametrize("repaired", ["active", "standby"])
+async def test_egress_returns_through_whichever_node_gets_its_uplink_back(lab, edits, repaired):
+    """The standby fails first, so it takes the port over with a session whose status it never writes."""
+
+    async def session_is_up():
+        return await lab.nbctl("--bare", "--columns=dst_ip", "find", "BFD", "status=up")
+
+    async with background(lab, "fabric", sys.executable, str(BFD_PEER), "172.31.0.1"):
+        await edits.apply(vpc("blue", enableBfd=True))
+        await until(session_is_up, "the session with the router is up", PATIENCE)
+        await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+        active = await active_node(lab, "blue-external")
+        (standby,) = {"node1", "node2"} - {active}
+        try:
+            for node in (standby, active):
+                await set_uplink(lab, node, connected=False)
+            outage = await condition(lab, "vpc", "blue", False, "ExternalGateway")
+            assert outage["reason"] == "GatewayUnreachable"
+
+            working = active if repaired == "active" else standby
+            await set_uplink(lab, working, connected=True)
+            await condition(lab, "vpc", "blue", True, "ExternalGateway")
+            await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+            assert await active_node(lab, "blue-external") == working
+        finally:
+            for node in (standby, active):
+                await set_uplink(lab, node, connected=True)

@@ -115,8 +115,12 @@ def timeout(state: Session, retry_seconds: float) -> float | None:
 
 
 def is_outage(state: Session) -> bool:
-    """Return whether the port is on a chassis that has already failed to reach the gateway, and still does not."""
-    return state.tried_on in state.lost_on and state.status != "up"
+    """Return whether a chassis has failed to reach the gateway, and none has reached it since."""
+    if not state.tried_on or state.status == "up":
+        return False
+    if state.phase:  # The routes forward during a restart of the session.
+        return state.tried_on in state.lost_on
+    return bool(state.lost_on)
 
 
 def ranked(chassis: Iterable[str], lost: Sequence[str]) -> list[str]:

@@ -148,10 +148,11 @@ def test_the_vpc_reports_the_outage_until_it_ends():
     ovn = Ovn()
     assert ovn.settles()
     ovn.with_uplink = set()
-    ovn.run(3 * RETRY_SECONDS)
-    is_ready, message = ready(ovn.cluster, "Vpc", "blue", "ExternalGateway")
-    assert not is_ready
-    assert "BFD session with 172.16.0.1 is down" in message
+    for _ in range(int(5 * RETRY_SECONDS / TICK)):
+        ovn.tick()
+        is_ready, message = ready(ovn.cluster, "Vpc", "blue", "ExternalGateway")
+        assert not is_ready
+        assert "BFD session with 172.16.0.1 is down" in message
     ovn.with_uplink = {"c2"}
     assert ovn.settles()
     assert ready(ovn.cluster, "Vpc", "blue", "ExternalGateway") == (True, "")
