@@ -8,7 +8,7 @@ from typing import Final
 
 import yaml
 
-from ovnbridge.model.resource import SERVICE, SUBNET, Resource
+from ovnbridge.model.resource import SERVICE, Resource
 from ovnbridge_lab.client import ApiError, Client, Object
 from ovnbridge_lab.objects import crd_directory
 
@@ -41,15 +41,14 @@ async def register(client: Client, controller_flags: Sequence[str]) -> None:
 
 
 async def is_called(client: Client) -> bool:
-    """Return whether the webhook denies an invalid Subnet. Under failurePolicy Ignore, nothing else proves a call."""
-    subnet = {
-        "apiVersion": SUBNET.api_version,
-        "kind": SUBNET.kind,
-        "metadata": {"name": "webhook-probe"},
-        "spec": {"cidrBlock": "192.0.2.0/24", "gateway": "198.51.100.1"},
+    """Return whether the webhook denies an invalid Job. Under failurePolicy Ignore, nothing else proves a call."""
+    template = {
+        "metadata": {"annotations": {"ovn.kubernetes.io/ip_address": "invalid"}},
+        "spec": {"restartPolicy": "Never", "containers": [{"name": "probe", "image": "none"}]},
     }
+    job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "probe"}, "spec": {"template": template}}
     try:
-        await client.request("POST", SUBNET.path(""), subnet, parameters={"dryRun": "All"})
+        await client.request("POST", "/apis/batch/v1/namespaces/kube-system/jobs", job, parameters={"dryRun": "All"})
     except ApiError as error:
         if "admission webhook" not in str(error):
             raise

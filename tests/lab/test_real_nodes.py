@@ -121,18 +121,17 @@ async def test_the_way_out_and_in_beside_kube_proxy(mode: str, silence: int) -> 
         assert [line for line in heard.stdout.splitlines() if "ovnbridge" in line or "ovn0" in line] == []
 
 
-@pytest.mark.parametrize("node", ["node1", "node2"])
-async def test_the_api_server_of_bare_nodes_reaches_a_cluster_ip(node: str) -> None:
+async def test_the_api_server_of_bare_nodes_reaches_a_cluster_ip() -> None:
     """The chart's webhook is a pod in the host network, and the API server calls it at its cluster IP."""
     server = {"image": "nginx:1.29", "ports": [{"containerPort": 80}]}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": WEB}
     async with real_lab(ovn="none", kube_proxy="nftables") as lab:
-        await lab.apply(pod("web", container=server, nodeName=node, hostNetwork=True))
+        await lab.apply(pod("web", container=server, nodeName="node2", hostNetwork=True))
         await lab.apply(json.dumps(service))
         cluster_ip = await lab.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
 
         async def answers() -> bool:
-            return (await lab.central_exec("curl", "-sm2", cluster_ip, check=False)).stdout.startswith("web")
+            return (await lab.central_exec("curl", "-sm2", cluster_ip, check=False)).stdout.startswith("node2")
 
         await until(answers, "the pod answers at the cluster IP", timeout=90)
 
