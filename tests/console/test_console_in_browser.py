@@ -47,8 +47,9 @@ subjects: [{kind: ServiceAccount, name: developer, namespace: other}]
 """
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
+@pytest_asyncio.fixture(loop_scope="module")
 async def lab():
+    """A lab for each test, because the nodes keep the flows of earlier connections."""
     async with chart_lab(nodes=2, kubernetes="real", controller_args=["--flow-records=all"]) as lab:
         for manifest in (EXAMPLES / "flow-records.yaml", USERS, EXAMPLES / "console-access.yaml"):
             await lab.apply(manifest)

@@ -30,6 +30,23 @@ def test_no_module_imports_a_test_module() -> None:
     assert {name: found for name, text in sources.items() if (found := imported_test_modules(text))} == {}
 
 
+def calls_lab(source: str) -> bool:
+    calls = [node.func for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)]
+    return any(ast.unparse(function).rpartition(".")[2] == "Lab" for function in calls)
+
+
+def test_each_way_to_construct_a_lab_is_recognised() -> None:
+    assert calls_lab("Lab(nodes=2)")
+    assert calls_lab("ovnbridge_lab.Lab()")
+    assert not calls_lab("chart_lab(); Lab.attach('name')")
+
+
+def test_tests_get_their_labs_from_chart_lab() -> None:
+    """A plain `Lab` has open tenancy, no port security and no webhook, which is not what users run."""
+    callers = [path for path in (ROOT / "tests").rglob("*.py") if calls_lab(path.read_text())]
+    assert callers == [ROOT / "tests" / "support" / "labs.py"]
+
+
 def test_each_folder_of_unit_tests_is_named_after_a_package() -> None:
     folders = {path.parent.relative_to(UNIT) for path in UNIT.rglob("test_*.py")}
     assert [folder for folder in folders if not (ROOT / "ovnbridge" / folder / "__init__.py").exists()] == []
