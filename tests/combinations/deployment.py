@@ -79,7 +79,7 @@ class Deployment:
                 stored = await client.get(VIRTUAL_MACHINE, wanted.subnet, wanted.name)
                 machine = self._machines[wanted.name] = Machine(self._lab, stored, NamespaceGuest())
                 await machine.start(wanted.node)
-                await self._configure_ipv6(machine.guest, wanted)
+                await self._configure_guest(machine.guest, wanted)
             elif machine.launcher.node != wanted.node:
                 await machine.migrate(wanted.node)
 
@@ -122,11 +122,12 @@ class Deployment:
             bridge = "nomaster" if node in lost_now else "master external"
             await self._testbed.shell("fabric", f"ip link set x-{node} {bridge}")
 
-    async def _configure_ipv6(self, guest, machine):
-        """The lab's guests configure only IPv4."""
-        address = self.cluster.address_of(machine, 6)
-        if address is None:
-            return
-        block = self.cluster.subnet_of(machine).block
-        await guest.run("ip", "address", "add", f"{address}/{block.cidr(6).prefixlen}", "dev", "eth0", "nodad")
-        await guest.run("ip", "route", "add", "default", "via", str(block.host(addresses.GATEWAY, 6)))
+    async def _configure_guest(self, guest, machine):
+        """Give a guest its pod's addresses and routes. The lab configures only IPv4, and knows nothing of U2O."""
+        subnet = self.cluster.subnet_of(machine)
+        if address := self.cluster.address_of(machine, 6):
+            length = subnet.block.cidr(6).prefixlen
+            await guest.run("ip", "address", "add", f"{address}/{length}", "dev", "eth0", "nodad")
+        router = addresses.U2O_ROUTER if subnet.u2o else addresses.GATEWAY
+        for next_hop in subnet.block.hosts(router, subnet.families):
+            await guest.run("ip", "route", "replace", "default", "via", str(next_hop))

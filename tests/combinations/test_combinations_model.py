@@ -11,6 +11,9 @@ from tests.combinations import addresses, generator
 from tests.combinations.addresses import overlay_block
 from tests.combinations.deployment import merge_patch
 from tests.combinations.expectations import Probe, expect, expectations_of, losing_rules, may_appear_outside
+from tests.combinations.fixed_seeds import FIXED_SEEDS
+from tests.combinations.forwarding import Hop
+from tests.combinations.known_faults import KNOWN_FAULTS
 from tests.combinations.manifests import manifests_of
 from tests.combinations.model import (
     DEFAULT_VPC,
@@ -23,8 +26,10 @@ from tests.combinations.model import (
     Fip,
     GatewayNodes,
     GroupRule,
+    Item,
     LostUplink,
     NatGateway,
+    NatRule,
     NetworkPolicy,
     Peering,
     Pod,
@@ -37,7 +42,7 @@ from tests.combinations.model import (
     SubnetAcl,
     Vpc,
 )
-from tests.combinations.steps import Put, Step, clusters_of
+from tests.combinations.steps import FaultKind, Put, Step, clusters_of
 
 BLUE, GREEN, OFFICE = overlay_block(41), overlay_block(42), overlay_block(31)
 WEB = Pod("web", "blue-net", 20, "node1", "web")
@@ -198,3 +203,21 @@ def test_a_seed_always_gives_the_same_valid_scenario(seed):
 def test_each_feature_stands_alone_in_some_scenario():
     drawn = {generator.features_of(seed) for seed in range(300)}
     assert drawn >= {(feature,) for feature in generator.Feature}
+
+
+def test_the_fixed_seeds_cover_every_kind_of_item_fault_and_hop():
+    scenarios = [generator.generate(seed) for seed in FIXED_SEEDS]
+    clusters = [cluster for steps in scenarios for cluster in clusters_of(steps)]
+    required = [value for cluster in clusters for value in expectations_of(cluster).values() if value.required]
+
+    kinds = {*Item.__subclasses__(), *NatRule.__subclasses__()} - {NatRule}
+    assert {type(item) for cluster in clusters for item in cluster} == kinds
+    assert {step.fault.kind for steps in scenarios for step in steps if step.fault} == set(FaultKind)
+    assert {hop for value in required for route in value.routes for hop in route.hops} == set(Hop) - {Hop.UNTRANSLATED}
+    assert {subnet.families for cluster in clusters for subnet in cluster.all(Subnet)} == {(4,), (6,), (4, 6)}
+    assert any(cluster.all(Pod, machine=True) for cluster in clusters)
+    assert any(len(generator.features_of(seed)) == 1 for seed in FIXED_SEEDS)
+
+
+def test_a_fixed_seed_shows_each_known_fault():
+    assert {fault.seed for fault in KNOWN_FAULTS} <= set(FIXED_SEEDS)

@@ -34,8 +34,8 @@ def probes_to_trace(cluster, expected, draw):
     for probe, expectation in expected.items():
         traceable = probe.sender not in HOSTS and not probe.claimed_source
         is_machine = probe.sender in cluster and cluster[probe.sender].machine
-        decided = expectation.required or (expectation.denied and not expectation.routes)
-        if traceable and decided and not is_machine:
+        denied = not expectation.routes and any(route.certain for route in expectation.denied)
+        if traceable and not is_machine and (expectation.required or denied):
             subject = subject_of(probe, (*expectation.routes, *expectation.denied))
             by_subject.setdefault((subject, expectation.required), []).append(probe)
     groups = list(by_subject.values())
