@@ -211,6 +211,8 @@ async def test_open_connections_outlive_the_last_endpoint(lab, policy, paths):
 
 
 async def test_an_open_connection_outlives_the_only_endpoint_of_a_vpc(lab):
+    # The VPC does not list this namespace, so naming it needs the label.
+    await lab.kubectl("label", "namespace", "default", "ovnbridge.io/network-admin=true")
     made = service("only", "10.96.0.65")
     made["metadata"]["annotations"] = manifests.ovn(vpc="tenant")
     await manifests.apply(lab, made)
@@ -221,6 +223,7 @@ async def test_an_open_connection_outlives_the_only_endpoint_of_a_vpc(lab):
         await label(lab, "inner", "only-")
         await is_unanswered(lab, "inner-client", "10.96.0.65")
         assert await ask() == "inner"
+    await lab.kubectl("label", "namespace", "default", "ovnbridge.io/network-admin-")
 
 
 async def test_senders_that_began_before_the_service_get_answers(lab):
