@@ -154,16 +154,20 @@ async def test_a_packet_that_is_too_large_for_the_pod_gets_its_icmp_error(lab, f
     assert " mtu 1400" in await output(lab, "outside", "ip", "route", "get", host)
 
 
+async def sizes_of_full_replies(lab, client, translated, family):
+    """Return the sizes of two full-size replies that a client gets from the outside host. 0 means none."""
+    async with background(lab, "outside", "/usr/bin/python3", "-c", SERVER.replace("80", "7000"), "outside"):
+        await expect(lab, client, OUTSIDE[family], ["outside", translated[family]], 7000, "udp")
+        await forget_path_mtus(lab, "outside")
+        size = FULL_SIZE[family]
+        return [await udp_answer_size(lab, client, OUTSIDE[family], 7000, request=9, answer=size) for _ in range(2)]
+
+
 @features
 @FAMILIES
 async def test_a_full_size_reply_reaches_a_client_behind_snat(lab, family):
     """The first reply gets the ICMP error, and the server then sends fragments."""
-    async with background(lab, "outside", "/usr/bin/python3", "-c", SERVER.replace("80", "7000"), "outside"):
-        await expect(lab, "blue/db", OUTSIDE[family], ["outside", public(20)[family]], 7000, "udp")
-        await forget_path_mtus(lab, "outside")
-        size = FULL_SIZE[family]
-        sizes = [await udp_answer_size(lab, "blue/db", OUTSIDE[family], 7000, request=9, answer=size) for _ in range(2)]
-    assert sizes == [0, size]
+    assert await sizes_of_full_replies(lab, "blue/db", public(20), family) == [0, FULL_SIZE[family]]
 
 
 @features
@@ -312,6 +316,15 @@ async def test_the_default_vpc_uses_rules(lab, edits, family):
     await expect(lab, "node1", public(32)[family], ["plain", lab.options.node_addresses(1)[family]], 8080)
     await edits.apply(custom("OvnSnatRule", "plain", ovnEip="plain", ipName="plain.plain"))
     await expect(lab, "plain/plain", OUTSIDE[family], [public(32)[family]])
+
+
+@features
+@FAMILIES
+async def test_a_full_size_reply_reaches_a_client_of_the_default_vpc(lab, edits, family):
+    """The router's ICMP error must leave through the external port, and not follow the default route to a node."""
+    rule = custom("OvnSnatRule", "plain", ovnEip="plain", vpcSubnet="ovn-default")
+    await edits.apply(DEFAULT_GATEWAY, eip("plain", 34), rule)
+    assert await sizes_of_full_replies(lab, "plain/plain", public(34), family) == [0, FULL_SIZE[family]]
 
 
 @features

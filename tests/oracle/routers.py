@@ -48,6 +48,11 @@ def static_routes(vpc: Json, world: World) -> list[Row]:
             for cidr in cidrs(subnet):
                 tables = [spec(subnet).get("routeTable", ""), *([""] if subnets.routed(subnet) else [])]
                 wanted |= {(table, "src-ip", cidr, gateway(subnet, cidr)): None for table in tables}
+    # Kube-OVN has no route to the IPv6 gateway of a U2O subnet: docs/reference/differences.md
+    for subnet in filter(subnets.u2o, subnets.of_vpc(world, name(vpc))):
+        for hop in (gateway(subnet, cidr) for cidr in cidrs(subnet) if family(cidr) == 6):
+            if not any(key[3] == hop for key in wanted):
+                wanted[("", "dst-ip", f"{hop}/128", hop)] = None
     place = ("Logical_Router", name(vpc), "static_routes")
     return [
         row("Logical_Router_Static_Route", place, route_table=table, policy=policy, ip_prefix=prefix, nexthop=hop)

@@ -114,12 +114,18 @@ def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = ""
         return
     in_default_vpc = link.vpc == options(reader).cluster_router
     rank = _RANKS - 1 if is_default else max(_RANKS - 2 - link.position, 0)
-    priority = (priorities.NAT_EGRESS if in_default_vpc else priorities.VPC_NAT_EGRESS) + level * _RANKS + rank
+    lowest = priorities.NAT_EGRESS if in_default_vpc else priorities.VPC_NAT_EGRESS
+    priority = lowest + level * _RANKS + rank
     match = f"ip{version}.src == {source}{more}"
     if is_default:
         yield router_policy(link.vpc, priority, match, "allow", ids={MARK: "true"})
         return
     yield router_policy(link.vpc, priority, match, "reroute", {gateway}, {MARK: "true"})
+    # The router's own errors, such as "fragmentation needed", have the port's address as their source.
+    for network in reader.query(external.port_networks, link.vpc, link.subnet):
+        if address.family(network) == version:
+            errors = f"ip{version}.src == {network.partition('/')[0]} && icmp{version}"
+            yield router_policy(link.vpc, lowest + rank, errors, "reroute", {gateway}, {MARK: "true"})
     if not in_default_vpc and (routed := reader.query(_routed, link.vpc, version)):
         match = f"ip{version}.dst == {{{routed}}}"
         yield router_policy(link.vpc, priorities.VPC_NAT_ROUTED, match, "allow", ids={MARK: "true"})

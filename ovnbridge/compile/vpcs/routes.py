@@ -19,7 +19,7 @@ from ovnbridge.compile.vpcs import external
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item
 from ovnbridge.model import match
-from ovnbridge.model.address import family, host_family
+from ovnbridge.model.address import family, host_family, split
 from ovnbridge.model.crd.vpc import PolicyRoute, StaticRoute, Vpc
 from ovnbridge.model.ovn import Columns, Ref
 
@@ -143,7 +143,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
         # An invalid route keeps its previous row. An additional default route would take half of its traffic.
         wanted |= dict(_external_routes(reader, vpc, subnets, wanted))
         wanted |= dict.fromkeys(_last_resorts(subnets, wanted), _PLAIN)
-    wanted |= dict.fromkeys(_neighbour_routes(reader, router, wanted), _PLAIN)
+    wanted |= dict.fromkeys(_neighbour_routes(reader, router, subnets, wanted), _PLAIN)
     paths = Counter(key[:3] for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
         hashed = ecmp.route_columns(reader, nexthop, paths[table, policy, prefix])
@@ -188,16 +188,20 @@ def _external_routes(
 
 
 def _neighbour_routes(
-    reader: Reader, router: str, given: Collection[tuple[str, str, str, str]]
+    reader: Reader, router: str, subnets: list[SubnetView], given: Collection[tuple[str, str, str, str]]
 ) -> list[tuple[str, str, str, str]]:
-    """Return a host route to each external IPv6 gateway that no route uses.
+    """Return a host route to each physical IPv6 gateway that no route uses.
 
     OVN sends the neighbour solicitation for a next hop to the right multicast group only if a static route has that
-    next hop. The policies of NAT rules need the gateway's MAC address too.
+    next hop. The policies of NAT rules and of U2O subnets need the gateway's MAC address too.
     """
-    subnets = reader.query(external.attached_subnets, router)
-    attached = (name for name in subnets if external.has_port(reader, router, name))
-    unused = {reader.query(external.gateways, router, name)[1] for name in attached} - {"", *(key[3] for key in given)}
+    attached = reader.query(external.attached_subnets, router)
+    with_port = (name for name in attached if external.has_port(reader, router, name))
+    gateways = {reader.query(external.gateways, router, name)[1] for name in with_port}
+    for subnet in subnets:
+        if subnet.is_ovn and not subnet.logical and split(subnet.u2o_ip)[1]:
+            gateways.add(split(subnet.gateway)[1])
+    unused = gateways - {"", *(key[3] for key in given)}
     return [("", "dst-ip", f"{gateway}/128", gateway) for gateway in sorted(unused)]
 
 

@@ -81,3 +81,10 @@ def test_the_port_enforces_the_smallest_mtu(first, second, inside, enforced):
     own_subnet = subnet("inside", vpc="blue", cidrBlock="10.70.0.0/24", **inside)
     cluster = tenant(reporting(1, *first), reporting(2, *second), own_subnet)
     assert cluster.row("Logical_Router_Port", "blue-external")["options"]["gateway_mtu"] == enforced
+
+
+def test_the_ipv6_gateway_of_a_u2o_subnet_is_the_next_hop_of_a_route():
+    """OVN resolves the IPv6 next hop of a policy only if a static route has it too."""
+    plant = subnet("plant", vlan="w", cidrBlock="172.17.0.0/24,fd00:17::/64", u2oInterconnection=True)
+    cluster = tenant(*underlay("w", 20), plant)
+    assert cluster.row("Logical_Router_Static_Route", ("ovn-cluster", "", "dst-ip", "fd00:17::1/128", "fd00:17::1"))
