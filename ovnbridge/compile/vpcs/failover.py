@@ -94,8 +94,11 @@ def after(chassis: Sequence[str], found: Session, host: str = "", *, timed_out: 
         return resetting
     if found.status == "up":
         return up
+    if found.phase == VERIFY and not timed_out:
+        return verifying
     if found.phase == VERIFY:
-        return given_up if timed_out else verifying
+        # After a chassis' first failure the routes keep forwarding, so the next one need not wait for the session.
+        return given_up if host in lost_on else replace(given_up, phase=VERIFY)
     if found.status not in _NOT_UP:  # No route needs the session.
         return Session(found.status, lost_on=lost_on)
     if has_moved:

@@ -117,6 +117,20 @@ def test_a_status_that_a_dead_chassis_left_up_is_not_believed():
     assert ovn.settles()
 
 
+def test_egress_returns_as_soon_as_the_port_has_left_a_standby_without_uplink():
+    ovn = Ovn()
+    assert ovn.settles()
+    first, _, third = ovn.order()
+    ovn.alive.remove(first)
+    ovn.with_uplink = {third}
+    for _ in range(int(3 * RETRY_SECONDS / TICK)):
+        ovn.tick()
+        if ovn.host == third:
+            break
+    assert ovn.forwards()
+    assert all(ovn.run(2 * RETRY_SECONDS))
+
+
 @pytest.mark.parametrize("others_live", [True, False])
 def test_a_status_that_another_chassis_left_down_is_reset(others_live):
     ovn = Ovn()
