@@ -3,7 +3,8 @@
     tools/record_format.py COMMIT   write tests/compatibility/data/stored-COMMIT.tar.xz
 
 The sample holds the Kubernetes objects, the database files of OVN and of each node's Open vSwitch, and the series
-of /metrics. If the release can make them, it also holds a sysdump and the Secrets with certificates.
+of /metrics. If the release can make them, it also holds a sysdump and the Secrets with certificates. Since format 3,
+further labs add a sysdump of each example in `EXAMPLES`, and a sysdump and the Raft files of the large layout.
 """
 
 from __future__ import annotations
@@ -37,6 +38,47 @@ metadata:
   annotations: {ovn.kubernetes.io/logical_switch: second, ovn.kubernetes.io/ip_address: 10.77.0.7}
 spec: {containers: [{name: pause, image: pause}]}
 """
+EXAMPLES = {
+    "vpc-nat": ("--for=jsonpath={.status.ready}=true", "ovn-snat-rules/shop", "ovn-dnat-rules/admin", "ovn-fips/web"),
+    "nat-gateway": ("--for=condition=Ready", "iptables-snat-rules/shop", "iptables-dnat-rules/shop-web"),
+    "egress-gateway": ("--for=condition=Ready", "-n", "billing", "vpc-egress-gateways/partners"),
+}
+"""The arguments with which `kubectl wait` waits for each example."""
+
+
+async def sysdump(lab: Any, file: Path) -> None:
+    """Run the release's sysdump command."""
+    await asyncio.sleep(5)  # statuses are written last
+    command = [sys.executable, "-m", "ovnbridge", "sysdump", f"--kubeconfig={lab.kubeconfig}", "-o", str(file)]
+    for kind in ("nb", "sb"):
+        sockets = lab.directory.glob(f"central/run/ovn{kind}_db*.sock")
+        command.append(f"--{kind}={','.join(f'unix:{socket}' for socket in sockets)}")
+    await asyncio.to_thread(subprocess.run, command, check=True)
+
+
+async def example(package: Any, root: Path, name: str, target: Path) -> None:
+    """Save a sysdump of a lab that runs one example."""
+    async with package.Lab(f"format{os.getpid()}", nodes=2) as lab:
+        await lab.apply(root / "examples" / "multus-lab-crd.yaml")
+        await lab.kubectl("wait", "--for=condition=Established", "crd/network-attachment-definitions.k8s.cni.cncf.io")
+        await lab.apply(root / "examples" / f"{name}.yaml")
+        await lab.kubectl("wait", "--timeout=150s", *EXAMPLES[name], timeout=160)
+        await lab.wait_pods()
+        await sysdump(lab, target / f"{name}.tar.gz")
+
+
+async def large_layout(package: Any, root: Path, target: Path) -> None:
+    """Save a sysdump and one member's Raft files of a lab with the large layout."""
+    options = {"nodes": 2, "ovn": "raft3", "controller_args": ("--nb-layout=large",)}
+    async with package.Lab(f"format{os.getpid()}", **options) as lab:
+        await lab.apply(root / "examples" / "first-light.yaml")
+        await lab.apply(EXTRA)
+        await lab.wait_pods("first-light")
+        await sysdump(lab, target / "large-layout.tar.gz")
+        for stem in ("ovnnb_db", "ovnsb_db"):
+            control = lab.directory / "central" / "run" / f"{stem}.ctl"
+            await lab.central_exec("ovs-appctl", "-t", str(control), "ovsdb-server/compact")
+            shutil.copy(lab.directory / "central" / "etc" / f"{stem}.db", target / f"raft-{stem}.db")
 
 
 async def certificates(lab: Any, target: Path) -> None:
@@ -87,12 +129,12 @@ async def run(root: Path, target: Path) -> None:
         found = await series(lab, "central", 10660) | await series(lab, "node1", 10665)
         (target / "metrics.txt").write_text("".join(f"{line}\n" for line in sorted(found)))
         if second_format:
-            databases = [
-                f"--{kind}=unix:{next(lab.directory.glob(f'central/**/*{kind}*.sock'))}" for kind in ("nb", "sb")
-            ]
-            sysdump = [sys.executable, "-m", "ovnbridge", "sysdump", f"--kubeconfig={lab.kubeconfig}", *databases]
-            await asyncio.to_thread(subprocess.run, [*sysdump, "-o", f"{target}/sysdump.tar.gz"], check=True)
+            await sysdump(lab, target / "sysdump.tar.gz")
             await certificates(lab, target)
+    if (root / "examples" / "vpc-nat.yaml").exists():
+        for name in EXAMPLES:
+            await example(package, root, name, target)
+        await large_layout(package, root, target)
 
 
 def record(commit: str) -> None:

@@ -35,6 +35,7 @@ SAMPLES = {
 SINCE_FORMAT_2 = sorted(SAMPLES.keys() - {"996aae9"})
 every_format = pytest.mark.parametrize("sample", sorted(SAMPLES), indirect=True)
 since_format_2 = pytest.mark.parametrize("sample", SINCE_FORMAT_2, indirect=True)
+since_format_3 = pytest.mark.parametrize("sample", sorted(set(SINCE_FORMAT_2) - {"13d37ee"}), indirect=True)
 
 
 @pytest.fixture
@@ -48,12 +49,16 @@ def items(sample: Path, plural: str) -> list[dict[str, Any]]:
     return json.loads((sample / "objects" / f"{plural}.json").read_text())["items"]
 
 
-def assert_adopted(*source: str | Path) -> None:
-    """A later release may add or correct rows, but no pod may lose its address, port, switch or router."""
+def planned(*source: str | Path) -> dict[str, Any]:
     command = [sys.executable, "-m", "ovnbridge", "plan", "--output=json", "--from-dir", *source]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode in (0, 2), done.stderr
-    plan = json.loads(done.stdout)
+    return json.loads(done.stdout)
+
+
+def assert_adopted(*source: str | Path) -> None:
+    """A later release may add or correct rows, but no pod may lose its address, port, switch or router."""
+    plan = planned(*source)
     for one in plan["operations"]:
         assert one["table"] not in ("IP", "Pod", "Node", "Logical_Switch_Port"), one
         assert one["table"] not in ("Logical_Switch", "Logical_Router") or one["operation"] != "delete", one
@@ -71,6 +76,40 @@ def test_addresses_annotations_and_nb_rows_are_adopted(sample: Path) -> None:
 @since_format_2
 def test_a_sysdump_opens(sample: Path) -> None:
     assert_adopted(sample / "sysdump.tar.gz")
+
+
+@since_format_3
+def test_the_large_layout_is_adopted(sample: Path) -> None:
+    assert_adopted(sample / "large-layout.tar.gz", "--nb-layout=large")
+
+
+@since_format_3
+@pytest.mark.parametrize(
+    ("example", "owner"),
+    [("vpc-nat", "vpc shop"), ("nat-gateway", "vpc shop"), ("egress-gateway", "vpc-egress-gateway billing/partners")],
+)
+def test_nat_rules_and_gateway_pods_stay(sample: Path, example: str, owner: str) -> None:
+    plan = planned(sample / f"{example}.tar.gz")
+    for one in plan["operations"]:
+        assert one["operation"] != "delete", one
+        assert one.get("table", one.get("kind")) not in ("IP", "NAT", "BFD", "OvnEip", "IptablesEIP"), one
+    assert not plan["summary"]["northbound"]["foreign"]
+    assert plan["summary"]["owners"][owner]["adopt"]
+
+
+@since_format_3
+def test_raft_files_keep_their_rows(sample: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("OVN_DBDIR", str(sample))
+    monkeypatch.setenv("OVN_RUNDIR", str(sample / "run"))
+    members = ("172.30.0.10", "172.30.0.11", "172.30.0.12")
+    for database in (NORTHBOUND, SOUTHBOUND):
+        (sample / f"raft-{database.file.name}").rename(database.file)
+        stored = database.file.read_bytes()
+        store.prepare(database, members, members[0])
+        assert database.file.read_bytes() == stored
+        standalone = sample / f"standalone-{database.file.name}"
+        run("ovsdb-tool", "cluster-to-standalone", standalone, database.file)
+        assert "fixed.first-light" in standalone.read_text()
 
 
 @since_format_2

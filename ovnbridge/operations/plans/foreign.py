@@ -33,6 +33,8 @@ def _preserved(schema: TableFacts, row: Row, column: str, value: Mapping[str, An
     """Return the entries of an existing map that the differ preserves although they are not desired."""
     if column in row.members or column in row.initial or not schema.inserted:  # another program inserts the row
         return []
+    if column == "status":  # ovn-northd reports its state there.
+        return []
     wanted = row.columns.get(column)
     if not isinstance(wanted, Mapping):
         return list(value) if column not in row.columns else []
