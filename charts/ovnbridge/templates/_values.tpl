@@ -8,6 +8,7 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
         "warnings" list
         "tables" (.Files.Get "files/kube-ovn-values.yaml" | fromYaml)
         "defaults" (.Files.Get "files/defaults.yaml" | fromYaml)) -}}
+  {{- include "values.missing" . -}}
   {{- include "values.unsupported" . -}}
   {{- include "values.aliases" . -}}
   {{- include "values.families" . -}}
@@ -21,6 +22,13 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
   {{- if and .Values.namespace (ne (toString .Values.namespace) .Release.Namespace) -}}
     {{- include "warn" (list . (printf "namespace has no effect: the objects are in the release's namespace, %s. Pass --namespace %v to Helm" .Release.Namespace .Values.namespace)) -}}
   {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* `helm upgrade --reuse-values` takes the old chart's defaults, which lack the keys that were added since. */}}
+{{- define "values.missing" -}}
+{{- range $key, $default := .Values.derived.defaults.ovnbridge -}}
+  {{- if not (hasKey $.Values.ovnbridge $key) }}{{ $_ := set $.Values.ovnbridge $key $default }}{{ end -}}
 {{- end -}}
 {{- end }}
 

@@ -1,0 +1,34 @@
+"""`helm upgrade --reuse-values` renders today's templates with the default values of an earlier release."""
+
+from __future__ import annotations
+
+import shutil
+from importlib.metadata import entry_points
+from pathlib import Path
+
+import pytest
+
+from ovnbridge.settings import parse
+from tests.support.chart import Chart, needs_helm
+
+pytestmark = needs_helm
+RELEASES = sorted(Path(__file__).parent.glob("data/values-*.yaml"))
+IMAGE = {"global": {"registry": {"address": "registry.example/network"}}}
+
+
+@pytest.mark.parametrize("defaults", RELEASES, ids=lambda path: path.stem)
+def test_the_defaults_of_a_release_render_what_todays_defaults_do(defaults, tmp_path):
+    chart = Chart(tmp_path)
+    expected = chart.render(IMAGE).objects
+    shutil.copy(defaults, chart.path / "values.yaml")
+    rendered = chart.render(IMAGE)
+    assert rendered.objects == expected
+
+    roles = entry_points(group="ovnbridge.roles")
+    containers = [container for pod in rendered.pods.values() for container in pod["containers"]]
+    with_roles = [container for container in containers if container["command"][0] == "ovnbridge"]
+    assert with_roles
+    for container in with_roles:
+        role = container["command"][1].removeprefix("--role=")
+        _, unknown = parse(roles[role].load().flags, container["args"], prog=role)
+        assert unknown == [], role
