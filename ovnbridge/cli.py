@@ -38,6 +38,9 @@ _NO_LAB = (
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the roles or the command in `argv`, and return the exit status."""
     arguments = list(sys.argv[1:] if argv is None else argv)
+    # An extension may import the controller after it has defined its feature. That works only if it is imported first.
+    for point in entry_points(group="ovnbridge.features"):
+        point.load()
     names, rest = _role_names(arguments)
     if names:
         return _run_roles(names, rest)
