@@ -10,6 +10,8 @@ import resource
 import time
 from dataclasses import dataclass
 
+from ovnbridge_lab.errors import LabError
+
 from tests.combinations import capture, convergence, faults, truth
 from tests.combinations.commands import Commands
 from tests.combinations.deployment import Deployment
@@ -114,42 +116,45 @@ class Runner:
         cluster = self._deployment.cluster
         converged = time.monotonic()
 
-        endpoints, namespaces = endpoints_of(cluster), await self._deployment.namespaces()
-        self._prober.serve(endpoints, namespaces)
-        await self._testbed.flush_caches(namespaces[name] for name in endpoints)
         expected = expectations_of(cluster)
         traffic = StepTraffic(self._prober, cluster, expected, patience)
         after_fault = bool(step.fault or before.all(LostUplink) or cluster.all(LostUplink))
-        earlier, self._connections = self._connections, traffic.connections
-        with contextlib.ExitStack() as stack:
-            for connection in earlier:
-                stack.enter_context(connection.client)
-            with capture.private_packets(self._testbed) as private_packets:
-                await traffic.send_allowed(after_fault=after_fault)
-                await traffic.send_others()
-            await traffic.use_connections(earlier, step.fault)
-        probed = time.monotonic()
+        private_packets = await self._send(traffic, step.fault, after_fault)
 
         violations = await truth.check_losing_rules(self._lab, cluster)
-        for probe in truth.probes_to_trace(cluster, expected, draw):
-            # A probe that fails is reported as that, and says nothing about the trace.
-            if traffic.answered[probe] == expected[probe].required:
-                violations += await truth.check_trace(
-                    self._commands, cluster, probe, expected[probe], traffic.answered[probe]
-                )
+        violations += await truth.check_traces(self._commands, cluster, expected, traffic.answered, draw)
         if step.tenant_pod and step.tenant_pod.applies_to(cluster):
             violations += await truth.check_tenant_pod(self._lab, step.tenant_pod)
+        checked = time.monotonic()
         log.info(
-            "%d probes: %.1f s to converge, %.1f s for packets, %.1f s for the rest",
-            *(len(expected), converged - began, probed - converged, time.monotonic() - probed),
+            "%d probes: %.1f s to converge, %.1f s to check", len(expected), converged - began, checked - converged
         )
         return [*traffic.violations(private_packets), *violations, *self._complaints()]
 
     async def _change(self, wanted, fault=None):
-        async with faults.injected(self._testbed, self._deployment.cluster, fault):
-            deleted = await self._deployment.write(wanted)
-        await self._deployment.run_machines()
+        try:
+            async with faults.injected(self._testbed, self._deployment.cluster, fault):
+                deleted = await self._deployment.write(wanted)
+            await self._deployment.run_machines()
+        except (LabError, TimeoutError) as error:
+            raise CannotContinue(Violation(Symptom.NOT_CONVERGED, "step", str(error))) from error
         await convergence.converge(self._lab, self._commands, self._deployment.cluster, deleted)
+
+    async def _send(self, traffic, fault, after_fault):
+        """Send a step's packets. Returns those that reached the physical gateway with a private address."""
+        endpoints = endpoints_of(self._deployment.cluster)
+        namespaces = await self._deployment.namespaces()
+        self._prober.serve(endpoints, namespaces)
+        await self._testbed.flush_caches(namespaces[name] for name in endpoints)
+        earlier_connections, self._connections = self._connections, traffic.connections
+        with contextlib.ExitStack() as stack:
+            for connection in earlier_connections:
+                stack.enter_context(connection.client)
+            with capture.private_packets(self._testbed) as private_packets:
+                await traffic.send_allowed(after_fault=after_fault)
+                await traffic.send_others()
+            await traffic.use_connections(earlier_connections, fault)
+        return private_packets
 
     async def _empty_cluster(self):
         self._close_sockets()

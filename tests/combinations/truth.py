@@ -28,7 +28,16 @@ async def check_losing_rules(lab, cluster):
     return [Violation(Symptom.LOSER_IS_READY, key.resource.kind, f"{key}: its pod has an older one") for key in ready]
 
 
-def probes_to_trace(cluster, expected, draw):
+async def check_traces(commands, cluster, expected, answered, draw):
+    violations = []
+    for probe in _probes_to_trace(cluster, expected, draw):
+        # A probe that fails is reported as that, and says nothing about the trace.
+        if answered[probe] == expected[probe].required:
+            violations += await _check_trace(commands, cluster, probe, expected[probe], answered[probe])
+    return violations
+
+
+def _probes_to_trace(cluster, expected, draw):
     """Choose probes with different features, among those that are either required or blocked."""
     by_subject = {}
     for probe, expectation in expected.items():
@@ -42,7 +51,7 @@ def probes_to_trace(cluster, expected, draw):
     return [draw.choice(group) for group in draw.sample(groups, min(TRACES, len(groups)))]
 
 
-async def check_trace(commands, cluster, probe, expectation, answered):
+async def _check_trace(commands, cluster, probe, expectation, answered):
     prefix = "node/" if probe.sender in NODES else cluster[probe.sender].subnet
     sender = f"{prefix}/{probe.sender}"
     report = await commands.run("trace", sender, str(probe.address), str(probe.protocol), str(probe.port))
