@@ -226,6 +226,9 @@ def _leaving(cluster, probe, route):
     if route.hops in ((Hop.CLUSTER_IP,), (Hop.HAIRPIN,)):
         # The sender's switch translates, and its rules see the server.
         destination = cluster.address_of(cluster[route.receiver], probe.address.version)
+        # The frame is addressed to the router, even if the server is in the same subnet.
+        if not firewall.subnet_lets_out_to_router(cluster, pod, destination, probe.protocol):
+            return {False}
     verdicts = _pod_verdicts(cluster, pod, Direction.EGRESS, destination, probe.protocol)
     if firewall.admits(cluster.subnet_of(pod), destination):
         return verdicts

@@ -21,6 +21,13 @@ def subnet_lets_out(cluster, pod, address, protocol, port):
     return port != SERVER_PORTS[protocol] or not any(address in acl.remote for acl in acls)
 
 
+def subnet_lets_out_to_router(cluster, pod, destination, protocol):
+    """Apply the `to-lport` ACLs of a pod's subnet at the router's port, where no rule of a pod overrides them."""
+    acls = cluster.all(SubnetAcl, subnet=pod.subnet, direction=Direction.INGRESS, protocol=protocol)
+    source = cluster.address_of(pod, destination.version)
+    return destination not in cluster.subnet_of(pod).block or not any(source in acl.remote for acl in acls)
+
+
 def passes(cluster, pod, direction, remote, protocol, *, own_node):
     """Return whether a pod's rules pass a connection with a remote address. `own_node`: that is the pod's node."""
     acls = cluster.all(SubnetAcl, subnet=pod.subnet, direction=Direction.INGRESS, protocol=protocol)

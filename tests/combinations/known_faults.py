@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.combinations import addresses
 from tests.combinations.forwarding import Hop
-from tests.combinations.model import DEFAULT_VPC, Attachment, Cluster, Subnet
+from tests.combinations.model import Cluster, Subnet
 from tests.combinations.violations import Symptom, Violation
 
 
@@ -32,28 +31,10 @@ def _crosses(violation, *hops):
     return any(hop in violation.subject.split(", ") for hop in hops)
 
 
-def _large_packet_in_default_vpc(violation, cluster):
-    if violation.symptom is not Symptom.FULL_SIZE_LOST or not _crosses(violation, Hop.OVN_SNAT, Hop.OVN_DNAT):
-        return False
-    return bool(cluster.all(Attachment, vpc=DEFAULT_VPC))
-
-
 def _u2o_host_and_eip(violation, cluster):
     if not _is_unanswered(violation) or not _crosses(violation, Hop.OVN_FIP, Hop.OVN_DNAT):
         return False
     return violation.probe.sender == "host-plant" and bool(cluster.all(Subnet, u2o=True))
 
 
-def _u2o_without_ipv6_gateway(violation, cluster):
-    if not _is_unanswered(violation) or not cluster.all(Subnet, u2o=True):
-        return False
-    probe = violation.probe
-    from_u2o_pod = probe.sender in cluster and cluster[probe.sender].subnet == "plant"
-    return probe.address.version == 6 and (from_u2o_pod or probe.address in addresses.PLANT)
-
-
-KNOWN_FAULTS = (
-    KnownFault("SNAT and DNAT of the default VPC send no ICMP error", 395, _large_packet_in_default_vpc),
-    KnownFault("a host of a U2O network does not reach the EIPs of that VPC", 11, _u2o_host_and_eip),
-    KnownFault("a router with U2O does not find the physical IPv6 gateway", 245, _u2o_without_ipv6_gateway),
-)
+KNOWN_FAULTS = (KnownFault("a host of a U2O network does not reach the EIPs of that VPC", 11, _u2o_host_and_eip),)

@@ -155,6 +155,11 @@ def test_a_service_belongs_to_one_vpc_and_policies_see_its_backend():
     assert outcome(cluster_with(service, DENY_INGRESS), "web", "10.96.0.70", 80) == "web from 10.96.0.70"
 
 
+def test_an_acl_sees_a_connection_to_a_service_at_the_port_of_the_router():
+    cluster = cluster_with(Service("service", "blue-net", 70, "web"), ALLOW_DB, drop_acl(1500))
+    assert outcome(cluster, "db", "10.96.0.70", 80) == "blocked"
+
+
 def test_a_host_cannot_route_through_the_port_of_a_vpc_with_nat():
     expected = expectations_of(cluster_with(*ATTACHED, SNAT))
     probe = Probe("host-external", ip_address("10.41.0.22"), Protocol.UDP, 7090, next_hop=ip_address("172.31.0.40"))
