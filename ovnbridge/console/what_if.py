@@ -32,7 +32,7 @@ from ovnbridge.operations.paths.reachability import End, Reach
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
 from ovnbridge.operations.policy.recent import Replay
-from ovnbridge.operations.sources import manifests
+from ovnbridge.operations.sources import _yaml, manifests
 from ovnbridge.operations.sources.files import InputError, why
 
 MOST_BYTES: Final = 64 << 10
@@ -144,7 +144,7 @@ def _documents(text: str) -> list[Any]:
             depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
             if isinstance(event, yaml.AliasEvent) or depth > MOST_DEPTH:
                 raise InputError(f"the manifest has a YAML alias or over {MOST_DEPTH} levels: write it out plainly")
-        return [document for document in yaml.safe_load_all(text) if document is not None]
+        return [document for document in _yaml.load_all(text) if document is not None]
     except (yaml.YAMLError, ValueError) as error:
         raise InputError(f"the manifest is not YAML: {why(error)}") from error
 

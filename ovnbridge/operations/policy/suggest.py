@@ -11,8 +11,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
-import yaml
-
 from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.policies.network_policy import TRIAL
 from ovnbridge.compile.workloads.sticky import alive
@@ -27,6 +25,7 @@ from ovnbridge.model.names import abridged, is_ovn
 from ovnbridge.operations.flows.connections import Seen
 from ovnbridge.operations.flows.flow import Endpoint
 from ovnbridge.operations.flows.text import name_of
+from ovnbridge.operations.sources import _yaml
 from ovnbridge.operations.sources.files import InputError
 
 Json: TypeAlias = dict[str, Any]
@@ -191,4 +190,4 @@ def _selects(peer: _Peer, pod: Pod) -> bool:
 
 def manifest(document: Json) -> list[str]:
     """Format a List of policies as YAML documents."""
-    return yaml.safe_dump_all(document["items"], sort_keys=False).splitlines()
+    return _yaml.dump_all(document["items"]).splitlines()

@@ -23,7 +23,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
-from ovnbridge.operations.sources import manifests
+from ovnbridge.operations.sources import _yaml, manifests
 from ovnbridge.ovsdb.dumps import documents
 from ovnbridge.ovsdb.file import NB_SCHEMA, SB_SCHEMA, FileDatabase
 from ovnbridge.settings import FLAGS_VARIABLE
@@ -80,16 +80,6 @@ def why(error: Exception) -> str:
         mark = error.problem_mark
         return f"line {mark.line + 1}, column {mark.column + 1}: {error.problem}"
     return " ".join(str(error).split())
-
-
-class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
-    """A YAML loader that keeps timestamps as strings, as Kubernetes does."""
-
-
-_Loader.yaml_implicit_resolvers = {
-    first: [(tag, expression) for tag, expression in resolvers if tag != "tag:yaml.org,2002:timestamp"]
-    for first, resolvers in _Loader.yaml_implicit_resolvers.items()
-}
 
 
 def read_objects(
@@ -164,7 +154,7 @@ def _documents(path: Path) -> Iterator[Any]:
             pass  # it may be YAML; if not, the YAML error gives the position
         else:
             return
-    yield from yaml.load_all(data, Loader=_Loader)
+    yield from _yaml.load_all(data)
 
 
 def _objects(document: Any, place: str, warn: Callable[[str], None], kind: str = "") -> Iterator[Json]:

@@ -1,0 +1,125 @@
+"""Reads and writes YAML with the meaning that kubectl gives it, which differs from PyYAML's YAML 1.1.
+
+kubectl has no base-60 numbers, timestamps or `=` values. It reads `y` and `n` as booleans and `1e3` as a number. An
+anchor's name may be used again, and every key becomes a string.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+import yaml
+from yaml.composer import Composer, ComposerError
+from yaml.constructor import ConstructorError, SafeConstructor
+
+_MOST_DEPTH: Final = 150
+"""The nesting that Python's stack allows here. The schemas in CRDs have about 30 levels."""
+_TAG: Final = "tag:yaml.org,2002:"
+_TRUE: Final = ("y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "true", "True", "TRUE")
+_FALSE: Final = ("n", "N", "no", "No", "NO", "off", "Off", "OFF", "false", "False", "FALSE")
+_WORDS: Final = {
+    **dict.fromkeys((*_TRUE, *_FALSE), "bool"),
+    **dict.fromkeys(("", "~", "null", "Null", "NULL"), "null"),
+    "<<": "merge",
+}
+_INTEGER: Final = re.compile(r"[-+]?(0[xX][0-9a-fA-F]+|0[bB][01]+|0[oO]?[0-7]+|0|[1-9][0-9]*)")
+_FLOAT: Final = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
+_Parser: Any = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
+
+
+class _Loader(SafeConstructor, Composer):
+    """Composes and constructs the events of libyaml's parser. Its own composer overflows the stack on deep nesting."""
+
+    def __init__(self, data: bytes | str) -> None:
+        SafeConstructor.__init__(self)
+        Composer.__init__(self)
+        parser = _Parser(data)
+        self.check_event = parser.check_event
+        self.peek_event = parser.peek_event
+        self.get_event = parser.get_event
+        self._depth = 0
+
+    def compose_node(self, parent: Any, index: Any) -> Any:
+        event = self.peek_event()
+        if not isinstance(event, yaml.AliasEvent):
+            self.anchors.pop(event.anchor, None)
+        if self._depth > _MOST_DEPTH:
+            raise ComposerError(None, None, f"more than {_MOST_DEPTH} levels of nesting", event.start_mark)
+        return super().compose_node(parent, index)
+
+    def descend_resolver(self, parent: Any, index: Any) -> None:
+        self._depth += 1
+
+    def ascend_resolver(self) -> None:
+        self._depth -= 1
+
+    def resolve(self, kind: type[yaml.Node], text: str, implicit: tuple[bool, bool]) -> str:
+        """Return the tag of a node that has none."""
+        if kind is not yaml.ScalarNode:
+            return _TAG + ("seq" if kind is yaml.SequenceNode else "map")
+        is_plain = implicit[0]
+        return _TAG + (_type_of(text) if is_plain else "str")
+
+    def construct_mapping(self, node: Any, deep: bool = False) -> dict[Any, Any]:
+        entries = super().construct_mapping(node, deep)
+        return {key if isinstance(key, str) else _key_text(key, node): value for key, value in entries.items()}
+
+
+def _type_of(text: str) -> str:
+    if text in _WORDS:
+        return _WORDS[text]
+    if text[0] not in "+-.0123456789":
+        return "str"
+    digits = text.replace("_", "")
+    if _INTEGER.fullmatch(digits):
+        return "int"
+    is_finite_float = _FLOAT.fullmatch(digits) and abs(float(digits)) != float("inf")
+    return "float" if is_finite_float else "str"
+
+
+def _key_text(key: Any, node: yaml.Node) -> str:
+    if not isinstance(key, int | float):
+        raise ConstructorError(None, None, "a key must be a string, a number or a boolean", node.start_mark)
+    return json.dumps(key)
+
+
+def _integer(_: _Loader, node: yaml.ScalarNode) -> int:
+    digits = node.value.replace("_", "")
+    is_old_octal = re.fullmatch(r"[-+]?0[0-7]+", digits)
+    return int(digits, 8 if is_old_octal else 0)
+
+
+def _float(_: _Loader, node: yaml.ScalarNode) -> float:
+    """Return a number. kubectl sends a whole one without a fraction, so it is valid in an integer field."""
+    number = float(node.value.replace("_", ""))
+    return int(number) if number.is_integer() and abs(number) < 2**53 else number
+
+
+_Loader.add_constructor(_TAG + "bool", lambda _, node: node.value in _TRUE)
+_Loader.add_constructor(_TAG + "int", _integer)  # type: ignore[type-var]
+_Loader.add_constructor(_TAG + "float", _float)  # type: ignore[type-var]
+
+
+def load_all(data: bytes | str) -> Iterator[Any]:
+    """Yield the documents of a YAML stream. Raises yaml.YAMLError or ValueError."""
+    loader: Any = _Loader(data)
+    while loader.check_data():
+        yield loader.get_data()
+
+
+class _Dumper(yaml.SafeDumper):
+    """Also quotes the strings that only kubectl would read as another type."""
+
+    def represent_str(self, data: str) -> yaml.ScalarNode:
+        return self.represent_scalar(_TAG + "str", data, style=None if _type_of(data) == "str" else "'")
+
+
+_Dumper.add_representer(str, _Dumper.represent_str)
+
+
+def dump_all(documents: Iterable[Any]) -> str:
+    """Return a YAML stream with the keys in their given order."""
+    return yaml.dump_all(documents, Dumper=_Dumper, sort_keys=False)
