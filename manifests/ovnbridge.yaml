@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (10191811dff6693d) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (29c18817167de89c) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

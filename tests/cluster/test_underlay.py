@@ -249,7 +249,7 @@ async def interconnected_pods(lab: Lab) -> dict[str, str]:
 
 @pytest.mark.packets("u2o")
 async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
-    """`u2oInterconnection`: a router between both; machines on the wire may use it too, and get one answer each."""
+    """`u2oInterconnection`: a router between both; without isolation, hosts may use it too, and get one answer each."""
     addresses = await interconnected_pods(lab)
     router = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionIP}")
     await lab.node_exec("fabric", "ip", "route", "add", "10.16.0.0/16", "via", router)
@@ -258,6 +258,16 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
         for target, ip in addresses.items():
             said = (await lab.exec(source, *ping, ip, check=False)).stdout
             assert "5 received, 0%" in said, f"{source} to {target}: {said}"
+    said = (await lab.node_exec("fabric", *ping, addresses["ovn-default-node1"], check=False)).stdout
+    assert " 0 received" in said, "a new cluster is isolated"
+    await lab.kubectl("annotate", "vpc", "ovn-cluster", "ovnbridge.io/isolation=false")
+
+    async def isolation_ended() -> bool:
+        return "localnet.flat" not in await lab.nbctl("acl-list", "flat")
+
+    await until(isolation_ended, what="the isolation's ACLs gone")
+    await lab.nbctl("--wait=hv", "sync")
+    await lab.node_exec("fabric", "ip", "neighbour", "flush", "to", router, "nud", "all")
     for target, ip in addresses.items():
         said = (await lab.node_exec("fabric", *ping, ip, check=False)).stdout
         assert "5 received, 0%" in said, f"the wire to {target}: {said}"
@@ -281,6 +291,7 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     await lab.kubectl("patch", "subnet", "flat", "--type=merge", "-p", '{"spec": {"u2oInterconnection": false}}')
     await until(lambda: static(0), what="the entry gone with the router")
     await lab.node_exec("fabric", "ip", "route", "del", "10.16.0.0/16")
+    await lab.kubectl("annotate", "vpc", "ovn-cluster", "ovnbridge.io/isolation-")
     await lab.kubectl("delete", "pod", *addresses)
     for kind, name in (("subnet", "flat"), ("vlan", "v0"), ("provider-network", "net1")):
         await lab.kubectl("delete", kind, name)

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from ovnbridge.engine.items import Row
+from ovnbridge.model.ovn import Ref
 from tests.ovsdb.switches import rows
 from tests.ovsdb.world import World, acl, group, port, settled, switch
 from tests.support.ovsdb import NB_SCHEMA, Server, eventually
@@ -24,6 +25,9 @@ BAD = {
     "NUL character": port("bad", "ls1", external_ids={"security_groups": "a\0b"}),
     "unknown table": Row("BFD", ("lp", "10.0.0.1"), {"logical_port": "lp", "dst_ip": "10.0.0.1"}),
 }
+ROUTER = Row("Logical_Router", "r", {"name": "r"})
+PORT_COLUMNS = {"name": "lp", "mac": "02:00:00:00:00:01", "networks": frozenset({"10.0.0.2/24"})}
+ROUTER_PORT = Row("Logical_Router_Port", "lp", PORT_COLUMNS, Ref("Logical_Router", "r"))
 
 
 def schema(**changes: Any) -> dict[str, Any]:
@@ -84,7 +88,7 @@ async def test_a_table_that_goes_and_comes_back_with_the_schema(nb: Server, shor
 
     async with World([nb.remote]).up() as world:
         world.want("ls", switch("ls1"))
-        world.want("bfd", BAD["unknown table"])
+        world.want("bfd", ROUTER, ROUTER_PORT, BAD["unknown table"])
         await settled(world)
         assert len(rows(nb, "BFD")) == 1
         convert(short_tmp / "older")

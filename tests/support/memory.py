@@ -324,6 +324,9 @@ class MemoryDatabase:
             if column == "_uuid":
                 if uuid != value[1]:
                     return False
+            elif operator == "==":
+                if self._decode(table, column, value) != row[column]:
+                    return False
             elif operator == "includes":
                 if not self._decode(table, column, value) <= row[column]:
                     return False

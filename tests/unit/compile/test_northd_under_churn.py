@@ -73,7 +73,8 @@ def southbound(ovn):
 
     def named(value):
         references = value[1] if value[0] == "set" else [value]
-        return sorted(names[reference[1]] for reference in references)
+        # A Multicast_Group can keep its weak reference to a deleted port. OVSDB's client library skips it too.
+        return sorted(names[uuid] for _, uuid in references if uuid in names)
 
     groups = {row["_uuid"][1]: named(row["datapaths"]) for row in ovn.southbound("Logical_DP_Group")}
     content = set()

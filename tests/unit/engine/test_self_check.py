@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.items import Row
 from ovnbridge.engine.world import Cell
@@ -93,7 +94,7 @@ def unit_of_a_gone_object(cluster: Cluster) -> None:
 
 
 def query_stale(cluster: Cluster) -> None:
-    (query,) = [q for q in cluster.engine._answers if q.function.__name__ == "node_names"]
+    (query,) = [q for q in cluster.engine._answers if q.function is node_names]
     cluster.engine._answers[query] = ("n-7",)
 
 

@@ -113,9 +113,8 @@ def test_pods_take_a_vip(ovn: Ovn) -> None:
     cluster.delete("Pod", "app/p2").run()
     assert bound in claims(ovn, "p1.app", "10.17.0.50").text
     cluster.delete("Vip", "v").run()
-    assert bound in claims(ovn, "p1.app", "10.17.0.50").text, "the finalizer waits for the last pod"
-    cluster.delete("Pod", "app/p1").run()
     assert ("Vip", "v") not in cluster.api.objects
+    assert bound not in claims(ovn, "p1.app", "10.17.0.50").text
 
 
 def test_nobody_claims_a_vip_of_two_families(ovn: Ovn) -> None:
