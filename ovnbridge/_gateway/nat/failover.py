@@ -66,7 +66,8 @@ class ConnectionSync:
         """Run until cancelled."""
         while True:
             self._changed.clear()
-            if self._role is Role.STANDBY:
+            role = self._role  # a change of role from here on takes effect in the next pass
+            if role is Role.STANDBY:
                 self.committed.clear()
                 succeeded = await self._conntrackd.follow()
                 await wait_for_event(self._changed, _RESYNC_SECONDS if succeeded else _RETRY_SECONDS)
@@ -78,7 +79,7 @@ class ConnectionSync:
                 self.committed.set()
             # The first pause leaves the CPU and the network to the takeover.
             while not await wait_for_event(self._changed, _RETRY_SECONDS):
-                if self._role is Role.ACTIVE and await self._conntrackd.publish():
+                if role is Role.ACTIVE and await self._conntrackd.publish():
                     await self._changed.wait()
 
 
