@@ -8,7 +8,7 @@ from __future__ import annotations
 from importlib.metadata import entry_points
 from typing import Final
 
-from ovnbridge.compile import _ovn_defects, announcement, grants, problem, unsupported
+from ovnbridge.compile import _database_clients, _ovn_defects, announcement, grants, problem, unsupported
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
@@ -67,6 +67,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     chassis.FEATURE,
     namespace.FEATURE,
     grants.FEATURE,
+    _database_clients.FEATURE,
     pod.FEATURE,
     _with_acls(network_policy.FEATURE),
     _with_acls(security_group.FEATURE),

@@ -23,6 +23,10 @@ MIRROR_TARGETS: Final = "ovnbridge.io/mirror-targets"
 """Annotation of a Namespace: addresses and CIDRs to which nodes may send copies of its pods' packets."""
 ALLOW_BGP: Final = "ovnbridge.io/allow-bgp"
 """Annotation of a Namespace: "true" lets its pods and Services request BGP announcements."""
+ALLOW_DATABASES: Final = "ovnbridge.io/allow-databases"
+"""Annotation of a Namespace: "true" lets its pods connect to the client ports of OVN NB and SB."""
+DATABASE_CLIENTS: Final = "ovnbridge.io/database-clients"
+"""Annotation of the join Subnet: the addresses of those pods, comma-separated."""
 PUBLISHED: Final = "ovnbridge.io/tenant-grants"
 """Annotation of the join Subnet: the grants by namespace, in JSON. It is absent with `--tenancy=open`."""
 
@@ -73,8 +77,9 @@ def unreadable(namespace: Namespace) -> Iterator[tuple[str, str]]:
         for entry in _entries(meta.annotation(name)):
             if address.family(entry) is None:
                 yield name, f"{entry!r} in annotation {name} grants nothing: write an address or a CIDR"
-    if (text := meta.annotation(ALLOW_BGP)) not in ("", "true", "false"):
-        yield ALLOW_BGP, f"{text!r} in annotation {ALLOW_BGP} grants nothing: write true or false"
+    for name in (ALLOW_BGP, ALLOW_DATABASES):
+        if (text := meta.annotation(name)) not in ("", "true", "false"):
+            yield name, f"{text!r} in annotation {name} grants nothing: write true or false"
 
 
 def with_granted_addresses(service: Service, grants: Grants) -> Service:

@@ -169,6 +169,34 @@ async def test_ports_of_databases_are_for_nodes(secure: Cluster) -> None:
         assert not await reached(6642, of="client"), "a pod of the same"
 
 
+async def test_a_namespace_with_a_grant_reaches_the_client_ports_of_databases(secure: Cluster) -> None:
+    lab = secure.lab
+    address = (await secure.get("node", "node2"))["status"]["addresses"][0]["address"]
+    await apply(lab, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "cloud"}})
+    await apply(lab, pod("far", "cloud", "node1"), pod("near", "cloud", "node2"))
+    await lab.wait_pods("cloud")
+
+    async def connects(name: str, namespace: str, port: int) -> bool:
+        command = ("curl", "-so", "/dev/null", "-m", "2", f"http://{address}:{port}/")
+        return (await lab.exec(name, *command, namespace=namespace, check=False)).returncode == 0
+
+    async def grant_is_gone() -> bool:
+        return "database-clients" not in (await lab.node_exec("node2", "nft", "list", "ruleset")).stdout
+
+    server = ("/usr/bin/python3", "-m", "http.server")
+    async with running(lab, "node2", *server, "6641"), running(lab, "node2", *server, "6643"):
+        await lab.node_exec("node1", "curl", "-s", "--retry", "30", "--retry-connrefused", f"http://{address}:6643/")
+        await lab.kubectl("annotate", "namespace", "cloud", "ovnbridge.io/allow-databases=true")
+        for name in ("far", "near"):
+            await until(lambda name=name: connects(name, "cloud", 6641), what=f"pod {name} reaches NB's port")
+        assert not await connects("far", "cloud", 6643), "the Raft port"
+        assert not await connects("victim", "good", 6641), "another namespace"
+        await lab.kubectl("annotate", "namespace", "cloud", "ovnbridge.io/allow-databases-")
+        await until(grant_is_gone, what="node2 removes the grant")
+        assert not await connects("far", "cloud", 6641)
+    await lab.kubectl("delete", "namespace", "cloud", "--wait=false")
+
+
 def hostile(seed: int, count: int) -> list[dict[str, Any]]:
     """Pods with annotations that nobody should write."""
     pick, found = random.Random(seed), []

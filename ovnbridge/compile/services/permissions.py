@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ovnbridge.compile.indexes import SLICES_BY_SERVICE
+from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE
 from ovnbridge.compile.lease import eip_addresses, lease_of
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import STRICT, options
@@ -51,7 +51,6 @@ _RULES: Final = {_SWITCH_VIP: "SwitchLBRule", _ROUTER_VIP: "RouterLBRule"}
 _MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
 _SLICE_CONTROLLER: Final = "endpointslice-controller.k8s.io"
 _API_SERVICE: Final = "default/kubernetes"
-_LEASES: Final = "ip-namespace"
 
 
 # -- Services
@@ -213,7 +212,8 @@ def _address_problem(reader: Reader, namespace: str, host: str) -> str:
 
 def _leased(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
     """Return the (subnet, address) pairs of a namespace's IP objects. Memoised query."""
-    specs = (lease.spec for name in reader.by(_LEASES, namespace) if (lease := lease_of(reader, name)) is not None)
+    leases = (lease_of(reader, name) for name in reader.by(IPS_BY_NAMESPACE, namespace))
+    specs = (lease.spec for lease in leases if lease is not None)
     return frozenset((spec.subnet, host) for spec in specs for host in (spec.v4_ip_address, spec.v6_ip_address))
 
 
@@ -269,6 +269,6 @@ FEATURE: Final = Feature(
     name="service-tenancy",
     kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice)),
     units=(Unit("service-tenancy", "Service", _service, needed=_strict),),
-    indexes=(Index(_LEASES, "IP", _by_namespace),),
+    indexes=(Index(IPS_BY_NAMESPACE, "IP", _by_namespace),),
     checks=(Check("Service", _check_service), Check("EndpointSlice", _check_slice)),
 )
