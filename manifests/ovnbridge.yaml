@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (29c18817167de89c) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (3905fd22a894fa10) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

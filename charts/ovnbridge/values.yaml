@@ -45,7 +45,7 @@ networking:
   OVN_REMOTE_OPENFLOW_INTERVAL: 180  # The inactivity probe of ovn-controller's OpenFlow connection, in seconds.
 
 func:
-  ENABLE_LB: true  # Implement Services with OVN's load balancers.
+  ENABLE_LB: auto  # Implement Services with OVN's load balancers: `true`, `false`, or `auto`, which is off only with ovnbridge.cniChaining.
   ENABLE_NP: true  # Enforce NetworkPolicies.
   NP_ENFORCEMENT: standard  # `standard`, or `lax` to deny only TCP, UDP and SCTP.
   ENABLE_EXTERNAL_VPC: false  # Create a Vpc for each router of another program. See docs/guide/openstack.md
@@ -122,8 +122,8 @@ ovnbridge:
   nodeRestriction: true  # An agent can update only its own Node.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.
   kubeProxyReplacement: false
-  # `cilium` runs Cilium's plug-in after ovnbridge's. It overrides func.ENABLE_NP and func.ENABLE_LB, because Cilium
-  # then implements policies and Services. See docs/guide/cilium.md
+  # `cilium` runs Cilium's plug-in after ovnbridge's. It overrides func.ENABLE_NP, because Cilium then enforces
+  # the policies. See docs/guide/cilium.md
   cniChaining: ""
   # The API server's address for pods in the host network, which cannot use its Service without kube-proxy. The pinger
   # always uses the Service.

@@ -157,6 +157,8 @@ ANNOTATIONS: Final = (
          f"{_SUBNET}, or for `--service-address-pool`"),
         ("ovnbridge.io/derived-subnet", _RECORD, "The underlay subnet of an address that another program assigned",
          _ANYONE),
+        ("ovnbridge.io/assigned-addresses", _RECORD, "The LoadBalancer addresses that the controller itself assigned",
+         _ANYONE),
         (f"{_OVN}ip_pool", _IN, "IPPool of the LoadBalancer address", f"{_POOL}, or for `--service-address-pool`"),
         (f"{_OVN}attachmentprovider", _IN, "With `--enable-lb-svc`: the attachment of the load balancer's pod",
          "anyone: the rules for pods apply to that pod"),
@@ -486,7 +488,8 @@ FIELDS: Final = (
     ),
     *_of(
         "Endpoint",
-        ("spec.cluster_id spec.hostname spec.private_ip spec.subnets", _IN, "Submariner's gateways and their CIDRs",
+        ("spec.cluster_id spec.hostname spec.privateIPs spec.private_ip spec.subnets", _IN,
+         "Submariner's gateways and their CIDRs",
          "ignored outside `--submariner-namespace`"),
     ),
     *_of("ConfigMap", ("data", _IN, "Settings of VpcDns, of OVN-IC and of the external gateway", _OURS)),

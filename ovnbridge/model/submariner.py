@@ -15,11 +15,12 @@ REMOTE_CIDRS: Final = "ovnbridge.io/remote-cidrs"
 
 
 class EndpointSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """`spec` of an Endpoint. Submariner writes these names with underscores."""
+    """`spec` of an Endpoint. `private_ip` is deprecated, and empty on a gateway without an IPv4 address."""
 
     cluster_id: str = ""
     hostname: str = ""
     private_ip: str = ""
+    private_ips: tuple[str, ...] | None = msgspec.field(default=None, name="privateIPs")
     subnets: tuple[str, ...] | None = None
 
 

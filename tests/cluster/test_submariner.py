@@ -55,7 +55,7 @@ class Cluster:
         spec = {
             "cluster_id": f"cluster{self.number}",
             "hostname": self.gateway,
-            "private_ip": self.address(self.gateway),
+            "privateIPs": [self.address(self.gateway)],
             "subnets": [*self.cidrs(0), *self.cidrs(1)],
         }
         return {"apiVersion": "submariner.io/v1", "kind": "Endpoint", "metadata": meta, "spec": spec}

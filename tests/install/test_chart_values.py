@@ -196,6 +196,8 @@ def test_one_value_sets_up_cilium_chaining(chart: Chart) -> None:
     rendered = chart.render({"ovnbridge": {"cniChaining": "cilium"}})
     assert "--cni-chaining=cilium" in rendered.arguments("kube-ovn-cni")
     assert {"--enable-np=false", "--enable-lb=false"} <= set(rendered.arguments("kube-ovn-controller"))
+    with_balancers = chart.render({"ovnbridge": {"cniChaining": "cilium"}, "func": {"ENABLE_LB": True}})
+    assert {"--enable-np=false", "--enable-lb=true"} <= set(with_balancers.arguments("kube-ovn-controller"))
     userspace = {"cniChaining": "cilium", "datapath": "netdev", "tunnelInterface": "eth1"}
     assert "bypasses Cilium's egress policies" in chart.render({"ovnbridge": userspace}).error
 

@@ -66,7 +66,7 @@ spec:
             - --default-exchange-link-name={{ .Values.networking.EXCHANGE_LINK_NAME }}
             - --default-vlan-name={{ .Values.networking.vlan.VLAN_NAME }}
             - --default-vlan-id={{ .Values.networking.vlan.VLAN_ID }}
-            - --enable-lb={{ and (not .Values.ovnbridge.cniChaining) .Values.func.ENABLE_LB }}
+            - --enable-lb={{ ternary (not .Values.ovnbridge.cniChaining) .Values.func.ENABLE_LB (eq (toString .Values.func.ENABLE_LB) "auto") }}
             - --enable-np={{ and (not .Values.ovnbridge.cniChaining) .Values.func.ENABLE_NP }}
             - --np-enforcement={{ .Values.func.NP_ENFORCEMENT }}
             - --enable-eip-snat={{ .Values.networking.ENABLE_EIP_SNAT }}

@@ -57,7 +57,7 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
         yield from (routed_address(link.subnet, vip) for vip in vips)
     annotations = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
     yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
-    yield from lb_service.outcome(rule, key)
+    yield from lb_service.outcome(rule, key, tuple(lb_service.without_load_balancers(reader)))
 
 
 def _missing(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterator[Fault]:

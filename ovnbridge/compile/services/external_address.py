@@ -2,7 +2,7 @@
 
 The address comes from the Subnet or IPPool in the Service's annotations, or else from `--service-address-pool`. It is
 written to the Service's status. Nodes without kube-proxy announce and serve it (`node/compile/service_address.py`). A
-Service with another `loadBalancerClass` is ignored.
+Service with another `loadBalancerClass` is ignored. An address that another controller has written is never replaced.
 
 Kube-OVN writes the subnet's annotation when another program, such as MetalLB, assigns an address. So does this module,
 for underlay subnets. `DERIVED_NOTE` tells that value from a user's request.
@@ -28,11 +28,11 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import node_ready, subnet_view
 from ovnbridge.compile.workloads.tenancy import balancer_fault
 from ovnbridge.engine.feature import Feature, Kind, Write
-from ovnbridge.engine.items import Annotations, Fault, Item, Status, warning
+from ovnbridge.engine.items import Annotations, Event, Fault, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
-from ovnbridge.model.address import host_family
-from ovnbridge.model.crd.address import IPPool
+from ovnbridge.model.address import host_family, split
+from ovnbridge.model.crd.address import IP, IPPool
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus
 from ovnbridge.model.names import annotation
@@ -45,6 +45,9 @@ SUBNET_NOTE: Final = annotation("service_external_ip_from_subnet")
 DERIVED_NOTE: Final = "ovnbridge.io/derived-subnet"
 """Repeats `SUBNET_NOTE` when the controller wrote that one. Only a different value of `SUBNET_NOTE` is a request."""
 POOL_NOTE: Final = annotation("ip_pool")
+_ASSIGNED_NOTE: Final = "ovnbridge.io/assigned-addresses"
+"""Lists the controller's own addresses before it writes them to the status, which tells them from those of others."""
+_METALLB_PREFIXES: Final = ("metallb.io/", "metallb.universe.tf/")
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -55,12 +58,14 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     owner = f"lb.{meta.name}.{meta.namespace}"
     balanced = service.spec.type == "LoadBalancer" and not served_by_pod(reader, service)
     lease = lease_of(reader, owner) if balanced else None
-    # Another controller, such as MetalLB, assigned the address.
-    foreign = (
-        balanced and lease is None and bool(service.status.load_balancer.ingress) and not meta.annotation(ANNOUNCED_BY)
-    )
+    foreign = _foreign_addresses(service, lease) if balanced else []
     yield from _derived(service, _underlay_around(reader, service) if foreign else "")
-    if not balanced or foreign or service.spec.load_balancer_class not in (None, CLASS):
+    if foreign:
+        yield from _give_way(service, foreign)
+        return
+    if not balanced or service.spec.load_balancer_class not in (None, CLASS):
+        return
+    if lease is None and _is_for_metallb(service):
         return
     request = _request(reader, service)
     if isinstance(request, Fault):
@@ -72,10 +77,51 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     yield from held.items
     if held.lease is None:
         return
-    families = {"IPv4": held.lease.v4, "IPv6": held.lease.v6}
-    ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in families.values() if ip)
-    yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
-    yield Annotations("Service", key, {ANNOUNCED_BY: _announcer(reader, service) or None})
+    assigned = [host for host in (held.lease.v4, held.lease.v6) if host]
+    # The previous addresses stay in the annotation until they have left the status.
+    own = ",".join(sorted({*assigned, *_in_status(service)}))
+    yield Annotations("Service", key, {_ASSIGNED_NOTE: own, ANNOUNCED_BY: _announcer(reader, service) or None})
+    if set(assigned) <= _recorded(service):
+        ingress = tuple(LoadBalancerIngress(ip=host, ip_mode="VIP") for host in assigned)
+        yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
+
+
+def _in_status(service: Service) -> list[str]:
+    return [entry.ip or "a host name" for entry in service.status.load_balancer.ingress or ()]
+
+
+def _recorded(service: Service) -> set[str]:
+    return set(filter(None, service.metadata.annotation(_ASSIGNED_NOTE).split(",")))
+
+
+def _foreign_addresses(service: Service, lease: IP | None) -> list[str]:
+    """Return the entries of a Service's status that another controller, such as MetalLB, has written."""
+    own = _recorded(service)
+    if lease is not None:
+        own.update(split(lease.spec.ip_address))
+    elif not own and service.metadata.annotation(ANNOUNCED_BY):
+        return []  # Release 0.2.0 assigned the address, and its IP object is lost.
+    return [entry for entry in _in_status(service) if entry not in own]
+
+
+def _is_for_metallb(service: Service) -> bool:
+    """Return whether MetalLB is about to assign the address, as to a Service that was restored from a backup."""
+    has_its_annotation = any(name.startswith(_METALLB_PREFIXES) for name in service.metadata.all_annotations())
+    asks_for_ours = service.spec.load_balancer_class == CLASS or service.metadata.annotation(POOL_NOTE)
+    return has_its_annotation and not asks_for_ours
+
+
+def _give_way(service: Service, foreign: list[str]) -> Iterator[Item]:
+    """Stop announcing a Service that had an address of this controller. Without a claim, that address is released."""
+    meta = service.metadata
+    if not (meta.annotation(_ASSIGNED_NOTE) or meta.annotation(ANNOUNCED_BY)):
+        return
+    message = (
+        f"another controller assigned {', '.join(foreign)}, so ovnbridge released its own address. "
+        f"To use ovnbridge's pool, create the Service with the loadBalancerClass {CLASS}"
+    )
+    yield Event("Service", meta.key, "Warning", "AddressAssignedByOther", message)
+    yield Annotations("Service", meta.key, {_ASSIGNED_NOTE: None, ANNOUNCED_BY: None})
 
 
 def _underlay_around(reader: Reader, service: Service) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
-from ovnbridge.compile.options import unknown
+from ovnbridge.compile.options import options, unknown
 from ovnbridge.engine.feature import Kind, Write
 from ovnbridge.engine.items import Absent, Annotations, Fault, Item, Object, Spec, Status, presentable, warning
 from ovnbridge.engine.reader import Reader
@@ -57,6 +57,13 @@ def faults(spec: RuleSpec) -> Iterator[Fault]:
     for endpoint in spec.endpoints:
         if host_family(endpoint) is None:
             yield Fault("spec.endpoints", f"endpoint {endpoint!r} is not an address")
+
+
+def without_load_balancers(reader: Reader) -> Iterator[Fault]:
+    """Yield an error if the controller writes no load balancers, because a rule then has no effect."""
+    if not options(reader).enable_lb:
+        message = "OVN's load balancers are off: set the chart value func.ENABLE_LB=true (--enable-lb)"
+        yield Fault("spec", message, waits=True)
 
 
 def outcome(rule: SwitchLBRule | RouterLBRule, service: str, faults: Sequence[Fault] = ()) -> Iterator[Item]:

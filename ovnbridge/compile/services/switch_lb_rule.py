@@ -44,7 +44,12 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     annotations = {SWITCH_VIP_NOTE: spec.vip, **{note: rule.metadata.annotation(note) or None for note in _COPIED}}
     key = f"{spec.namespace or 'default'}/{PREFIX}{name}"
     yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in _vips(rule)])
-    yield from lb_service.outcome(rule, key, (*_misplaced(reader, rule, key), *_unanswered(reader, rule, key)))
+    obstacles = (
+        *lb_service.without_load_balancers(reader),
+        *_misplaced(reader, rule, key),
+        *_unanswered(reader, rule, key),
+    )
+    yield from lb_service.outcome(rule, key, obstacles)
 
 
 def _misplaced(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:

@@ -69,8 +69,11 @@ def _gateway(reader: Reader, endpoint: Endpoint) -> NodeView | None:
     if not any(_clash(reader, cidr) for cidr in _cidrs(endpoint)):
         return None
     nodes = [node for name in reader.query(node_names) if (node := reader.query(node_view, name))]
-    by_address = (node for node in nodes if address.shortest(endpoint.spec.private_ip) in node.addresses)
-    return next(by_address, None) or next((n for n in nodes if n.name == endpoint.spec.hostname.lower()), None)
+    written = (endpoint.spec.private_ip, *(endpoint.spec.private_ips or ()))
+    hosts = {address.shortest(host.lower()) for host in written}
+    by_address = (node for node in nodes if not hosts.isdisjoint(node.addresses))
+    by_name = (node for node in nodes if node.name == endpoint.spec.hostname.lower())
+    return next(by_address, None) or next(by_name, None)
 
 
 def _warning(endpoint: Endpoint, reason: str, message: str) -> Event:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.compile.options import Options
 from tests.support.cluster import Json, ip, namespace, node, pod, subnet, vpc
 from tests.support.scenarios.nodes import ready
 from tests.support.scenarios.services import PORTS, READY, A, condition, rule, vips
@@ -49,6 +50,13 @@ def test_a_rule_becomes_a_service() -> None:
     assert ("Service", "t/slr-r") not in cluster.api.objects
     assert ("Vip", "b-1") not in cluster.api.objects
     assert cluster.memory.snapshot() == before
+
+
+def test_a_rule_is_not_ready_while_load_balancers_are_off():
+    cluster = ready(*TENANT, rule("r", vip="192.0.2.9", selector=["app:web"]), options=Options(enable_lb=False))
+    status, message = condition(cluster, "SwitchLBRule", "r")
+    assert status == "False"
+    assert "func.ENABLE_LB=true" in message
 
 
 def test_health_checks() -> None:

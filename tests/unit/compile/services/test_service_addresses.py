@@ -84,6 +84,32 @@ def test_an_address_of_another_load_balancer_stands() -> None:
     assert (given(cluster), announcer(cluster)) == ("192.0.2.200", None)
 
 
+@pytest.mark.parametrize("theirs", [{"ip": "203.0.113.9"}, {"hostname": "lb.example.org"}])
+@pytest.mark.parametrize("notes", [None, {"ovn.kubernetes.io/service_external_ip_from_subnet": "public"}])
+def test_the_controller_releases_its_address_when_another_controller_replaces_it(notes, theirs):
+    cluster = ready(POOL, balanced(notes=notes), options=BY_DEFAULT)
+    assert given(cluster) == "192.0.2.2"
+    cluster.api.patch("Service", "app/web", {"status": {"loadBalancer": {"ingress": [theirs]}}})
+    cluster.run()
+    assert cluster.get("Service", "app/web")["status"]["loadBalancer"]["ingress"] == [theirs]
+    assert announcer(cluster) is None
+    assert ("IP", "lb.web.app") not in cluster.api.objects
+
+
+@pytest.mark.parametrize("note", ["metallb.io/ip-allocated-from-pool", "metallb.universe.tf/address-pool"])
+def test_a_restored_service_of_metallb_gets_no_address(note):
+    notes = {note: "pool", "ovn.kubernetes.io/service_external_ip_from_subnet": "public"}
+    assert given(ready(POOL, balanced(notes=notes), options=BY_DEFAULT)) == ""
+
+
+def test_an_edit_of_the_requested_address_replaces_the_controllers_own():
+    cluster = ready(POOL, balanced(loadBalancerIP="192.0.2.50"), options=BY_DEFAULT)
+    for address in ("192.0.2.51", "192.0.2.52"):
+        cluster.api.patch("Service", "app/web", {"spec": {"loadBalancerIP": address}})
+        cluster.run()
+        assert given(cluster) == address
+
+
 def test_a_ready_node_answers_for_it() -> None:
     """The same one while it is ready; with the policy Local one that has an endpoint."""
     cluster = ready(POOL, balanced(), options=BY_DEFAULT)

@@ -55,6 +55,13 @@ def test_the_newest_local_endpoint_is_the_gateway() -> None:
     assert events(cluster, "Endpoint", f"{SPACE}/west") == []
 
 
+def test_the_gateway_is_found_by_any_of_its_private_addresses() -> None:
+    local = endpoint("west", "west", OWN, hostname="host.example", privateIPs=["2001:db8::7", "192.168.0.12"])
+    cluster = settled(*NODES, local, EAST)
+    assert routes(cluster) == to(cluster, "n-2")
+    assert events(cluster, "Endpoint", f"{SPACE}/west") == []
+
+
 def test_without_a_gateway_the_exemption_stays() -> None:
     cluster = settled(*NODES, WEST, EAST)
     cluster.delete("Endpoint", f"{SPACE}/west").run()
