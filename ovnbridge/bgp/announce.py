@@ -14,7 +14,7 @@ import msgspec
 
 from ovnbridge.bgp.configuration import VIA
 from ovnbridge.compile.announcement import BGP, CLUSTER, LOCAL, POLICIES
-from ovnbridge.compile.workloads.sticky import alive, virtual_machine
+from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, virtual_machine
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
@@ -91,6 +91,8 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
     holders = (key, f"{pod.metadata.namespace}/{vm}") if (vm := virtual_machine(pod)) else (key,)
     leases = (reader.get(IP, name) for holder in holders for name in reader.by(_LEASES.name, holder))
     for lease in (found.spec for found in leases if found is not None):
+        if lease.pod_type and (lease.pod_type == VIRTUAL_MACHINE) != bool(vm):
+            continue  # The address of another workload with the same name.
         policy = POLICIES.get(own, "") if own else reader.query(subnet_policy, lease.subnet)
         if policy == CLUSTER or (policy == LOCAL and pod.spec.node_name == speaker.node):
             yield from _announced(*_hosts((lease.v4_ip_address, lease.v6_ip_address)))

@@ -37,6 +37,12 @@ RESERVATION: Final = "Reservation"
 """World table: user-created IP objects that are not allocated yet. Key: owner."""
 EDITED: Final = "Edited"
 """World table: the original `IPSpec` of an edited IP object, which the controller restores. Key: owner."""
+_AMENDED: Final = "ovnbridge.io/amended"
+"""Annotation of an IP object: the addresses that the controller last changed it to."""
+_STATIC_POD: Final = "ovnbridge.io/static-pod"
+"""Annotation of an IP object: `true` if it belongs to a static pod."""
+_AWAITED: Final = "AwaitedMirrorPod"
+"""World table: the IP objects of static pods that this process first saw a short time ago. Key: owner."""
 POOL_USAGE: Final = "PoolUsage"
 """World table: `ipam.PoolUsage` of IPPools. Key: name."""
 COUNTED: Final = "CountedRange"
@@ -231,6 +237,11 @@ def _addresses(ip: IP) -> tuple[str, str]:
     if spec.v4_ip_address or spec.v6_ip_address:
         return spec.v4_ip_address, spec.v6_ip_address
     return split(spec.ip_address) if spec.ip_address else ("", "")
+
+
+def _amendment(lease: Lease) -> str:
+    """Return the value of the annotation `_AMENDED` for a lease."""
+    return " ".join(filter(None, (lease.mac, lease.v4, lease.v6)))
 
 
 def address_columns(lease: Lease) -> frozenset[str]:

@@ -71,7 +71,7 @@ class ControllerState:
             self.world,
             self.reactor.wake,
             {
-                IP_RESOURCE.kind: self.reactor.allocator.observe_ip,
+                IP_RESOURCE.kind: self._observe_ip,
                 POD.kind: self.overdue.observe_pod,
                 NODE.kind: self.overdue.observe_node,
                 SUBNET.kind: partial(gateway_edits.observe, self.world),
@@ -84,6 +84,10 @@ class ControllerState:
         if southbound is not None:
             self.southbound = Southbound(southbound, self.world, self.engine.desired, self._southbound_changed)
         self.reactor.checks.compare = self.compare
+
+    def _observe_ip(self, name: str, ip: Any | None) -> Any | None:
+        self.overdue._observe_ip(name, ip)
+        return self.reactor.allocator.observe_ip(name, ip)
 
     async def start(self, options: Options) -> None:
         """Compile everything. Call this once all sources have synced."""

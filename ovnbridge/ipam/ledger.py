@@ -29,6 +29,7 @@ from ovnbridge.ipam.values import (
     Refusal,
     SubnetFacts,
     SubnetUsage,
+    _matches,
     answers,
 )
 from ovnbridge.model.address import IPV4, IPV6, derived_mac, host_family, number_of, split, text_of
@@ -157,25 +158,29 @@ class Ledger:
     def amend(self, owner: str, request: AddressRequest) -> Decision | None:
         """Replace the addresses of a lease that no longer fit, and add missing address families.
 
-        An address that another owner held first does not fit. A different MAC address alone is no reason to amend.
-        Return None if nothing needs to change. If the result is a `Refusal`, the ledger is unchanged.
+        An address that another owner held first does not fit. A different MAC address alone is a reason only in mode
+        CHANGE. Return None if nothing needs to change. If the result is a `Refusal`, the ledger is unchanged.
         """
         held = self._leases.get(owner)
         found = self._valid(held.subnet) if held is not None else None
-        if held is None or found is None or request.mode is not Mode.AMEND or held.subnet not in request.subnets:
+        if held is None or found is None or held.subnet not in request.subnets:
+            return None
+        if request.mode not in (Mode.AMEND, Mode.CHANGE):
             return None
         subnet, config = found
         kept = {
             version: text
             for version, text in zip(_FAMILIES, (held.v4, held.v6))
             if text and version in subnet.versions and subnet.pool(version).inside(number_of(text))
-            if subnet.pool(version).using.get(number_of(text)) == owner
+            if subnet.pool(version).using.get(number_of(text)) == owner and request.family in ("", _FAMILIES[version])
         }
-        strict = msgspec.structs.replace(request, mode=Mode.TAKE, mac="")
-        if len(kept) == len(subnet.versions) and answers(held, strict, config.cidr_block):
+        changes = request.mode is Mode.CHANGE
+        strict = msgspec.structs.replace(request, mode=Mode.TAKE, mac=request.mac if changes else "")
+        if (changes or len(kept) == len(subnet.versions)) and answers(held, strict, config.cidr_block):
             return None
         request = msgspec.structs.replace(request, mac=request.mac or held.mac)
-        for group in request.addresses or ("",):
+        # Of several static candidates, the one that the owner has comes first.
+        for group in sorted(request.addresses, key=lambda group: not _matches(group, held)) or ("",):
             static = dict(zip(_FAMILIES, split(group)))
             wanted = ",".join(filter(None, (static[version] or kept.get(version, "") for version in _FAMILIES)))
             decision = self._try(found, owner, request, wanted, "")

@@ -29,6 +29,8 @@ class Mode(Enum):
     """Keep the owner's existing lease, even if it no longer matches the request."""
     AMEND = "amend"
     """Update the lease in place: replace the addresses that no longer fit the subnet or request, and keep the rest."""
+    CHANGE = "change"
+    """Update the lease in place with the requested addresses and MAC address, and keep what the request omits."""
 
 
 class AddressRequest(msgspec.Struct, frozen=True, gc=False):
@@ -145,7 +147,7 @@ def answers(lease: Lease, request: AddressRequest, cidr_block: str | None, pool:
     """
     if lease.subnet not in request.subnets:
         return False
-    if cidr_block is None or request.mode in (Mode.KEEP, Mode.AMEND):
+    if cidr_block is None or request.mode in (Mode.KEEP, Mode.AMEND, Mode.CHANGE):
         return True
     if cidr_block and not (lease.v4 or lease.v6):
         return False

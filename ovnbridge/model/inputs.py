@@ -122,6 +122,10 @@ ANNOTATIONS: Final = (
         (f"{_EACH}cidr", _RECORD, "CIDR of the subnet. A difference shows that the subnet grew", _OWN_INTERFACE),
         (f"{_EACH}connected_cidr", _RECORD, "The CIDR with which the pod started, if the subnet grew since",
          "anyone: automatic allocation skips its first and last address"),
+        ("PROVIDER.ovnbridge.io/interface", _RECORD, "The named interface that has this provider",
+         "anyone: it selects among the pod's own interfaces"),
+        ("PROVIDER.ovnbridge.io/requested", _RECORD, "Which of the subnet, address and MAC address a user set",
+         "anyone: a restored pod keeps these, and they are checked as requests"),
         (f"{_EACH}gateway", _MESSAGE, "Gateway of the subnet", _OWN_INTERFACE),
         (f"{_EACH}routed", _MESSAGE, "`true`: the node agent may connect the pod", _OWN_INTERFACE),
         (f"{_EACH}virtualmachine", _MESSAGE, "The virtual machine that holds the addresses", _CONFIRMED),
@@ -185,9 +189,15 @@ ANNOTATIONS: Final = (
         (f"{_OVN}ip_pool", _IN, "In the pod template: the same, for an IPPool's subnet", _ANYONE),
     ),
     *_of(
+        "IP",
+        ("ovnbridge.io/interface", _RECORD, "The interface of a machine or StatefulSet pod that has this address"),
+        ("ovnbridge.io/amended", _RECORD, "The addresses that the controller last changed the object to"),
+        ("ovnbridge.io/static-pod", _RECORD, "`true`: after a start, the controller waits 60 s for the mirror pod"),
+    ),
+    *_of(
         "VirtualMachineInstance",
-        (f"{_OVN}dhcp-v4-options", _IN, "KubeVirt copies it to the pod. The subnet then needs no DHCP", _ANYONE),
-        (f"{_OVN}dhcp-v6-options", _IN, "The same for DHCPv6", _ANYONE),
+        (f"{_EACH}dhcp-v4-options", _IN, "KubeVirt copies it to the pod. The subnet then needs no DHCP", _ANYONE),
+        (f"{_EACH}dhcp-v6-options", _IN, "The same for DHCPv6", _ANYONE),
         ("kubevirt.io/create-migration-target", _IN, "[Not supported](unsupported.md)", _ANYONE),
     ),
     *_of(
@@ -480,6 +490,7 @@ FIELDS: Final = (
         ("status.readyReplicas", _IN, "Whether the pods of a VpcEgressGateway are ready", _RBAC),
         ("spec.template", _RECORD, "Replaced when the controller's template changes", _ANYONE),
     ),
+    *_of("VirtualMachine", ("spec.template", _IN, "Whether a stopped machine keeps its subnet", _ANYONE)),
     *_of(
         "VirtualMachineInstance",
         ("spec.domain spec.networks", _IN, "The guest's binding and MAC address", "anyone, for a free MAC address"),

@@ -196,10 +196,17 @@ class StatefulSet(Struct, frozen=True, kw_only=True):
     spec: StatefulSetSpec = StatefulSetSpec()
 
 
+class _MachineSpec(Struct, frozen=True, kw_only=True):
+    """`spec` of a VirtualMachine."""
+
+    template: PodTemplate | None = None
+
+
 class VirtualMachine(Struct, frozen=True, kw_only=True):
-    """A KubeVirt VirtualMachine. Only its existence matters."""
+    """A KubeVirt VirtualMachine, which keeps its addresses while it is stopped."""
 
     metadata: ObjectMeta
+    spec: _MachineSpec = _MachineSpec()
 
 
 class Present(Struct, frozen=True, kw_only=True):
@@ -233,11 +240,19 @@ class GuestDomain(Struct, frozen=True, kw_only=True):
     devices: GuestDevices = GuestDevices()
 
 
+class _MultusNetwork(Struct, frozen=True, kw_only=True):
+    """`spec.networks[].multus`. With `default`, the attachment replaces the pod network."""
+
+    network_name: str = ""
+    default: bool = False
+
+
 class GuestNetwork(Struct, frozen=True, kw_only=True):
     """`spec.networks[]`. `pod` marks the pod network."""
 
     name: str = ""
     pod: Present | None = None
+    multus: _MultusNetwork | None = None
 
 
 class InstanceSpec(Struct, frozen=True, kw_only=True):

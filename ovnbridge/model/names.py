@@ -21,6 +21,9 @@ LONGEST_LABEL: Final = 63
 LONGEST_NAME: Final = 253
 """Maximum length of an object's name."""
 
+_INTERFACE: Final = "interface"
+"""Suffix of the pod annotation that names the interface of a provider, if the provider's name does not."""
+
 NODE_ALLOCATED: Final = "ovn.kubernetes.io/allocated"
 ROUTER_NODES: Final = "ovnbridge.io/router-nodes"
 """Annotation of an underlay Subnet: the nodes that may host its router port, the preferred one first."""
@@ -50,6 +53,12 @@ def is_ovn(provider: str) -> bool:
 def annotation(suffix: str, provider: str = OVN_PROVIDER) -> str:
     """Return the annotation key `<provider>.kubernetes.io/<suffix>`."""
     return f"{provider}.kubernetes.io/{suffix}"
+
+
+@lru_cache(maxsize=4096)
+def _own_annotation(suffix: str, provider: str) -> str:
+    """Return the key `<provider>.ovnbridge.io/<suffix>` of a pod annotation that Kube-OVN does not have."""
+    return f"{provider}.ovnbridge.io/{suffix}"
 
 
 def annotated_providers(suffix: str, annotations: Mapping[str, str]) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import VENDOR
 
 OVN_PROVIDER: Final = "ovn"
@@ -86,9 +87,42 @@ def owners(pods: Iterable[Pod]) -> set[str]:
         meta = pod.metadata
         names = {meta.name, meta.annotation(_VM_ANNOTATION)}
         names.update(meta.label(label) for label in _VM_LABELS)
-        names.update(v for k, v in meta.all_annotations().items() if k.endswith(_VIRTUAL_MACHINE_SUFFIX))
+        names.update(_machines(pod))
         found.update(f"{meta.namespace}/{name}" for name in names if name)
     return found
+
+
+def _configures(pod: Pod, ids: Mapping[str, str]) -> bool:
+    """Return whether a pod's annotations apply to the interface with these `external_ids`.
+
+    The interface of a virtual machine names the machine. The node can also have its finished launchers, pods that only
+    carry its labels, and a pod with its name that got no address.
+    """
+    meta, provider = pod.metadata, provider_of(ids)
+    if _finished(pod) or meta.annotation(annotation("allocated", provider)) != "true":
+        return False
+    machine = meta.annotation(annotation("virtualmachine", provider))
+    return pod_of(ids) == f"{meta.namespace}/{machine or meta.name}"
+
+
+def _replaced(pod: Pod, others: Iterable[Pod]) -> bool:
+    """Return whether a terminating pod's virtual machine has a new launcher among the node's pods."""
+    machines = _machines(pod) if pod.metadata.deleting else set()
+    if not machines:
+        return False
+    return any(
+        other.metadata.namespace == pod.metadata.namespace and not machines.isdisjoint(_machines(other))
+        for other in others
+        if not other.metadata.deleting and not _finished(other)
+    )
+
+
+def _finished(pod: Pod) -> bool:
+    return pod.status.phase in ("Succeeded", "Failed")
+
+
+def _machines(pod: Pod) -> set[str]:
+    return {name for key, name in pod.metadata.all_annotations().items() if key.endswith(_VIRTUAL_MACHINE_SUFFIX)}
 
 
 def localnet_patch_port(subnet: str) -> str:

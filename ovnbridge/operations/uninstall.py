@@ -282,7 +282,7 @@ class Uninstaller:
 def is_mark(key: str) -> bool:
     """Return whether an annotation or label key belongs to the network, as `ovn.kubernetes.io/…` does."""
     domain = key.partition("/")[0]
-    return domain.endswith(("ovn.kubernetes.io", "provider-network.kubernetes.io", "kube-ovn.io"))
+    return domain.endswith(("ovn.kubernetes.io", "ovn.ovnbridge.io", "provider-network.kubernetes.io", "kube-ovn.io"))
 
 
 def cleaner(image: str, *options: str, directories: Mapping[str, str] | None = None) -> dict[str, Any]:

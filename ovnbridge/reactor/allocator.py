@@ -19,6 +19,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from ovnbridge.compile.lease import (
+    _AMENDED,
     COUNTED,
     EDITED,
     GRANT,
@@ -26,6 +27,7 @@ from ovnbridge.compile.lease import (
     POOL_USAGE,
     RESERVATION,
     STICKY,
+    _amendment,
     addressed,
     by_hand,
     claimable,
@@ -123,10 +125,14 @@ class Allocator:
         known, before = self._world.get("IP", owner), self._world.get(EDITED, owner)
         if not isinstance(known, IP) or known.metadata.uid != ip.metadata.uid or not addressed(known):
             known = None
+        # A replica that does not lead has no grants. The annotation shows it that the leader made the change.
+        amended = ip.metadata.annotation(_AMENDED) == _amendment(lease_value(ip))
         if known is None or self._world.get(GRANT, owner) == lease_value(ip):
             self._world.put(EDITED, owner, None)
             return ip
         right = unedited(known, before)
+        if amended:
+            right = _with_addresses_of(ip, right)
         edited = identity(ip) != identity(right)
         self._world.put(EDITED, owner, right.spec if edited else None)
         return unedited(ip, right.spec if edited else None)
@@ -246,7 +252,7 @@ class Allocator:
 
     def _decide(self, owner: str) -> None:
         request = self._request(owner)
-        if request is not None and request.mode is Mode.AMEND and self._amend(owner, request):
+        if request is not None and request.mode in (Mode.AMEND, Mode.CHANGE) and self._amend(owner, request):
             return
         ip = self._world.get("IP", owner)
         if ip is not None and not (isinstance(ip, IP) and by_hand(ip) and not ip.metadata.deleting):
@@ -286,7 +292,8 @@ class Allocator:
         else:
             # Keep the old addresses reserved until the IP object is updated.
             v4, v6 = ("" if old == new else old for old, new in ((before.v4, decision.v4), (before.v6, decision.v6)))
-            self.ledger.restore(_replaced(owner), Lease(before.subnet, v4, v6))
+            mac = "" if before.mac == decision.mac else before.mac
+            self.ledger.restore(_replaced(owner), Lease(before.subnet, v4, v6, mac))
             self._replacing.add(owner)
             self._world.put(GRANT, owner, decision)
             self._clear_failure(owner)
@@ -403,6 +410,12 @@ class Allocator:
             for pool in self.ledger.pools_of(subnet):
                 self._world.put(POOL_USAGE, pool, self.ledger.pool_usage(pool))
         self._stale_usage.clear()
+
+
+def _with_addresses_of(source: IP, ip: IP) -> IP:
+    """Return an IP object with the addresses and the MAC address of `source`."""
+    fields = ("ip_address", "v4_ip_address", "v6_ip_address", "mac_address")
+    return unedited(ip, msgspec.structs.replace(ip.spec, **{name: getattr(source.spec, name) for name in fields}))
 
 
 def _of_subnet(owner: str) -> bool:

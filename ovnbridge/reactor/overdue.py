@@ -5,7 +5,8 @@ because its containers may still run. This rule depends on the clock, so it filt
 unit.
 
 A deleted mirror pod is the opposite case. The kubelet recreates it and keeps the static pod's sandbox. The pod
-therefore stays in the World for a short time and keeps its address and port.
+therefore stays in the World for a short time and keeps its address and port. After a start, the IP object of a static
+pod waits as long for its mirror pod.
 """
 
 from __future__ import annotations
@@ -16,7 +17,9 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Final
 
+from ovnbridge.compile.lease import _AWAITED, _STATIC_POD
 from ovnbridge.engine.world import World
+from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import OUT_OF_SERVICE, Node, Pod
 from ovnbridge.observe.log import logger
 
@@ -67,6 +70,8 @@ class Overdue:
         """Pods that still exist after their deadline."""
         self._deleted_mirrors: dict[str, float] = {}
         """The deleted mirror pods that are still in the World, with the time at which each expires."""
+        self._awaited: dict[str, float] = {}
+        """The keys of the World table `_AWAITED`, with the time at which each expires."""
         self._earlier = asyncio.Event()
 
     def observe_pod(self, key: str, pod: Any | None) -> Any | None:
@@ -92,6 +97,13 @@ class Overdue:
         self._deleted_mirrors.setdefault(key, self._now() + MIRROR_GRACE_SECONDS)
         self._earlier.set()
         return known
+
+    def _observe_ip(self, name: str, ip: Any | None) -> None:
+        """Record an added, changed or deleted IP object, before the World has it."""
+        if isinstance(ip, IP) and ip.metadata.annotation(_STATIC_POD) and self._world.get("IP", name) is None:
+            self._awaited[name] = self._now() + MIRROR_GRACE_SECONDS
+            self._world.put(_AWAITED, name, True)
+            self._earlier.set()
 
     def _last_seen(self, key: str, pod: Pod) -> Pod:
         """Ignore the final update that sets the grace period to 0 before deletion, so that no unit runs for it."""
@@ -119,7 +131,11 @@ class Overdue:
             self._late.pop(key, None)
             if self._world.put("Pod", key, None):
                 self._wake()
-        times = [*self._deleted_mirrors.values(), *(when for when, _ in self._waiting[:1])]
+        for name in [name for name, end in self._awaited.items() if end <= self._now()]:
+            del self._awaited[name]
+            self._world.put(_AWAITED, name, None)
+            self._wake()
+        times = [*self._deleted_mirrors.values(), *self._awaited.values(), *(when for when, _ in self._waiting[:1])]
         return min(times) - self._now() if times else None
 
     def _update_visibility(self, key: str, pod: Pod, node: object) -> None:

@@ -18,12 +18,14 @@ import msgspec
 
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import Options
+from ovnbridge.compile.pods._restored import without_records
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.admission import ANNOTATIONS, CREATE, DELETE, Caution, Denial, Request
 from ovnbridge.engine.engine import Engine, Reader, Unit
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
+from ovnbridge.model.kube import Pod
 from ovnbridge.validation import workload
 from ovnbridge.validation.speculate import Speculation
 
@@ -78,6 +80,9 @@ class Judge:
         if request.operation not in (CREATE, DELETE) and not (edited or request.changes_spec):
             return ()
         self.settle()
+        if request.operation == CREATE and isinstance(request.value, Pod):
+            # A restored pod is judged by its requests. The controller drops the records that it cannot fulfil.
+            request = msgspec.structs.replace(request, value=without_records(Reader(self._engine), request.value))
         value = None if request.operation == DELETE else _newest(request.value)
         reader = Speculation(self._engine, _INDEXES, request.kind, request.key, value)
         found = dict.fromkeys(_compiled(reader, request) if value is not None else ())

@@ -104,6 +104,8 @@ def _matching_lease(reader: Reader, owner: str, request: AddressRequest) -> Leas
     lease = lease_value(ip)
     if request.mode is Mode.KEEP:
         return lease
+    if request.mode is Mode.CHANGE:
+        return None  # The claim has this mode only until the IP object has the requested values.
     view = reader.query(subnet_view, lease.subnet)
     pool = reader.query(pool_facts, request.pool) if request.pool else None
     return lease if answers(lease, request, view.cidr_block if view is not None else None, pool) else None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from ovnbridge.compile.lease import eip_lease
+from ovnbridge.compile.lease import eip_lease, ip_object
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.admission import CONFLICT, Denial
 from ovnbridge.engine.engine import Reader
@@ -53,6 +53,12 @@ def holder(reader: Reader, subnet: str, text: str, *, own: Iterable[str] = ()) -
             if f"{kind} {name}" not in own:
                 return f"{kind} {name}"
     return ""
+
+
+def _leases_with(reader: Reader, subnet: str, text: str) -> list[IP]:
+    """Return the IP objects that have an address."""
+    leases = (ip_object(reader, name) for name in reader.by("admission-lease", f"{subnet} {address.canonical(text)}"))
+    return [lease for lease in leases if lease is not None]
 
 
 def place_problem(cidr_block: str, gateway: str, text: str) -> str:

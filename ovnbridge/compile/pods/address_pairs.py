@@ -17,6 +17,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, has_gateways, subnet_view
+from ovnbridge.compile.workloads._holder import holds
 from ovnbridge.compile.workloads.networks import requested_annotations
 from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.compile.workloads.tenancy import extra_address_problem, restricted
@@ -77,7 +78,7 @@ def _used(reader: Reader, pod: Pod, view: SubnetView) -> Iterator[str]:
     own, _ = holder(reader, pod)
     for provider in _providers(pod):
         lease = lease_of(reader, port_name(own, pod.metadata.namespace, provider))
-        if lease is not None and lease.spec.subnet == view.name:
+        if lease is not None and lease.spec.subnet == view.name and holds(reader, pod, lease):
             yield from extra_addresses(
                 reader, pod, requested_annotations(pod.metadata.all_annotations(), provider), view
             )[0]

@@ -5,17 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.addresses.holders import INDEXES, holder, place_problem
-from ovnbridge.compile.lease import ip_object
-from ovnbridge.compile.pods.request import groups, is_list
+import msgspec
+
+from ovnbridge.compile.addresses.holders import INDEXES, _leases_with, holder, place_problem
+from ovnbridge.compile.lease import of_pod, own_lease, reserved
+from ovnbridge.compile.pods.migration import created_as_target
+from ovnbridge.compile.pods.request import Asked, _subnets, groups, is_list
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.workloads.namespace import namespace_subnets
+from ovnbridge.compile.workloads import _holder
+from ovnbridge.compile.workloads.networks import Net, pod_nets
+from ovnbridge.compile.workloads.sticky import keeps_address
 from ovnbridge.engine.admission import CONFLICT, CREATE, Caution, Check, Denial, Request
 from ovnbridge.engine.engine import Reader
 from ovnbridge.model import address
-from ovnbridge.model.crd.address import IPPool, Vip
+from ovnbridge.model.crd.address import IP, IPPool, Vip
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import annotation, port_name
+from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
 
 _LIVE_MIGRATION: Final = ("kubevirt.io/migrationJobName", "kubevirt.io/migrationJobUID")
 
@@ -26,7 +31,9 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     if request.operation != CREATE or not isinstance(new, Pod) or new.spec.host_network:
         return
     annotations = new.metadata.all_annotations()
-    if any(name in annotations for name in _LIVE_MIGRATION):
+    if any(name in annotations for name in _LIVE_MIGRATION) or created_as_target(new):
+        return  # The pod gets the machine's addresses, whatever it requests.
+    if not any(net.primary for net in pod_nets(reader, new)[0]):
         return
     if reader.get(Vip, annotations.get(annotation("vip"), "")) is not None:
         return  # The pod takes the Vip's address instead.
@@ -37,11 +44,11 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     wanted = annotations.get(annotation("ip_address"), "")
     if wanted:
         field = f"{request.annotations}[{annotation('ip_address')}]"
-        yield from _group(reader, new, views, field, wanted)
+        yield from _group(reader, request, views, field, wanted)
     pool = annotations.get(annotation("ip_pool"), "").strip()
     if pool:
         field = f"{request.annotations}[{annotation('ip_pool')}]"
-        yield from _pool(reader, new, views, field, pool, template=request.template)
+        yield from _pool(reader, request, views, field, pool)
 
 
 def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial]:
@@ -58,13 +65,18 @@ def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial
 
 
 def _candidates(reader: Reader, new: Pod) -> list[SubnetView]:
-    """Return the valid subnets that the pod can get an address from."""
-    given = new.metadata.annotation(annotation("logical_switch"))
-    names = (given,) if given else reader.query(namespace_subnets, new.metadata.namespace)
+    """Return the valid subnets that the pod can get an address from, with its workload's IP object or without it."""
+    namespace, (own, pod_type) = new.metadata.namespace, _holder.holder(reader, new)
+    owner, pool = port_name(own, namespace), new.metadata.annotation(annotation("ip_pool")).strip()
+    what = Asked(new, Net(OVN_PROVIDER), {}, own, pod_type, owner, own_lease(reader, owner, namespace, own), runs=False)
+    named = "" if is_list(pool) else pool
+    names = dict.fromkeys(
+        (*_subnets(reader, what, named), *_subnets(reader, msgspec.structs.replace(what, lease=None), named))
+    )
     return [view for name in names if (view := reader.query(subnet_view, name)) is not None and view.cidr_block]
 
 
-def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: str) -> Iterator[Denial]:
+def _group(reader: Reader, request: Request, views: list[SubnetView], field: str, text: str) -> Iterator[Denial]:
     """Check one address, or one per family. All of them must be available in the same subnet."""
     parts = [part.strip().partition("/")[0] for part in text.split(",")]
     if None in map(address.host_family, parts):
@@ -73,7 +85,7 @@ def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: 
         yield Denial(field, f"{text} must be in lower case")
     found: list[Denial] = []
     for view in views:
-        here = list(_places(reader, new, view, field, parts))
+        here = list(_places(reader, request, view, field, parts))
         if not here:
             return
         found += here
@@ -82,7 +94,7 @@ def _group(reader: Reader, new: Pod, views: list[SubnetView], field: str, text: 
     yield from inside or found
 
 
-def _places(reader: Reader, new: Pod, view: SubnetView, field: str, parts: list[str]) -> Iterator[Denial]:
+def _places(reader: Reader, request: Request, view: SubnetView, field: str, parts: list[str]) -> Iterator[Denial]:
     for part in parts:
         problem = place_problem(view.cidr_block, view.gateway, part)
         if problem:
@@ -90,35 +102,53 @@ def _places(reader: Reader, new: Pod, view: SubnetView, field: str, parts: list[
             finding = Caution if address.canonical(part) in map(address.canonical, view.gateway.split(",")) else Denial
             yield finding(field, f"{problem} of subnet {view.name}")
             continue
-        other = holder(reader, view.name, part, own=_own(reader, new, view.name, part))
-        if other:
+        leases = _leases_with(reader, view.name, part)
+        own = {f"ip {lease.metadata.name}" for lease in leases if _is_own(reader, request, lease)}
+        ending = {f"ip {lease.metadata.name}" for lease in leases if _is_ending(reader, lease)} - own
+        if other := holder(reader, view.name, part, own=own | ending):
             yield Denial(field, f"{part} of subnet {view.name} is held by {other}", CONFLICT)
+        elif ending:
+            yield Caution(
+                field, f"{part} of subnet {view.name} is held by {min(ending)}: the pod waits until it is free"
+            )
 
 
-def _own(reader: Reader, new: Pod, subnet: str, part: str) -> set[str]:
-    """Return the holders that do not conflict: the pod, its Vip, and pods named after the same workload."""
-    name, namespace = new.metadata.name, new.metadata.namespace
-    own = {f"ip {port_name(name, namespace)}"}
-    for lease in reader.by("admission-lease", f"{subnet} {address.canonical(part)}"):
-        found = ip_object(reader, lease)
-        if found is not None and found.spec.namespace == namespace and found.spec.pod_name.startswith(f"{name}-"):
-            own.add(f"ip {lease}")
-    named = new.metadata.annotation(annotation("vip"))
-    return own | ({f"vip {named}"} if named else set())
+def _is_own(reader: Reader, request: Request, lease: IP) -> bool:
+    """Return whether an IP object belongs to the pod's workload. The pods of a template are named after it."""
+    new = request.value
+    assert isinstance(new, Pod)
+    if _holder.holds(reader, new, lease):
+        return True
+    spec, meta = lease.spec, new.metadata
+    if not request.template or spec.pod_type == _holder.VIRTUAL_MACHINE:
+        return False
+    return spec.namespace == meta.namespace and spec.pod_name.startswith(f"{meta.name}-")
 
 
-def _pool(
-    reader: Reader, new: Pod, views: list[SubnetView], field: str, text: str, *, template: bool
-) -> Iterator[Denial]:
+def _is_ending(reader: Reader, lease: IP) -> bool:
+    """Return whether the controller releases an IP object when its pods, which are ending, are gone."""
+    if not of_pod(lease) or reserved(lease) or reader.query(keeps_address, lease.metadata.name):
+        return False
+    if pods := _holder.users(reader, lease):
+        return all(pod.metadata.deleting for pod in pods)
+    return reader.get(Pod, f"{lease.spec.namespace}/{lease.spec.pod_name}") is not None  # The pod has finished.
+
+
+def _pool(reader: Reader, request: Request, views: list[SubnetView], field: str, text: str) -> Iterator[Denial]:
     """Check `ip_pool`. In a list, a pod needs one free entry and a workload needs all."""
     if not is_list(text):
         if reader.get(IPPool, text) is None:
             yield Caution(field, f"ippool {text} does not exist: the pod stays pending until it does")
         return
-    problems = [list(_group(reader, new, views, field, entry)) for entry in groups(text)]
-    if template or all(problems):
-        for found in problems:
-            yield from found
+    problems = [list(_group(reader, request, views, field, entry)) for entry in groups(text)]
+    number = _holder.ordinal(request.value) if isinstance(request.value, Pod) else None
+    if number is not None:
+        problems = problems[number : number + 1]  # A StatefulSet's pod gets the entry of its ordinal.
+    if not request.template and not all(problems):
+        return
+    waiting = [found for found in problems if found and all(isinstance(problem, Caution) for problem in found)]
+    for found in waiting if waiting and not request.template else problems:
+        yield from found
 
 
 CHECK = Check("Pod", _check, INDEXES)

@@ -2,27 +2,52 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator
 
 from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
-from ovnbridge.compile.pods.migration import created_as_target
+from ovnbridge.compile.pods.migration import created_as_target, placement
 from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.workloads._holder import is_allocated
+from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.sticky import launchers
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
-from ovnbridge.model.kube import GuestInterface, VirtualMachineInstance
-from ovnbridge.model.names import annotation, port_name
+from ovnbridge.model.kube import GuestInterface, GuestNetwork, Pod, VirtualMachineInstance
+from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
 
 
-def _pod_interface(instance: VirtualMachineInstance | None) -> GuestInterface:
-    """Return the guest's interface in the pod network, or an empty one."""
+def _interface_in(instance: VirtualMachineInstance | None, net: Net) -> GuestInterface:
+    """Return the guest's interface in one of its launcher's networks, or an empty one."""
     if instance is None:
         return GuestInterface()
-    names = {network.name for network in instance.spec.networks or () if network.pod is not None}
-    return next((one for one in instance.spec.domain.devices.interfaces or () if one.name in names), GuestInterface())
+    namespace = instance.metadata.namespace
+    networks = [
+        network for network in instance.spec.networks or () if _attachment(network, namespace) == net.attachment
+    ]
+    if len(networks) > 1:
+        networks = [network for network in networks if _pod_interface(network) == net.interface]
+    names = {network.name for network in networks}
+    interfaces = instance.spec.domain.devices.interfaces or ()
+    return next((interface for interface in interfaces if interface.name in names), GuestInterface())
+
+
+def _attachment(network: GuestNetwork, namespace: str) -> str | None:
+    """Return `Net.attachment` for a network of an instance, or None for an unknown type of network."""
+    if network.multus is None:
+        return "" if network.pod is not None else None
+    own_namespace, _, name = network.multus.network_name.rpartition("/")
+    return f"{name}.{own_namespace or namespace}"
+
+
+def _pod_interface(network: GuestNetwork) -> str:
+    """Return the interface name that KubeVirt requests from Multus. It requests none for the default network."""
+    if network.multus is None or network.multus.default:
+        return ""
+    return "pod" + hashlib.sha256(network.name.encode()).hexdigest()[:11]
 
 
 def _is_managed_tap(interface: GuestInterface) -> bool:
@@ -31,11 +56,17 @@ def _is_managed_tap(interface: GuestInterface) -> bool:
 
 
 def guest_mac(reader: Reader, machine: str) -> str:
-    """Return the MAC address that a guest's spec sets for the pod network, or "". Memoised query.
+    """Return the MAC address that a guest's spec sets for the pod network, or "". Memoised query."""
+    return _mac_in(reader, machine, Net(OVN_PROVIDER))
 
-    KubeVirt copies it to no annotation. With the bindings `masquerade` and `passt`, it never leaves the pod.
+
+def _mac_in(reader: Reader, machine: str, net: Net) -> str:
+    """Return the MAC address that a guest's spec sets for a network, or "". Memoised query.
+
+    For the default network, KubeVirt copies it to no annotation. With the bindings `masquerade` and `passt`, it never
+    leaves the pod.
     """
-    interface = _pod_interface(reader.get(VirtualMachineInstance, machine))
+    interface = _interface_in(reader.get(VirtualMachineInstance, machine), net)
     plugin = interface.binding is not None and interface.binding.name != "passt"
     return interface.mac_address.lower().replace("-", ":") if plugin or interface.bridge is not None else ""
 
@@ -44,29 +75,40 @@ def _warnings(reader: Reader, key: str) -> Iterator[Item]:
     instance = reader.get(VirtualMachineInstance, key)
     if instance is None:
         return
-
-    def warning(reason: str, message: str) -> Event:
-        return Event("VirtualMachineInstance", key, "Warning", reason, message)
-
-    meta = instance.metadata
     if not options(reader).keep_vm_ip:
         if any(map(created_as_target, launchers(reader, key))):
             message = "the target pod of a migration cannot get the machine's address"
-            yield warning("AddressNotKept", f"{message}: start the controller with --keep-vm-ip=true")
+            yield _warning(key, "AddressNotKept", f"{message}: start the controller with --keep-vm-ip=true")
         return
-    lease = own_lease(reader, port_name(meta.name, meta.namespace), meta.namespace, meta.name)
+    placed = reader.query(placement, key)
+    launcher = reader.get(Pod, placed[0].key) if placed else None
+    if launcher is None:
+        return
+    for net in pod_nets(reader, launcher)[0]:
+        if net.is_ovn and is_allocated(launcher, net.provider):
+            yield from _network_warnings(reader, instance, net)
+
+
+def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net) -> Iterator[Event]:
+    meta = instance.metadata
+    lease = own_lease(reader, port_name(meta.name, meta.namespace, net.provider), meta.namespace, meta.name)
     if lease is None:
         return
-    mac = reader.query(guest_mac, key)
+    mac = reader.query(_mac_in, meta.key, net)
     if mac and mac != lease.spec.mac_address.lower():
         message = f"the guest has MAC address {mac}, but OVN delivers its packets to {lease.spec.mac_address}"
-        advice = f"set macAddress, or annotation {annotation('mac_address')}, to the other and restart the machine"
-        yield warning("MACAddressMismatch", f"{message}: {advice}")
+        advice = f"remove annotation {annotation('mac_address', net.provider)} if it is set, and restart the machine"
+        yield _warning(meta.key, "MACAddressMismatch", f"{message}: {advice}")
     view = reader.query(subnet_view, lease.spec.subnet)
-    own_options = meta.annotation(annotation("dhcp-v4-options")) or meta.annotation(annotation("dhcp-v6-options"))
-    if _is_managed_tap(_pod_interface(instance)) and view is not None and not (view.enable_dhcp or own_options):
+    if view is None or view.enable_dhcp or not _is_managed_tap(_interface_in(instance, net)):
+        return
+    if not any(meta.annotation(annotation(suffix, net.provider)) for suffix in ("dhcp-v4-options", "dhcp-v6-options")):
         message = f"no DHCP server answers a guest with the binding managedTap in subnet {view.name}"
-        yield warning("DHCPDisabled", f"{message}: set spec.enableDHCP of the Subnet")
+        yield _warning(meta.key, "DHCPDisabled", f"{message}: set spec.enableDHCP of the Subnet")
+
+
+def _warning(key: str, reason: str, message: str) -> Event:
+    return Event("VirtualMachineInstance", key, "Warning", reason, message)
 
 
 FEATURE = Feature(

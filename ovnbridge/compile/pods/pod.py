@@ -11,19 +11,19 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from ovnbridge.compile import priorities
-from ovnbridge.compile.addresses.claim import claimed
+from ovnbridge.compile.addresses.claim import REFUSED, claimed
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.gateways import egress_replicas
 from ovnbridge.compile.gateways.nat_workload import is_gateway_pod
-from ovnbridge.compile.lease import address_columns, lease_value, own_lease, reserved
+from ovnbridge.compile.lease import _STATIC_POD, address_columns, lease_value, own_lease, reserved
 from ovnbridge.compile.nat import pod as pod_nat
 from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of
+from ovnbridge.compile.pods import _restored, _static, migration, previous_cidr
 from ovnbridge.compile.pods import admission as pod_check
-from ovnbridge.compile.pods import migration, previous_cidr
 from ovnbridge.compile.pods.address_pairs import extra_addresses
 from ovnbridge.compile.pods.request import Asked, address_request, annotation_faults, foreign_mac
 from ovnbridge.compile.pods.reservation import reservation_fault
@@ -33,7 +33,15 @@ from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, subnet_view
 from ovnbridge.compile.switches import dhcp, localnet
 from ovnbridge.compile.switches.u2o import ungrouped
 from ovnbridge.compile.workloads import networks as nets
-from ovnbridge.compile.workloads.networks import Net, detached, pod_nets, requested_annotations
+from ovnbridge.compile.workloads._holder import is_allocated, launchers, name_conflict
+from ovnbridge.compile.workloads._interfaces import LEASE_INTERFACE
+from ovnbridge.compile.workloads.networks import (
+    Net,
+    _renamed_requests,
+    _requested_nets,
+    detached,
+    requested_annotations,
+)
 from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, holder
 from ovnbridge.compile.workloads.tenancy import (
     choice_faults,
@@ -47,7 +55,18 @@ from ovnbridge.compile.workloads.vip import vip_with_port
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
-from ovnbridge.engine.items import STANDS, Annotations, Event, Fault, Hold, Item, Member, annotation_fault, warning
+from ovnbridge.engine.items import (
+    STANDS,
+    Annotations,
+    Claim,
+    Event,
+    Fault,
+    Hold,
+    Item,
+    Member,
+    annotation_fault,
+    warning,
+)
 from ovnbridge.ipam import AddressRequest
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -56,9 +75,11 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
 from ovnbridge.model.names import (
+    _INTERFACE,
     LONGEST_NAME,
     MCAST_PREFIX,
     OVN_PROVIDER,
+    _own_annotation,
     annotation,
     localnet_port_name,
     mcast_owner,
@@ -119,16 +140,44 @@ def _pod(reader: Reader, key: str) -> list[Item]:
     machine = f"{pod.metadata.namespace}/{own}" if pod_type == VIRTUAL_MACHINE else ""
     current = pod.metadata.all_annotations()
     me = _Pod(key, pod, own, pod_type, options(reader), machine, requested_annotations(current, OVN_PROVIDER))
-    nets, faults = pod_nets(reader, pod)
+    nets, faults = _requested_nets(reader, pod)
     items: list[Item] = [me.wrong(*faults)] if faults else []
     items += invalid_bgp_events("Pod", key, current.get(BGP, ""))
     annotations: dict[str, str | None] = {**detached(current, nets)}
     for net in nets:
-        _net(reader, me, net, items, annotations)
+        if conflict := name_conflict(reader, pod, net.provider):
+            items.append(warning("Pod", key, REFUSED, Fault("metadata.name", conflict, yields=True)))
+        elif renamed := _renamed_requests(pod, net, nets):
+            annotations.update(renamed)  # The address is allocated when the pod has them.
+        elif _is_copy(reader, me, net):
+            _copied_net(reader, me, net, items, annotations)
+        else:
+            _net(reader, me, net, items, annotations)
     if annotations:
         # Share the dict if equal, to save memory.
         items.append(Annotations("Pod", key, current if current == annotations else annotations))
     return items
+
+
+def _is_copy(reader: Reader, me: _Pod, net: Net) -> bool:
+    """Return whether a pod that has not started is annotated with addresses, and has no IP object for them."""
+    if not (_restored.has_not_started(me.pod) and is_allocated(me.pod, net.provider)):
+        return False
+    namespace = me.pod.metadata.namespace
+    return own_lease(reader, port_name(me.own, namespace, net.provider), namespace, me.own) is None
+
+
+def _copied_net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dict[str, str | None]) -> None:
+    """Request a restored pod's recorded addresses, and remove the records if the pod cannot have them."""
+    attempt: list[Item] = []
+    if not _restored.recorded_elsewhere(reader, me.pod, net):
+        _net(reader, me, net, attempt, annotations)
+        if not any(isinstance(item, Event) for item in attempt):
+            items += attempt
+            return
+    # Without its claim, the allocator would forget the refusal before the pod is patched.
+    items += [item for item in attempt if isinstance(item, Claim)]
+    annotations.update(_restored.records(reader, me.pod, net.provider))
 
 
 def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dict[str, str | None]) -> None:
@@ -166,6 +215,8 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dic
         return
     recorded = lease_value(lease) if lease is not None else None
     held = claimed(reader, ("Pod", me.key), owner, request, recorded=recorded) if request is not None else None
+    if held is not None and held.lease is None and lease is not None and _used_by_predecessor(reader, me, net):
+        return  # The lease changes when the machine's previous launcher has ended.
     if held is not None:
         items += held.items
     if lease is None or (held is not None and held.lease is None):
@@ -185,7 +236,22 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dic
     serves = not me.machine or migration.serves(reader, me.machine, net.provider, me.key)
     if place.view.is_ovn and net.is_ovn and serves:
         items += _port(reader, me, what, lease, place.view)
+    if "kubernetes.io/config.mirror" in current:
+        items.append(Annotations("IP", owner, {_STATIC_POD: "true"}))
+    if me.pod_type and serves and _has_short_name(net):
+        items.append(Annotations("IP", owner, {LEASE_INTERFACE: net.interface}))
     annotations.update(_annotations(me, what, lease, place))
+
+
+def _used_by_predecessor(reader: Reader, me: _Pod, net: Net) -> bool:
+    """Return whether another launcher of the pod's virtual machine still has its addresses in a network."""
+    others = (pod for pod in launchers(reader, me.machine) if pod.metadata.key != me.key) if me.machine else ()
+    return any(is_allocated(pod, net.provider) for pod in others)
+
+
+def _has_short_name(net: Net) -> bool:
+    """Return whether a pod names a network's interface, and the provider does not."""
+    return net.is_ovn and bool(net.interface) and net.provider == net.subnet_provider
 
 
 def _static_fault(reader: Reader, what: Asked, request: AddressRequest) -> Fault | None:
@@ -363,6 +429,9 @@ def _annotations(me: _Pod, what: Asked, lease: IP, place: _Place) -> dict[str, s
         values[annotation("virtualmachine", provider)] = me.own
     if me.pod.spec.node_name:
         values[annotation("routed", provider)] = "true"
+    if _has_short_name(net):
+        values[_own_annotation(_INTERFACE, provider)] = net.interface
+    values.update(_restored.requests(me.pod, provider))
     values.update(previous_cidr.outgrown(current, provider, place.view.cidr_block))
     for suffix in _OF_SUBNET:  # Remove annotations that no longer apply to the subnet.
         key = annotation(suffix, provider)
@@ -423,7 +492,7 @@ FEATURE = Feature(
         Kind(NAMESPACE, Namespace),
         Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
     ),
-    units=(Unit("pod", "Pod", _pod),),
+    units=(Unit("pod", "Pod", _pod), _static.UNIT),
     indexes=(*nets.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
     owns={"Logical_Switch_Port": compiled_port},
     checks=(pod_check.CHECK,),

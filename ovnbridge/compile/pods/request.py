@@ -9,20 +9,20 @@ import msgspec
 
 from ovnbridge.compile.addresses.ippool import namespace_pools, pool_facts
 from ovnbridge.compile.bounds import list_faults
-from ovnbridge.compile.lease import vip_lease, vip_owner
+from ovnbridge.compile.lease import lease_value, reserved, vip_lease, vip_owner
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import ROUTER_MAC, options
-from ovnbridge.compile.pods.guest import guest_mac
+from ovnbridge.compile.pods.guest import _mac_in
 from ovnbridge.compile.pods.migration import created_as_target
 from ovnbridge.compile.pods.previous_cidr import borders
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, attached_subnet
-from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, keeps_address, ordinal
+from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, _still_fits, keeps_address, ordinal
 from ovnbridge.compile.workloads.vip import vip_of
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
-from ovnbridge.ipam import AddressRequest, Mode
+from ovnbridge.ipam import AddressRequest, Mode, answers
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Pod
@@ -186,12 +186,13 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
     if isinstance(static, str):
         return static
     mac = _static_value(what, "mac_address", net.mac)
-    if of_machine and net.primary and not mac and lease is None:  # Another MAC would replace an existing lease.
-        mac = reader.query(guest_mac, f"{pod.metadata.namespace}/{what.own}")
-    problem = mac_problem(reader, subnets, mac) if lease is None and net.is_ovn else ""
+    if of_machine and net.is_ovn and not mac:
+        mac = reader.query(_mac_in, f"{pod.metadata.namespace}/{what.own}", net)
+    is_new_mac = lease is None or mac.lower() != lease.spec.mac_address.lower()
+    problem = mac_problem(reader, subnets, mac) if is_new_mac and net.is_ovn else ""
     if problem:
         return problem
-    return AddressRequest(
+    request = AddressRequest(
         subnets=subnets,
         addresses=static,
         family=_FAMILIES.get(what.wishes.get("ip_family", ""), ""),
@@ -207,6 +208,27 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
         node=pod.spec.node_name,
         pod_type=what.pod_type,
     )
+    if lease is not None and _changes_in_place(reader, lease, request):
+        return msgspec.structs.replace(request, mode=Mode.CHANGE, skip=skipped(reader, subnets))
+    return request
+
+
+def _changes_in_place(reader: Reader, lease: IP, request: AddressRequest) -> bool:
+    """Return whether a workload that keeps its addresses requests another MAC address, or a machine another address.
+
+    It then keeps the rest of its lease, and all of it while the requested value is in use.
+    """
+    view = reader.query(subnet_view, lease.spec.subnet)
+    if view is None or not lease.spec.pod_type or reserved(lease):
+        return False
+    held, pool = lease_value(lease), reader.query(pool_facts, request.pool) if request.pool else None
+    if answers(held, request, view.cidr_block, pool):
+        return False
+    rest = msgspec.structs.replace(request, mac="")
+    hosts = [host for group in request.addresses for host in group.split(",")]
+    if request.pod_type == VIRTUAL_MACHINE and all(_inside(view.cidr_block, host) for host in hosts):
+        rest = msgspec.structs.replace(rest, addresses=())
+    return answers(held, rest, view.cidr_block, pool)
 
 
 def _held(what: Asked, lease: IP) -> AddressRequest:
@@ -257,8 +279,7 @@ def _subnets(reader: Reader, what: Asked, named: str) -> tuple[str, ...]:
     """Return the candidate subnets in order of preference."""
     net, lease, annotations = what.net, what.lease, what.pod.metadata.all_annotations()
     given = annotations.get(annotation("logical_switch", net.provider), "") if net.is_ovn or not what.runs else ""
-    stays = lease is not None and (not lease.spec.pod_type or reader.query(keeps_address, what.owner))
-    if lease is not None and stays and not given:
+    if lease is not None and not given and _stays(reader, what, lease):
         return (lease.spec.subnet,)
     if given:
         return (given,)
@@ -269,6 +290,17 @@ def _subnets(reader: Reader, what: Asked, named: str) -> tuple[str, ...]:
         subnet = attached_subnet(reader, net)
         return (subnet,) if subnet else ()
     return reader.query(namespace_subnets, what.pod.metadata.namespace)
+
+
+def _stays(reader: Reader, what: Asked, lease: IP) -> bool:
+    """Return whether a new pod that names no subnet stays in that of its workload's IP object."""
+    if not lease.spec.pod_type:
+        return True
+    if not reader.query(keeps_address, what.owner):
+        return False
+    if what.pod_type != VIRTUAL_MACHINE or reserved(lease):
+        return True
+    return _still_fits(reader, what.owner, lease, what.pod.metadata.all_annotations())
 
 
 def _static_value(what: Asked, suffix: str, requested: str) -> str:

@@ -6,14 +6,14 @@ from collections.abc import Iterator
 
 from ovnbridge.compile.addresses import holders
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
-from ovnbridge.compile.lease import EDITED, GRANT, RESERVATION, ip_object, of_pod
+from ovnbridge.compile.lease import _AMENDED, EDITED, GRANT, RESERVATION, _amendment, ip_object, of_pod
 from ovnbridge.compile.pods.request import mac_problem, skipped
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.workloads.sticky import STATEFUL_SET, VIRTUAL_MACHINE
-from ovnbridge.engine.admission import Check, Denial, Request
+from ovnbridge.engine.admission import Caution, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Event, Fault, Item, Labels, Spec, warning
+from ovnbridge.engine.items import Annotations, Event, Fault, Item, Labels, Spec, warning
 from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, IPSpec
@@ -91,13 +91,14 @@ def _filled(ip: IP, lease: Lease) -> Iterator[Item]:
 
 
 def _amended(reader: Reader, owner: str) -> Iterator[Item]:
-    """Update an IP object in place with the addresses that were reallocated after its subnet changed."""
+    """Update an IP object in place with the addresses that were reallocated after its subnet or request changed."""
     ip = ip_object(reader, owner)
     granted: Lease | None = reader.get(GRANT, owner)
     if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is not None:
         return
     if granted is not None:
         yield Spec("IP", owner, _fields(granted))
+        yield Annotations("IP", owner, {_AMENDED: _amendment(granted)})
 
 
 def _fields(lease: Lease) -> dict[str, str]:
@@ -156,8 +157,27 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     pod = reader.get(Pod, f"{spec.namespace}/{spec.pod_name}")
     if pod is not None:
         own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # The pod takes over this Vip's address.
-    yield from holders.check_address(reader, spec.subnet, view, "spec.v4IpAddress", spec.v4_ip_address, own)
-    yield from holders.check_address(reader, spec.subnet, view, "spec.v6IpAddress", spec.v6_ip_address, own)
+    for field, host in (("spec.v4IpAddress", spec.v4_ip_address), ("spec.v6IpAddress", spec.v6_ip_address)):
+        former = {f"ip {name}" for name in _former_names(reader, new, host)}
+        for holder in sorted(former):
+            advice = "delete that IP object before you start the workload under its new name"
+            yield Caution(field, f"{host} of subnet {spec.subnet} is held by {holder}: {advice}")
+        yield from holders.check_address(reader, spec.subnet, view, field, host, own | former)
+
+
+def _former_names(reader: Reader, new: IP, host: str) -> list[str]:
+    """Return the IP objects that keep an address for another workload of the same kind and namespace.
+
+    To rename a workload, a user reserves its address under the new name, and then deletes the old IP object.
+    """
+    if not (new.spec.pod_type and of_pod(new) and address.host_family(host)):
+        return []
+    return [
+        other.metadata.name
+        for other in holders._leases_with(reader, new.spec.subnet, host)
+        if other.metadata.name != new.metadata.name
+        and (other.spec.namespace, other.spec.pod_type) == (new.spec.namespace, new.spec.pod_type)
+    ]
 
 
 FEATURE = Feature(

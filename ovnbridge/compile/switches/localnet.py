@@ -9,6 +9,7 @@ from ovnbridge.compile.indexes import PODS_BY_ADDRESS_PAIR, VIPS_BY_ADDRESS
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.workloads._holder import alive, holds
 from ovnbridge.compile.workloads.networks import allocated_providers
 from ovnbridge.compile.workloads.sticky import holder
 from ovnbridge.compile.workloads.tenancy import extra_address_problem
@@ -68,7 +69,7 @@ def _parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
             if vip in pairs or (may and vip in given.get(provider, ())):
                 owner = port_name(own, space, provider)
                 lease = lease_of(reader, owner)
-                if lease is not None and lease.spec.subnet == subnet:
+                if lease is not None and lease.spec.subnet == subnet and alive(pod) and holds(reader, pod, lease):
                     found.add(owner)
     return tuple(sorted(found))
 

@@ -11,17 +11,21 @@ import msgspec
 from ovnbridge.compile.bounds import MOST_NETWORKS
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.options import options, unknown
+from ovnbridge.compile.workloads._holder import is_allocated, name_conflict
+from ovnbridge.compile.workloads._interfaces import with_short_name
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import NetworkAttachmentDefinition, Pod
-from ovnbridge.model.names import OVN_PROVIDER, annotated_providers, annotation
+from ovnbridge.model.names import _INTERFACE, OVN_PROVIDER, _own_annotation, annotated_providers, annotation
 
 NETWORKS: Final = "k8s.v1.cni.cncf.io/networks"
 DEFAULT_NETWORK: Final = "v1.multus-cni.io/default-network"
 KUBE_OVN: Final = "kube-ovn"
 """The CNI `type` of an OVN attachment, and the `ipam.type` of an IPAM-only attachment."""
+_REQUESTED: Final = "requested"
+"""Suffix of the pod annotation that lists which of the controller's annotations a user had set in advance."""
 _WRITTEN: Final = (
     *("allocated", "ip_address", "mac_address", "cidr", "gateway", "logical_switch", "logical_router"),
     *("pod_nic_type", "vlan_id", "provider_network", "virtualmachine", "routed", "connected_cidr"),
@@ -139,6 +143,17 @@ def _managed(plugin: Mapping[str, Any]) -> bool:
 def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ...]]:
     """Return a pod's networks, the primary one first, and the errors in its network annotations.
 
+    The result omits a network in which another workload has the name of the pod's port.
+    """
+    nets, faults = _requested_nets(reader, pod)
+    if any(name_conflict(reader, pod, net.provider) for net in nets):
+        nets = tuple(net for net in nets if not name_conflict(reader, pod, net.provider))
+    return nets, faults
+
+
+def _requested_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ...]]:
+    """Return the networks that a pod requests, and the errors in its network annotations.
+
     An allocated network stays attached while the pod names it, even if its definition is deleted or malformed.
     """
     annotations = pod.metadata.all_annotations()
@@ -161,10 +176,9 @@ def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ..
     if len(wanted) > MOST_NETWORKS:
         faults.append(annotation_fault(NETWORKS, f"more than {MOST_NETWORKS} networks are requested"))
         wanted = wanted[:MOST_NETWORKS]
-    times: dict[tuple[str, str], int] = {}
+    macs: dict[tuple[str, str], dict[str, str]] = {}
     for _, element in wanted:
-        named = (element.namespace, element.name)
-        times[named] = times.get(named, 0) + 1
+        macs.setdefault((element.namespace, element.name), {})[element.interface] = element.mac
     nets = {net.provider: net for net in primary}
     held = allocated_providers(annotations)
     for name, element in wanted:
@@ -178,12 +192,36 @@ def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ..
         if kind is None:
             continue
         provider = f"{attachment}.{OVN_PROVIDER}" if kind else attachment
-        if kind and element.interface and times[(element.namespace, element.name)] > 1:
+        if kind and element.interface != with_short_name(reader, pod, provider, macs[element.namespace, element.name]):
+            if not element.interface:
+                message = f"attachment {element.namespace}/{element.name} is listed twice: name each interface"
+                faults.append(annotation_fault(name, message))
+                continue
             provider = f"{provider}.{element.interface}"
         nets[provider] = Net(provider, attachment, element.interface, element.ips, element.mac, kind)
     if unreadable:
         nets |= {p: net for p in held if p not in nets and (net := _held_net(p)) is not None}
     return tuple(nets.values()), tuple(faults)
+
+
+def _renamed_requests(pod: Pod, net: Net, nets: Iterable[Net]) -> dict[str, str]:
+    """Return a new interface's annotations that use Kube-OVN's name for it, under the name that it has.
+
+    The two names differ after an interface was added to the attachment or removed from it (`_interfaces.py`).
+    """
+    if not (net.is_ovn and net.interface) or is_allocated(pod, net.provider):
+        return {}
+    alone = sum(other.attachment == net.attachment for other in nets) == 1
+    usual = net.subnet_provider if alone else f"{net.subnet_provider}.{net.interface}"
+    annotations, prefix = pod.metadata.all_annotations(), annotation("", usual)
+    if usual == net.provider or is_allocated(pod, usual):
+        return {}
+    renamed = {
+        annotation(key.removeprefix(prefix), net.provider): value
+        for key, value in annotations.items()
+        if key.startswith(prefix)
+    }
+    return {key: value for key, value in renamed.items() if key not in annotations}
 
 
 def default_provider(pod: Pod) -> str:
@@ -196,7 +234,7 @@ def default_provider(pod: Pod) -> str:
     if not named:
         return OVN_PROVIDER
     attachment = f"{named[0].name}.{named[0].namespace}"
-    forms = (f"{attachment}.{OVN_PROVIDER}", f"{attachment}.{OVN_PROVIDER}.{named[0].interface}", attachment)
+    forms = (f"{attachment}.{OVN_PROVIDER}.{named[0].interface}", f"{attachment}.{OVN_PROVIDER}", attachment)
     return next((provider for provider in forms if annotations.get(annotation("allocated", provider)) == "true"), "")
 
 
@@ -223,7 +261,8 @@ def allocated_providers(notes: Mapping[str, str]) -> tuple[str, ...]:
 
 @lru_cache(maxsize=1024)
 def _written(provider: str) -> frozenset[str]:
-    return frozenset(annotation(suffix, provider) for suffix in _WRITTEN)
+    own = (_own_annotation(suffix, provider) for suffix in (_INTERFACE, _REQUESTED))
+    return frozenset((*own, *(annotation(suffix, provider) for suffix in _WRITTEN)))
 
 
 def requested_annotations(notes: Mapping[str, str], provider: str) -> dict[str, str]:
@@ -238,7 +277,8 @@ def detached(notes: Mapping[str, str], nets: Iterable[Net]) -> dict[str, None]:
         return {}
     present = {OVN_PROVIDER, *(net.provider for net in nets)}
     gone = [p for p in allocated_providers(notes) if p not in present]
-    return {key: None for key in notes if any(key.startswith(f"{p}.kubernetes.io/") for p in gone)}
+    prefixes = tuple(prefix for p in gone for prefix in (annotation("", p), _own_annotation("", p)))
+    return {key: None for key in notes if key.startswith(prefixes)}
 
 
 def attached_subnet(reader: Reader, net: Net) -> str:

@@ -26,6 +26,7 @@ from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_holder, subnet_view
 from ovnbridge.compile.unsupported import with_condition
+from ovnbridge.compile.workloads._holder import holds
 from ovnbridge.compile.workloads.networks import allocated_providers, pod_nets
 from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.compile.workloads.tenancy import restricted, vip_entitled
@@ -305,7 +306,7 @@ def _ports(reader: Reader, pod: Pod, own: str, subnet: str) -> Iterator[str]:
     namespace = pod.metadata.namespace
     for provider in sorted(allocated_providers(pod.metadata.all_annotations())):
         lease = own_lease(reader, port := port_name(own, namespace, provider), namespace, own)
-        if lease is not None and lease.spec.subnet == subnet:
+        if lease is not None and lease.spec.subnet == subnet and holds(reader, pod, lease):
             yield port
 
 

@@ -17,7 +17,7 @@ import msgspec
 
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.names import annotation
+from ovnbridge.model.names import _INTERFACE, _own_annotation, annotation
 from ovnbridge.node import plan
 from ovnbridge.node.cni.request import INVALID_CONFIG, INVALID_POD, CniError, Request, Route, route_problem
 from ovnbridge.node.cni.result import Address
@@ -64,6 +64,8 @@ class Attachment(msgspec.Struct, frozen=True, kw_only=True):
     """Whether ovnbridge creates the interface. If not, another plug-in does and uses ovnbridge only for IPAM."""
     underlay: bool = False
     migrating: bool = False
+    of_machine: bool = False
+    """Whether `owner` is a virtual machine."""
     warnings: tuple[str, ...] = ()
 
     @property
@@ -85,7 +87,7 @@ def decide(
         raise CniError(INVALID_POD, f"pod {request.pod_key} has ended", stage="get-pod")
     _reject_unsupported(request)
     prefix = request.provider
-    several = annotation("ip_address", f"{prefix}.{request.interface}") in pod.metadata.all_annotations()
+    several = _has_long_name(request, pod)
     own = f"{prefix}.{request.interface}" if several else prefix
 
     def value(name: str) -> str:
@@ -109,7 +111,8 @@ def decide(
     if is_default and prefix.endswith(OVN_PROVIDER) and not routed and not mac_only:
         return Pending("wait-route", f"route is not ready for pod {request.pod_key} provider {request.provider}")
     subnet = subnets.get(value("logical_switch")) or fallback
-    owner = pod.metadata.annotation(annotation("virtualmachine", own)) or request.pod
+    machine = value("virtualmachine")
+    owner = machine or request.pod
     attachment = Attachment(
         port=port_name(owner, request.namespace, prefix, request.interface if several else ""),
         owner=owner,
@@ -123,6 +126,7 @@ def decide(
         ovn=ovn,
         mtu=mtu,
         migrating=bool(pod.metadata.annotation("kubevirt.io/migrationJobName")),
+        of_machine=bool(machine),
     )
     extra, warnings = _routes(pod.metadata.annotation(annotation("routes", prefix)), request)
     attachment = msgspec.structs.replace(attachment, routes=extra, warnings=warnings)
@@ -140,6 +144,16 @@ def decide(
         provider_network=value("provider_network"),
         check=not attachment.migrating and not activation,
     )
+
+
+def _has_long_name(request: Request, pod: Pod) -> bool:
+    """Return whether the interface's annotations and port name end in its name, as when it shares an attachment."""
+    meta, long_name = pod.metadata, f"{request.provider}.{request.interface}"
+    if meta.annotation(annotation("allocated", long_name)) == "true":
+        return True
+    if with_short_name := meta.annotation(_own_annotation(_INTERFACE, request.provider)):
+        return with_short_name != request.interface
+    return annotation("ip_address", long_name) in meta.all_annotations()
 
 
 def _in_subnet(

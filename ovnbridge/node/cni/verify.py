@@ -77,6 +77,8 @@ def contradiction(attachment: Attachment, lease: IP) -> str:
     spec, name = lease.spec, lease.metadata.name
     if lease.metadata.deleting:
         return f"IP object {name} is being deleted"
+    if spec.pod_type == "VirtualMachine" and not attachment.of_machine:
+        return f"IP object {name} belongs to a virtual machine"
     compared: Mapping[str, tuple[object, object]] = {
         "pod": (f"{attachment.namespace}/{attachment.owner}", f"{spec.namespace}/{spec.pod_name}"),
         # Only OVN networks have the subnet in the annotations.

@@ -25,7 +25,7 @@ from ovnbridge.model.resource import POD
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.rows import link, port
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
-from ovnbridge.node.names import INTEGRATION_BRIDGE, owners, provider_of
+from ovnbridge.node.names import INTEGRATION_BRIDGE, _configures, owners, provider_of
 
 __all__ = ["FEATURE", "MIRROR", "tunnel"]
 
@@ -46,7 +46,7 @@ def _mirrored_ports(reader: Reader) -> Mapping[str, set[Atom]]:
     mirrored: dict[str, set[Atom]] = {}
     for pod in filter(None, (reader.get(Pod, key) for key in reader.by(_MIRRORED, ""))):
         for name in (name for owner in owners([pod]) for name in reader.by(PORTS_OF, owner)):
-            if found := reader.get(PodPort, name):
+            if (found := reader.get(PodPort, name)) and _configures(pod, found.ids):
                 value = pod.metadata.annotation(annotation("mirror", provider_of(found.ids)))
                 target, grants = tunnel(value), reader.query(published_grants, pod.metadata.namespace)
                 if target is None or grants.may_mirror_to(target["remote_ip"]):

@@ -5,7 +5,7 @@ The pod ports that exist when the database is first read are adopted, since they
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -16,7 +16,7 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.ovn import OPEN_VSWITCH
 from ovnbridge.node.compile.switch import LIMITS, PORTS_OF, PodPort
 from ovnbridge.node.dataplane.ovs_reconciler import SwitchReconciler
-from ovnbridge.node.names import owners, pod_of
+from ovnbridge.node.names import _configures, _replaced, owners, pod_of
 from ovnbridge.node.ovs import Changes, LocalSwitch
 
 TABLE: Final = PodPort.__name__
@@ -44,9 +44,16 @@ class PodPorts:
             self._world.replace(TABLE, found)
 
     def of(self, pod: Pod) -> dict[str, PodPort]:
-        """Return the ports of a pod, or of the virtual machine that it runs, by name."""
+        """Return the ports of a pod, or of the virtual machine that it runs, by name. A finished pod has none."""
+        if _replaced(pod, self._pods()):
+            return {}
         names = [name for owner in owners([pod]) for name in self._world.lookup(PORTS_OF, owner)]
-        return {name: port for name in names if (port := self._world.get(TABLE, name))}
+        return {name: port for name in names if (port := self._world.get(TABLE, name)) and _configures(pod, port.ids)}
+
+    def _pods(self) -> Iterator[Pod]:
+        for key in self._world.keys("Pod"):
+            if pod := self._world.get("Pod", key):
+                yield pod
 
     async def add(self, name: str, ids: Mapping[str, str]) -> None:
         """Add a port, remove its iface-id from any other port, and wait for the commit. Raises SwitchError."""

@@ -16,7 +16,7 @@ from ovnbridge.model.flows.wire import Holder
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
-from ovnbridge.node.names import owners, pod_of, provider_of
+from ovnbridge.node.names import _finished, owners, pod_of, provider_of
 
 MOST_DEPARTED: Final = 2000
 """The number of removed interfaces to remember."""
@@ -36,9 +36,9 @@ class Holders:
         for name in self._present.keys() - interfaces.keys():
             self.changes += 1
             self._departed.append((self.changes, replace(self._present.pop(name)[1], until=now)))
-        newest_last = sorted(pods, key=lambda pod: pod.metadata.creation_timestamp)
-        own = {pod.metadata.key: pod for pod in newest_last}
-        machines = {owner: pod for pod in newest_last if _runs_machine(pod) for owner in owners([pod])}
+        current_last = sorted(pods, key=lambda pod: (not _finished(pod), pod.metadata.creation_timestamp))
+        own = {pod.metadata.key: pod for pod in current_last}
+        machines = {owner: pod for pod in current_last if _runs_machine(pod) for owner in owners([pod])}
         for name, ids in interfaces.items():
             pod = machines.get(pod_of(ids)) or own.get(pod_of(ids))
             known = self._present[name][1] if name in self._present else None

@@ -209,3 +209,27 @@ def test_the_address_of_a_removed_static_pod_is_released() -> None:
     cluster.pass_time(61).run()
     assert not address(cluster, "static.a")
     assert port(cluster, "static.a") is None
+
+
+def restarted_without_the_mirror_pod() -> tuple[Cluster, str]:
+    cluster = ready(static_pod(), pod("a/plain", "n-1"))
+    before = address(cluster, "static.a")
+    cluster.delete("Pod", "a/static").delete("Pod", "a/plain").start()
+    cluster.run()
+    cluster.pass_time(59).run()
+    assert (address(cluster, "static.a"), address(cluster, "plain.a")) == (before, "")
+    return cluster, before
+
+
+def test_a_controller_that_starts_without_the_mirror_pod_keeps_the_address() -> None:
+    cluster, before = restarted_without_the_mirror_pod()
+    cluster.apply(pod("a/other", "n-1"), static_pod()).run()
+    cluster.pass_time(3600).run()
+    assert address(cluster, "static.a") == before != address(cluster, "other.a")
+    assert port(cluster, "static.a") is not None
+
+
+def test_a_controller_that_starts_without_the_mirror_pod_releases_the_address_later() -> None:
+    cluster, _ = restarted_without_the_mirror_pod()
+    cluster.pass_time(2).run()
+    assert not address(cluster, "static.a")

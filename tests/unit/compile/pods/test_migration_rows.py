@@ -204,11 +204,20 @@ def test_all_interfaces_change_in_one_commit() -> None:
     assert all(first == second for first, second in seen)
 
 
-def test_a_hot_plugged_network_is_bound_to_the_target_and_not_blocked() -> None:
+def test_a_network_that_only_the_target_has_is_bound_to_the_target_and_not_blocked() -> None:
     site = Site()
     site.launch(1, "n-2", ATTACHED)
     assert (site.options(), site.options(SECOND)) == (between("c1", "c2"), on("c2"))
     assert site.cluster.get("IP", SECOND)["spec"]["nodeName"] == "n-2"
+
+
+def test_a_network_that_is_plugged_into_the_running_launcher_migrates_with_the_others() -> None:
+    site = Site()
+    site.cluster.run()
+    site.patch(0, metadata={"annotations": ATTACHED})
+    assert site.options(SECOND) == on("c1")
+    site.launch(1, "n-2", ATTACHED)
+    assert site.options() == site.options(SECOND) == between("c1", "c2")
 
 
 def test_an_unplugged_network_is_released_when_no_launcher_has_it() -> None:
@@ -275,15 +284,39 @@ def test_the_mac_address_of_the_spec(binding: Json, taken: bool) -> None:
     assert events(cluster, VMI, "a/vm") == []
 
 
-def test_another_mac_address_in_the_spec_is_reported_and_the_lease_stays() -> None:
-    cluster = started(instance(bridge={}))
-    before = cluster.get("IP", "vm.a")
-    cluster.delete("Pod", "a/l0").apply(instance(bridge={}, macAddress="de:ad:00:00:be:af"))
-    cluster.apply(machine_pod("a/again", "vm")).run()
-    assert cluster.get("IP", "vm.a") == before
-    (message,) = events(cluster, VMI, "a/vm", "MACAddressMismatch")
-    assert "de:ad:00:00:be:af" in message
-    assert before["spec"]["macAddress"] in message
+def test_a_mac_address_that_differs_from_the_annotation_is_reported() -> None:
+    site = Site(
+        {"ovn.kubernetes.io/mac_address": "02:00:00:00:00:01"}, instance(bridge={}, macAddress="02:00:00:00:00:02")
+    )
+    site.cluster.run()
+    (message,) = events(site.cluster, VMI, "a/vm", "MACAddressMismatch")
+    assert "02:00:00:00:00:01" in message
+    assert "02:00:00:00:00:02" in message
+
+
+@pytest.mark.parametrize("name", ["storage", "a/storage"])
+def test_the_mac_address_and_the_dhcp_check_of_a_default_network_from_multus(name: str) -> None:
+    vmi = instance(binding={"name": "managedtap"}, macAddress="de:ad:00:00:be:af")
+    vmi["spec"]["networks"] = [{"name": "x", "multus": {"networkName": name, "default": True}}]
+    cluster = Site({"v1.multus-cni.io/default-network": name}, vmi).cluster
+    cluster.run()
+    assert cluster.get("IP", SECOND)["spec"]["macAddress"] == "de:ad:00:00:be:af"
+    (message,) = events(cluster, VMI, "a/vm")
+    assert "managedTap in subnet storage" in message
+
+
+def test_each_interface_on_an_attachment_has_its_own_mac_address() -> None:
+    """KubeVirt names the pod's interface `pod`, and the first 11 digits of the SHA-256 of the network's name."""
+    vmi = instance(bridge={})
+    links = {"one": "pod7692c3ad354", "two": "pod3fc4ccfe745"}
+    for number, name in enumerate(links, 1):
+        interface = {"name": name, "bridge": {}, "macAddress": f"02:00:00:00:00:0{number}"}
+        vmi["spec"]["domain"]["devices"]["interfaces"].append(interface)
+        vmi["spec"]["networks"].append({"name": name, "multus": {"networkName": "storage"}})
+    cluster = Site({"k8s.v1.cni.cncf.io/networks": ",".join(f"storage@{link}" for link in links.values())}, vmi).cluster
+    cluster.run()
+    macs = [cluster.get("IP", f"{SECOND}.{link}")["spec"]["macAddress"] for link in links.values()]
+    assert macs == ["02:00:00:00:00:01", "02:00:00:00:00:02"]
 
 
 def test_a_malformed_mac_address_is_reported_on_the_pod() -> None:

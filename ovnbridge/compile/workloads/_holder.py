@@ -1,0 +1,124 @@
+"""Decides which workload holds an IP object. The controller and the webhook both use these rules."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from ovnbridge.compile.lease import own_lease, reserved
+from ovnbridge.compile.options import options
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.world import Index
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
+
+STATEFUL_SET: Final = "StatefulSet"
+VIRTUAL_MACHINE: Final = "VirtualMachine"
+INSTANCE: Final = "VirtualMachineInstance"
+ORDINAL: Final = re.compile(r"(.+)-(\d+)")
+
+
+def alive(pod: Pod) -> bool:
+    """Return whether a pod still needs its network. `reactor/overdue.py` handles pods of lost nodes."""
+    if pod.status.phase == "Succeeded":
+        return pod.spec.restart_policy == "Always"
+    if pod.status.phase == "Failed":
+        return pod.spec.restart_policy != "Never" and pod.status.reason != "Evicted"
+    return True
+
+
+def is_allocated(pod: Pod, provider: str) -> bool:
+    """Return whether a pod is annotated with its addresses in a network."""
+    return pod.metadata.annotation(annotation("allocated", provider)) == "true"
+
+
+def virtual_machine(pod: Pod) -> str:
+    """Return the name of the virtual machine that a pod runs, or ""."""
+    for owner in pod.metadata.owner_references or ():
+        if owner.kind == INSTANCE and owner.api_version.startswith("kubevirt.io/"):
+            return owner.name
+    return ""
+
+
+def ordinal(pod: Pod) -> int | None:
+    """Return the ordinal of a StatefulSet pod, or None for other pods."""
+    for owner in pod.metadata.owner_references or ():
+        if owner.kind == STATEFUL_SET and owner.api_version.startswith("apps/"):
+            found = ORDINAL.fullmatch(pod.metadata.name)
+            return int(found[2]) if found else None
+    return None
+
+
+def holder(reader: Reader, pod: Pod) -> tuple[str, str]:
+    """Return the `podName` and `podType` of a pod's IP objects. With `--keep-vm-ip`, a VM pod uses the VM's name."""
+    vm = virtual_machine(pod)
+    if vm and options(reader).keep_vm_ip:
+        return vm, VIRTUAL_MACHINE
+    return pod.metadata.name, STATEFUL_SET if ordinal(pod) is not None else ""
+
+
+def launchers(reader: Reader, machine: str) -> list[Pod]:
+    """Return the live pods of a virtual machine. A migrating one has two."""
+    found = (reader.get(Pod, key) for key in reader.by("pod-vm", machine))
+    return [pod for pod in found if pod is not None and alive(pod)]
+
+
+def provider_of(owner: str, lease: IP) -> str:
+    """Return the provider of an IP object, derived from its name."""
+    return owner.removeprefix(port_name(lease.spec.pod_name, lease.spec.namespace)).removeprefix(".") or OVN_PROVIDER
+
+
+def users(reader: Reader, lease: IP) -> list[Pod]:
+    """Return the live pods of the workload that holds an IP object. A migrating virtual machine has two."""
+    key = f"{lease.spec.namespace}/{lease.spec.pod_name}"
+    if _of_machine(reader, lease):
+        return launchers(reader, key)
+    pod = reader.get(Pod, key)
+    return [pod] if pod is not None and alive(pod) else []
+
+
+def holds(reader: Reader, pod: Pod, lease: IP) -> bool:
+    """Return whether an IP object belongs to a pod's workload. A pod and a virtual machine can have the same name."""
+    name, pod_type = holder(reader, pod)
+    if (lease.spec.namespace, lease.spec.pod_name) != (pod.metadata.namespace, name):
+        return False
+    return _of_machine(reader, lease) == (pod_type == VIRTUAL_MACHINE)
+
+
+def name_conflict(reader: Reader, pod: Pod, provider: str) -> str:
+    """Return an error if a workload of another kind has the name of a pod's port in a network, otherwise ""."""
+    name, namespace = holder(reader, pod)[0], pod.metadata.namespace
+    port = port_name(name, namespace, provider)
+    lease = own_lease(reader, port, namespace, name)
+    if lease is None or holds(reader, pod, lease):
+        return ""
+    kind = "virtual machine" if _of_machine(reader, lease) else "pod"
+    return f"the port name {port} is already used by {kind} {namespace}/{name}: rename one of them"
+
+
+def _of_machine(reader: Reader, lease: IP) -> bool:
+    """Return whether an IP object belongs to a virtual machine.
+
+    A reservation, or an object of an old Kube-OVN, can lack `podType`. It belongs to the workload that uses it.
+    """
+    if lease.spec.pod_type:
+        return lease.spec.pod_type == VIRTUAL_MACHINE
+    key, provider = f"{lease.spec.namespace}/{lease.spec.pod_name}", provider_of(lease.metadata.name, lease)
+    pod = reader.get(Pod, key)
+    if pod is not None and (pod.spec.host_network or not alive(pod)):
+        pod = None
+    if (pod is not None and is_allocated(pod, provider)) or not options(reader).keep_vm_ip:
+        return False
+    machine_pods = launchers(reader, key)
+    if any(is_allocated(launcher, provider) for launcher in machine_pods):
+        return True
+    return pod is None and bool(machine_pods) and reserved(lease)
+
+
+def _by_vm(pod: Pod) -> tuple[str, ...]:
+    vm = virtual_machine(pod)
+    return (f"{pod.metadata.namespace}/{vm}",) if vm else ()
+
+
+INDEXES = (Index("pod-vm", "Pod", _by_vm),)
