@@ -96,7 +96,7 @@ def _summary(results: list[dict[str, Any]]) -> dict[str, Any]:
 
 async def _measure(count: int) -> dict[str, Any]:
     async with Lab(nodes=2) as lab:
-        await install(lab)
+        await install(lab, restart=True)
         await lab.apply(_EXAMPLE)
         await lab.wait_pods("machines")
         found = await (await lab.client()).get(VIRTUAL_MACHINE, "machines", "database")

@@ -17,23 +17,63 @@ from tests.support.manifests import ovn
 from tests.support.waiting import until
 
 MANAGED_TAP = {"binding": {"name": "managedtap"}}
+BRIDGE = {"bridge": {}}
+POD_NETWORK = {"pod": {}}
+
+
+def multus(attachment: str, **more: Any) -> dict[str, Any]:
+    return {"multus": {"networkName": attachment, **more}}
+
+
+def definition(annotations=None, *, namespace="default", interface=BRIDGE, volumes=(), **networks) -> dict[str, Any]:
+    """Return a VirtualMachine with a new name, and an interface for each of `networks` or in the pod network."""
+    name, networks = f"vm-{uuid.uuid4().hex[:5]}", networks or {"x": POD_NETWORK}
+    spec = {
+        "domain": {"devices": {"interfaces": [{"name": network, **interface} for network in networks]}},
+        "networks": [{"name": network, **source} for network, source in networks.items()],
+        "volumes": list(volumes),
+    }
+    template = {"metadata": {"labels": {"machine": name}, "annotations": annotations or {}}, "spec": spec}
+    return {"metadata": {"name": name, "namespace": namespace}, "spec": {"template": template}}
+
+
+@asynccontextmanager
+async def defined(lab: Lab, manifest: dict[str, Any], guest: Any = None) -> AsyncIterator[Machine]:
+    """Create a VirtualMachine, and stop and delete it after the block."""
+    machine = Machine(lab, await (await lab.client()).create(VIRTUAL_MACHINE, manifest), guest or NamespaceGuest())
+    try:
+        yield machine
+    finally:
+        await machine.stop()
+        await lab.kubectl("-n", machine.namespace, "delete", "vm", machine.name)
 
 
 @asynccontextmanager
 async def running(
     lab: Lab, guest: Any = None, subnet: str = "machines", interface: dict[str, Any] = MANAGED_TAP
 ) -> AsyncIterator[Machine]:
-    name = f"vm-{uuid.uuid4().hex[:5]}"
-    spec = {"domain": {"devices": {"interfaces": [{"name": "x", **interface}]}}, "networks": [{"name": "x", "pod": {}}]}
-    template = {"metadata": {"labels": {"machine": name}, "annotations": ovn(logical_switch=subnet)}, "spec": spec}
-    made = {"metadata": {"name": name, "namespace": "default"}, "spec": {"template": template}}
-    machine = Machine(lab, await (await lab.client()).create(VIRTUAL_MACHINE, made), guest or NamespaceGuest())
-    try:
+    async with defined(lab, definition(ovn(logical_switch=subnet), interface=interface), guest) as machine:
         await machine.start("node1")
         yield machine
-    finally:
-        await machine.stop()
-        await lab.kubectl("delete", "vm", name)
+
+
+def attachment(name: str, namespace: str, cidr: str, **spec: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return a NetworkAttachmentDefinition, and a Subnet for it."""
+    provider = f"{name}.{namespace}.ovn"
+    config = json.dumps({"cniVersion": "0.3.1", "type": "kube-ovn", "provider": provider})
+    return (
+        {
+            "apiVersion": "k8s.cni.cncf.io/v1",
+            "kind": "NetworkAttachmentDefinition",
+            "metadata": {"name": name, "namespace": namespace},
+            "spec": {"config": config},
+        },
+        subnet_named(name, cidrBlock=cidr, provider=provider, **spec),
+    )
+
+
+def subnet_named(name: str, **spec: Any) -> dict[str, Any]:
+    return {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": name}, "spec": spec}
 
 
 async def settled_on(lab: Lab, machine: Machine, node: str) -> None:

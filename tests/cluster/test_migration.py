@@ -12,11 +12,11 @@ import pytest
 import pytest_asyncio
 import yaml
 from cluster_harness import grant
-from machines import running, settled_on
+from machines import running, settled_on, subnet_named
 from ovnbridge_lab import Lab
 from ovnbridge_lab.kubevirt.guest import NamespaceGuest
 from ovnbridge_lab.kubevirt.launcher import netns_of
-from ovnbridge_lab.kubevirt.machine import PHASES, Cancelled
+from ovnbridge_lab.kubevirt.machine import PHASES, Cancelled, Failed
 from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.qemu import QemuGuest
 from ovnbridge_lab.kubevirt.traffic import watched
@@ -44,7 +44,7 @@ DUAL = {
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
     async with chart_lab(nodes=2) as lab:
-        await install(lab)
+        await install(lab, restart=True)
         subnet = {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "machines"}, "spec": DUAL}
         await apply(lab, subnet, pod("client", "node1"))
         await lab.wait_pods(timeout=120)
@@ -111,6 +111,37 @@ async def test_a_cancelled_migration_leaves_the_guest_where_it_was(lab: Lab, whe
             await settled_on(lab, machine, "node1")
             await traffic.flowing(machine.address)
             await machine.migrate("node2")
+        assert traffic.broken == ""
+
+
+@pytest.mark.parametrize("when", [pytest.param("Scheduled", marks=pytest.mark.slow), "Running"])
+@pytest.mark.features
+async def test_a_failed_migration_leaves_the_guest_where_it_was(lab: Lab, when: str) -> None:
+    async def fail(phase: str) -> None:
+        if phase == when:
+            raise Failed
+
+    async with running(lab) as machine:
+        async with watched(await netns_of(lab, "default", "client"), machine.address) as traffic:
+            assert await machine.migrate("node2", fail) is None
+            await settled_on(lab, machine, "node1")
+            await traffic.flowing(machine.address)
+            await machine.migrate("node2")  # The failed target's pod is still there.
+            await settled_on(lab, machine, "node2")
+        assert traffic.broken == ""
+
+
+@pytest.mark.features
+async def test_an_ipv6_connection_survives_migrations(lab: Lab) -> None:
+    await apply(lab, subnet_named("six", cidrBlock="fd00:71::/64"), pod("six", "node1", subnet="six"))
+    await lab.wait_pods(timeout=120)
+    async with running(lab, subnet="six") as machine:
+        assert machine.address.startswith("fd00:71::")
+        async with watched(await netns_of(lab, "default", "six"), machine.address) as traffic:
+            for node in ("node2", "node1"):
+                await machine.migrate(node)
+                await settled_on(lab, machine, node)
+                await traffic.flowing(machine.address)
         assert traffic.broken == ""
 
 

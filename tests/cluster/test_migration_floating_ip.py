@@ -33,7 +33,7 @@ def custom(kind: str, name: str, **spec: object) -> dict[str, object]:
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab() -> AsyncIterator[Lab]:
     async with chart_lab(nodes=2) as lab:
-        await install(lab)
+        await install(lab, restart=True)
         await grant(lab, subnets="machines")
         objects = yaml.safe_load_all((ROOT / "examples/vpc-nat.yaml").read_text())
         await apply(

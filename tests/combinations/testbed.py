@@ -126,7 +126,7 @@ class Testbed:
         await self.lab.apply(ROOT / "examples/multus-lab-crd.yaml")
         # The roles look for new CRDs only every 30 s. The next call restarts the controller.
         await self.lab.component("webhook").restart()
-        await kubevirt.install(self.lab)
+        await kubevirt.install(self.lab, restart=True)
         client = await self.lab.client()
         await until(lambda: _webhook.is_called(client), "the webhook answers", timeout=100)
         for key, manifest in manifests.permanent_manifests().items():

@@ -38,7 +38,7 @@ class Sandbox:
     result: Object = field(default_factory=dict)
     skipped: tuple[str, ...] = ()
     attachments: dict[str, Object] = field(default_factory=dict)
-    """The configuration of each secondary interface."""
+    """The configuration of each secondary interface, and of `eth0` if an attachment replaces the pod network."""
 
 
 class Network:
@@ -51,7 +51,8 @@ class Network:
     async def add(self, sandbox: Sandbox, pod: Object) -> None:
         """Run ADD of every plug-in, and store the sandbox's addresses."""
         async with self._slots:
-            await self._add(sandbox, pod)
+            if "eth0" not in sandbox.attachments:
+                await self._add(sandbox, pod)
             for interface in sandbox.attachments:
                 await self._attachment("ADD", interface, sandbox, pod)
 
@@ -73,6 +74,8 @@ class Network:
         # Manifests name the usual path of the agent's socket, and a lab's nodes have another.
         program["server_socket"] = self._configuration()["plugins"][0].get("server_socket")
         result = await self._execute(command, configuration, plugin, None, sandbox, pod, interface, binary)
+        if interface == "eth0" and command == "ADD":
+            sandbox.addresses = tuple(entry["address"].partition("/")[0] for entry in result.get("ips") or ())
         if is_macvlan and command == "ADD":
             await self._macvlan(interface, sandbox, plugin, result)
 
@@ -110,6 +113,8 @@ class Network:
             return  # nothing was ever added
         for interface in reversed(sandbox.attachments):
             await self._attachment("DEL", interface, sandbox, pod)
+        if "eth0" in sandbox.attachments:
+            return
         for plugin in reversed(configuration["plugins"]):
             if self._binary(plugin) is not None:
                 await self._execute("DEL", configuration, plugin, sandbox.result or None, sandbox, pod)

@@ -9,7 +9,7 @@ from typing import Final
 
 import orjson
 
-from ovnbridge.compile.workloads.networks import NETWORKS, elements
+from ovnbridge.compile.workloads.networks import DEFAULT_NETWORK, NETWORKS, elements
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, NETWORK_ATTACHMENT_DEFINITION
 from ovnbridge_lab.client import ApiError, Client, Object
 from ovnbridge_lab.processes import run
@@ -19,16 +19,18 @@ _DEFINITION: Final = "network-attachment-definitions.k8s.cni.cncf.io"
 
 
 async def attachments(client: Client, pod: Object) -> dict[str, Object]:
-    """Return the CNI configuration of each secondary interface. Raises ApiError and ValueError."""
-    metadata = pod["metadata"]
-    text = (metadata.get("annotations") or {}).get(NETWORKS, "")
-    if not text or not await _installed(client):
+    """Return the CNI configuration of each interface that an annotation requests. Raises ApiError and ValueError."""
+    annotations, namespace = pod["metadata"].get("annotations") or {}, pod["metadata"]["namespace"]
+    default, secondary = annotations.get(DEFAULT_NETWORK, ""), annotations.get(NETWORKS, "")
+    if not (default or secondary) or not await _installed(client):
         return {}
+    requested = dict(zip(("eth0",), elements(default, namespace, DEFAULT_NETWORK)))
+    for number, element in enumerate(elements(secondary, namespace), 1):
+        requested[element.interface or f"net{number}"] = element
     found = {}
-    for number, element in enumerate(elements(text, metadata["namespace"]), 1):
+    for interface, element in requested.items():
         definition = await client.get(NETWORK_ATTACHMENT_DEFINITION, element.namespace, element.name)
-        configuration = orjson.loads(definition["spec"]["config"])
-        found[element.interface or f"net{number}"] = {"name": element.name, **configuration}
+        found[interface] = {"name": element.name, **orjson.loads(definition["spec"]["config"])}
     return found
 
 

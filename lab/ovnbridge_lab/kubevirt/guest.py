@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import ipaddress
 import os
 import socket
 import tempfile
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
 from ovnbridge.node.linux import netns
-from ovnbridge_lab.kubevirt.launcher import BRIDGE, Launcher
+from ovnbridge_lab.kubevirt.launcher import Launcher
 from ovnbridge_lab.processes import run
 
 ECHO_PORT: Final = 7
@@ -56,8 +59,17 @@ class Guest(Protocol):
         """End all processes. This is safe in every state."""
 
 
+@dataclass(frozen=True)
+class _Card:
+    """An interface of a `NamespaceGuest`: the number in the names of its two ends, and its bridge in the launcher."""
+
+    number: int
+    mac: str
+    bridge: str
+
+
 class NamespaceGuest:
-    """A network namespace whose veth moves between the launchers' bridges. It needs no qemu and no boot.
+    """A network namespace whose veths move between the launchers' bridges. It needs no qemu and no boot.
 
     With `announces` false, it sends no RARP after a move, as if a filter dropped it.
     """
@@ -67,7 +79,8 @@ class NamespaceGuest:
         self._process: asyncio.subprocess.Process | None = None
         self._launchers: list[Launcher] = []
         self._announcing: asyncio.Task[None] | None = None
-        self._mac = ""
+        self._cards: dict[str, _Card] = {}
+        """By the name of the launcher's interface."""
 
     @property
     def netns(self) -> str:
@@ -80,7 +93,7 @@ class NamespaceGuest:
         return await run("nsenter", f"--net={self.netns}", *command, timeout=60)
 
     async def boot(self, launcher: Launcher, mac: str, settings: Mapping[str, str]) -> str:
-        self._mac, self._launchers = mac, [launcher]
+        self._cards, self._launchers = {}, [launcher]
         self._process = await asyncio.create_subprocess_exec(
             *("setpriv", "--pdeathsig=KILL", "unshare", "--net", "sh", "-c", 'echo; exec "$@" >&-', "sh", *ECHO_SERVER),
             stdout=asyncio.subprocess.PIPE,
@@ -88,14 +101,41 @@ class NamespaceGuest:
         )
         assert self._process.stdout is not None
         await self._process.stdout.readline()  # The namespace exists.
-        peer = ("peer", "name", "eth0", "address", mac, "netns", str(self._process.pid))
-        await run(*launcher.enter, "ip", "link", "add", "tap0", "master", BRIDGE, "up", "type", "veth", *peer)
-        await self.run("ethtool", "-K", "eth0", "tx", "off")  # The userspace datapath computes no checksums.
+        await self._add_card(launcher, mac)
         with tempfile.TemporaryDirectory() as directory:
             script = Path(directory, "network")
             script.write_text(NETWORK_SCRIPT)
             script.chmod(0o755)
             return await self.run("env", *(f"{name}={value}" for name, value in settings.items()), str(script))
+
+    async def _add_card(self, launcher: Launcher, mac: str) -> int:
+        """Connect a new interface to the launcher's bridge, and return its number."""
+        assert self._process is not None
+        number = max((card.number + 1 for card in self._cards.values()), default=0)
+        self._cards[launcher.link] = _Card(number, mac, launcher.bridge)
+        peer = ("peer", "name", f"eth{number}", "address", mac, "netns", str(self._process.pid))
+        tap = (f"tap{number}", "master", launcher.bridge, "up")
+        await run(*launcher.enter, "ip", "link", "add", *tap, "type", "veth", *peer)
+        await self.run("ethtool", "-K", f"eth{number}", "tx", "off")  # The userspace datapath computes no checksums.
+        return number
+
+    async def _plug(self, launcher: Launcher, mac: str, address: str, mtu: int) -> None:
+        """Add a further interface with a static address. It answers even if another is in the same subnet."""
+        number = await self._add_card(launcher, mac)
+        host, name, table = ipaddress.ip_interface(address), f"eth{number}", 100 + number
+        script = f"""
+            sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2 net.ipv4.conf.all.rp_filter=2
+            ip link set {name} mtu {mtu} up
+            ip address add {host} dev {name}
+            ip route add {host.network} dev {name} table {table}
+            ip -{host.version} rule add from {host.ip} table {table}
+        """
+        await self.run("sh", "-ec", script)
+
+    async def _unplug(self, link: str) -> None:
+        """Remove the interface that is connected to a link of the launcher, if the guest has it."""
+        if card := self._cards.pop(link, None):
+            await self.run("ip", "link", "delete", f"eth{card.number}")
 
     async def prepare(self, target: Launcher) -> None:
         self._launchers.append(target)
@@ -103,23 +143,25 @@ class NamespaceGuest:
     async def move(self) -> float:
         source, target = self._launchers
         paused = asyncio.get_running_loop().time()
-        await run(*source.enter, "ip", "link", "set", "tap0", "netns", target.netns)
-        await run(*target.enter, "ip", "link", "set", "tap0", "master", BRIDGE, "up")
+        cards = self._cards.values()
+        leave = "".join(f"link set tap{card.number} netns {target.netns}\n" for card in cards)
+        arrive = "".join(f"link set tap{card.number} master {card.bridge} up\n" for card in cards)
+        await run(*source.enter, "ip", "-batch", "-", stdin=leave)
+        await run(*target.enter, "ip", "-batch", "-", stdin=arrive)
         self._launchers = [target]
         if self.announces:
             self._announcing = asyncio.create_task(self._announce())
         return asyncio.get_running_loop().time() - paused
 
     async def _announce(self) -> None:
-        mac = bytes.fromhex(self._mac.replace(":", ""))
-        request = bytes.fromhex("0001 0800 06 04 0003") + 2 * (mac + bytes(4))
         with netns.entered(self.netns):
             sender = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
-            sender.bind(("eth0", 0))
         with sender:
             for pause in _RARP_PAUSES:
                 await asyncio.sleep(pause)
-                sender.send((b"\xff" * 6 + mac + _RARP + request).ljust(60, b"\0"))
+                for card in self._cards.values():
+                    with contextlib.suppress(OSError):  # The interface is being plugged or unplugged.
+                        sender.sendto(_announcement(card.mac), (f"eth{card.number}", 0))
 
     async def abandon(self) -> None:
         del self._launchers[1:]
@@ -130,3 +172,10 @@ class NamespaceGuest:
         if self._process is not None and self._process.returncode is None:
             os.killpg(self._process.pid, 9)
             await self._process.wait()
+
+
+def _announcement(mac: str) -> bytes:
+    """Return the RARP request with which qemu announces a MAC address."""
+    sender = bytes.fromhex(mac.replace(":", ""))
+    request = bytes.fromhex("0001 0800 06 04 0003") + 2 * (sender + bytes(4))
+    return (b"\xff" * 6 + sender + _RARP + request).ljust(60, b"\0")

@@ -7,10 +7,11 @@ import secrets
 from dataclasses import dataclass
 from typing import Final
 
-from ovnbridge.model.names import annotation
+from ovnbridge.model.names import OVN_PROVIDER, annotation
 from ovnbridge.model.resource import POD
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.kubevirt._networks import DEFAULT_LINK
 from ovnbridge_lab.lab import Lab
 from ovnbridge_lab.namespaces import NETNS_DIRECTORY
 from ovnbridge_lab.processes import SLOWDOWN, run
@@ -18,14 +19,20 @@ from ovnbridge_lab.processes import SLOWDOWN, run
 BRIDGE: Final = "k6t-eth0"
 _START_SECONDS: Final = 90 * SLOWDOWN
 _BRIDGE: Final = f"""
-cat /proc/sys/net/ipv6/conf/eth0/mtu
-ip address flush dev eth0
-ip link set eth0 down
-ip link set eth0 name eth0-nic address "$1"
-sysctl -qw net.ipv6.conf.all.disable_ipv6=1 net.ipv6.conf.default.disable_ipv6=1
-ip link add {BRIDGE} up type bridge
-ip link set eth0-nic master {BRIDGE} up
-bridge link set dev eth0-nic learning off
+link=${{2:-eth0}} nic=${{3:-eth0-nic}} bridge=${{4:-{BRIDGE}}}
+cat /proc/sys/net/ipv6/conf/$link/mtu
+own=$(ip -brief link show $link | awk '{{print $3}}')
+addresses=$(ip -4 -oneline address show dev $link | awk '{{print $4}}')
+ip address flush dev $link
+ip link set $link down
+ip link set $link name $nic address "$1"
+sysctl -qw net.ipv6.conf.$nic.disable_ipv6=1 net.ipv6.conf.default.disable_ipv6=1 net.ipv4.conf.all.arp_ignore=1
+ip link add $bridge up type bridge
+ip link set $nic master $bridge up
+bridge link set dev $nic learning off
+# A link that stays down keeps the pod's name and addresses for the kubelet. Some kernels lack the type dummy.
+ip link add $link address $own type dummy 2> /dev/null || ip link add $link address $own type bridge
+for address in $addresses; do ip address add $address dev $link; done
 """
 PRIVATE_GUEST: Final = {"address": "10.0.2.2/24", "router": "10.0.2.1"}
 """KubeVirt's default network for the binding `masquerade`. Its bridge has the same MAC address in every launcher."""
@@ -45,10 +52,30 @@ echo "$mtu"
 
 @dataclass(frozen=True)
 class Launcher:
-    """A launcher pod with a sandbox. `netns` is the path of its network namespace."""
+    """A launcher pod with a sandbox, and one of its interfaces. `netns` is the path of its network namespace.
+
+    `link` is the interface's name in the pod. `attachment` is its network as `namespace/name`, or "".
+    """
 
     pod: Object
     netns: str
+    link: str = DEFAULT_LINK
+    attachment: str = ""
+
+    @property
+    def provider(self) -> str:
+        """The prefix of the interface's annotations."""
+        if not self.attachment:
+            return OVN_PROVIDER
+        namespace, _, name = self.attachment.partition("/")
+        short = f"{name}.{namespace}.{OVN_PROVIDER}"
+        long = f"{short}.{self.link}"
+        return long if annotation("allocated", long) in self.pod["metadata"]["annotations"] else short
+
+    @property
+    def bridge(self) -> str:
+        """The name of the bridge that joins the interface and the guest."""
+        return f"k6t-{self.link.removeprefix('pod')}"
 
     @property
     def name(self) -> str:
@@ -64,14 +91,15 @@ class Launcher:
         return "nsenter", f"--net={self.netns}"
 
     def annotation(self, suffix: str) -> str:
-        return str(self.pod["metadata"]["annotations"][annotation(suffix)])
+        return str(self.pod["metadata"]["annotations"][annotation(suffix, self.provider)])
 
     async def build_bridge(self, *, masquerade: bool = False) -> int:
         """Build the guest's bridge. Only with `masquerade`, the pod keeps its addresses. Returns the MTU."""
         if masquerade:
             return int(await run(*self.enter, "sh", "-ec", _MASQUERADE))
         mac = f"02:{secrets.token_bytes(5).hex(':')}"  # The guest takes the pod's own MAC address.
-        return int(await run(*self.enter, "sh", "-ec", _BRIDGE, "sh", mac))
+        names = self.link, f"{self.link.removeprefix('pod')}-nic", self.bridge
+        return int(await run(*self.enter, "sh", "-ec", _BRIDGE, "sh", mac, *names))
 
 
 async def netns_of(lab: Lab, namespace: str, pod: str) -> str:

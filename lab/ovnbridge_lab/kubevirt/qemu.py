@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import socket
 import tempfile
@@ -11,7 +12,7 @@ from typing import Any, Final
 
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.kubevirt.image import BOOTED, guest_image
-from ovnbridge_lab.kubevirt.launcher import BRIDGE, Launcher
+from ovnbridge_lab.kubevirt.launcher import Launcher
 from ovnbridge_lab.processes import SLOWDOWN, run
 
 _SECONDS: Final = 300 * SLOWDOWN
@@ -28,7 +29,8 @@ class _Process:
 
     @classmethod
     async def start(cls, launcher: Launcher, *arguments: str) -> _Process:
-        await run(*launcher.enter, "sh", "-ec", f"ip tuntap add tap0 mode tap; ip link set tap0 master {BRIDGE} up")
+        await run(*launcher.enter, "ip", "tuntap", "add", "tap0", "mode", "tap")
+        await run(*launcher.enter, "ip", "link", "set", "tap0", "master", launcher.bridge, "up")
         ours, theirs = socket.socketpair()
         with theirs:
             process = await asyncio.create_subprocess_exec(
@@ -63,7 +65,7 @@ class QemuGuest:
     def __init__(self) -> None:
         self._arguments: list[str] = []
         self._processes: list[_Process] = []
-        self._directory = tempfile.TemporaryDirectory(prefix="ovnbridge-guest-")
+        self._directories = contextlib.ExitStack()
         self._incoming = ""
 
     async def _start(self, launcher: Launcher, *more: str) -> _Process:
@@ -91,7 +93,8 @@ class QemuGuest:
             raise LabError(f"the guest did not boot within {_SECONDS:g} s") from None
 
     async def prepare(self, target: Launcher) -> None:
-        self._incoming = f"unix:{tempfile.mkdtemp(dir=self._directory.name)}/incoming"
+        directory = self._directories.enter_context(tempfile.TemporaryDirectory(prefix="ovnbridge-guest-"))
+        self._incoming = f"unix:{directory}/incoming"
         await self._start(target, "-incoming", self._incoming)
 
     async def move(self) -> float:
@@ -117,4 +120,4 @@ class QemuGuest:
     async def stop(self) -> None:
         while self._processes:
             await self._processes.pop().stop()
-        self._directory.cleanup()
+        self._directories.close()

@@ -18,6 +18,8 @@ from ovnbridge_lab.processes import SLOWDOWN
 
 _INTERVAL: Final = 0.01
 _PATIENCE: Final = 30 * SLOWDOWN
+_ICMP: Final = {socket.AF_INET: socket.IPPROTO_ICMP, socket.AF_INET6: socket.IPPROTO_ICMPV6}
+_ECHO_TYPE: Final = {socket.AF_INET: 8, socket.AF_INET6: 128}
 _ECHO_REQUEST: Final = struct.Struct("!BxxxxxHI")
 """The type, the sequence number and a counter that does not wrap. The kernel fills in the rest."""
 
@@ -59,7 +61,8 @@ async def watched(client: str, address: str) -> AsyncIterator[Traffic]:
     with netns.entered(client):
         with open("/proc/sys/net/ipv4/ping_group_range", "w") as allowed:  # noqa: ASYNC230
             allowed.write("0 0")
-        icmp, tcp = socket.socket(type=socket.SOCK_DGRAM, proto=socket.IPPROTO_ICMP), socket.socket()
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        icmp, tcp = socket.socket(family, socket.SOCK_DGRAM, _ICMP[family]), socket.socket(family)
     traffic = Traffic()
     with icmp, tcp:
         icmp.setblocking(False)
@@ -81,7 +84,7 @@ async def watched(client: str, address: str) -> AsyncIterator[Traffic]:
 async def _ping(icmp: socket.socket, address: str, traffic: Traffic) -> None:
     while True:
         traffic.sent += 1
-        request = _ECHO_REQUEST.pack(8, traffic.sent & 0xFFFF, traffic.sent)
+        request = _ECHO_REQUEST.pack(_ECHO_TYPE[icmp.family], traffic.sent & 0xFFFF, traffic.sent)
         await asyncio.get_running_loop().sock_sendto(icmp, request, (address, 0))
         await asyncio.sleep(_INTERVAL)
 
