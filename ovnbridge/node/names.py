@@ -102,7 +102,7 @@ def _configures(pod: Pod, ids: Mapping[str, str]) -> bool:
     if _finished(pod) or meta.annotation(annotation("allocated", provider)) != "true":
         return False
     machine = meta.annotation(annotation("virtualmachine", provider))
-    return pod_of(ids) == f"{meta.namespace}/{machine or meta.name}"
+    return pod_of(ids) in (meta.key, f"{meta.namespace}/{machine}")
 
 
 def _replaced(pod: Pod, others: Iterable[Pod]) -> bool:
