@@ -179,8 +179,10 @@ class Ledger:
         if (changes or len(kept) == len(subnet.versions)) and answers(held, strict, config.cidr_block):
             return None
         request = msgspec.structs.replace(request, mac=request.mac or held.mac)
-        # Of several static candidates, the one that the owner has comes first.
-        for group in sorted(request.addresses, key=lambda group: not _matches(group, held)) or ("",):
+        candidates = request.addresses or ("",)
+        if changes:  # The owner stays on its entry of a list of addresses.
+            candidates = tuple(group for group in candidates if _matches(group, held)) or candidates
+        for group in candidates:
             static = dict(zip(_FAMILIES, split(group)))
             wanted = ",".join(filter(None, (static[version] or kept.get(version, "") for version in _FAMILIES)))
             decision = self._try(found, owner, request, wanted, "")
