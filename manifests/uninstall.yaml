@@ -26,3 +26,4 @@ spec:
         - name: uninstall
           image: localhost/ovnbridge/ovnbridge:0.2.0
           command: [ovnbridge, uninstall, --yes]
+          env: [{name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}]

@@ -25,7 +25,12 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         description=FLAGS_TOO,
     )
     loading.add_options(parser, with_output=False)
-    parser.add_argument("-n", "--namespace", default="", help="namespace of ovnbridge (default: kube-system)")
+    parser.add_argument(
+        "-n",
+        "--namespace",
+        default="",
+        help="namespace of ovnbridge (default: $KUBE_OVN_NS, $POD_NAMESPACE or kube-system)",
+    )
     doctor.add_agent_port(parser)
     parser.add_argument("--port", type=int, default=PORT, help="port on 127.0.0.1; 0 takes a free one (%(default)s)")
     parser.add_argument("--socket-fd", type=int, metavar="FD", help="serve on this inherited socket, not on --port")

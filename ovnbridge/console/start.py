@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
@@ -30,7 +31,9 @@ async def started(
 ) -> AsyncIterator[tuple[web.AppRunner, Snapshots]]:
     """Provide a console that still needs a site to listen on. `values` has the command's options. Raises InputError."""
     if values.from_dir is None:
-        values.namespace = values.namespace or "kube-system"
+        values.namespace = (
+            values.namespace or os.environ.get("KUBE_OVN_NS") or os.environ.get("POD_NAMESPACE") or "kube-system"
+        )
         if loading.given_flags(values) == values.rest:
             values.rest = [*await _running_flags(values), *values.rest]
         values.rest = [f"--pod-namespace={values.namespace}", *values.rest]

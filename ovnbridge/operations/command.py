@@ -73,7 +73,6 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     health.add_argument(
         "--wait", type=float, default=0, metavar="SECONDS", help="repeat the check until it finds no problem"
     )
-    health.add_argument("-n", "--namespace", default="kube-system", help="namespace in which ovnbridge is installed")
     doctor.add_agent_port(health)
     health.set_defaults(run=_runner(_status))
     path = subparsers.add_parser(
@@ -90,6 +89,8 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     sysdump.add_command(subparsers, _runner, _sources)
     for name in ("plan", "explain", "status", "trace", "doctor", "policy", "sysdump"):
         subparsers.choices[name].set_defaults(takes_rest=True)  # the controller's flags
+    for name in ("plan", "explain", "status", "trace", "doctor", "sysdump"):
+        loading.add_namespace(subparsers.choices[name])
     uninstall.add_command(subparsers)
 
 
@@ -193,7 +194,7 @@ async def _status(values: argparse.Namespace) -> Result[Any]:
         facts, _, findings = await doctor.look(values, loading.read_state)
         connection = await open_connection(values.kubeconfig)
         try:
-            daemons, warnings = await status.read(connection, values.namespace)
+            daemons, warnings = await status.read(connection, facts.options.namespace)
         finally:
             await connection.close()
         found = status.summary(facts, daemons, warnings, findings)

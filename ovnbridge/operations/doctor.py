@@ -37,6 +37,7 @@ from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
 from ovnbridge.operations.formatting import as_text, change_text, key_text, not_examined, write_text
 from ovnbridge.operations.gateways import gateways
+from ovnbridge.operations.loading import controller_settings
 from ovnbridge.operations.plans import corrections
 from ovnbridge.operations.plans.foreign import foreign_entries
 from ovnbridge.operations.plans.node import AGENT_PORT
@@ -304,7 +305,7 @@ async def _server(name: str, remote: str, tls: TlsFiles | None = None) -> Databa
 
 async def fix(values: argparse.Namespace) -> dict[str, Any]:
     """Request a self-check from the leading controller and wait until its repairs are written. Raises InputError."""
-    url = values.controller or await _leader(values.kubeconfig)
+    url = values.controller or await _leader(values.kubeconfig, controller_settings(values).pod_namespace)
     if not url.startswith(("http://", "https://")):
         raise InputError(f"--controller {url}: give http://HOST:PORT")
     timeout = aiohttp.ClientTimeout(total=SECONDS)
@@ -319,7 +320,7 @@ async def fix(values: argparse.Namespace) -> dict[str, Any]:
     return {"controller": url, **orjson.loads(body)}
 
 
-async def _leader(kubeconfig: str) -> str:
+async def _leader(kubeconfig: str, namespace: str) -> str:
     """Return the URL of the pod that holds the Lease `kube-ovn-controller`.
 
     If the holder is not a pod (a controller started by hand or by the lab), the URL is on localhost.
@@ -327,14 +328,16 @@ async def _leader(kubeconfig: str) -> str:
     connection = await open_connection(kubeconfig)
     holder = ""
     try:
-        lease = await connection.get(LEASE, "kube-system", "kube-ovn-controller")
+        lease = await connection.get(LEASE, namespace, "kube-ovn-controller")
         holder = (lease.get("spec") or {}).get("holderIdentity") or ""
-        pod = await connection.get(POD, "kube-system", holder) if holder else {}
+        pod = await connection.get(POD, namespace, holder) if holder else {}
     except ApiError as error:
         if holder and error.status == 404:
             return f"http://127.0.0.1:{_CONTROLLER_PORT}"
         reason = error.message if error.unreachable else error
-        raise InputError(f"cannot find the leading controller ({reason}); give --controller URL") from error
+        raise InputError(
+            f"cannot find the leading controller ({reason}); give --namespace or --controller URL"
+        ) from error
     finally:
         await connection.close()
     host = (pod.get("status") or {}).get("podIP", "")

@@ -36,6 +36,18 @@ def add_options(parser: argparse.ArgumentParser, *, with_output: bool = True) ->
     parser.error = error  # type: ignore[method-assign]
 
 
+def add_namespace(parser: argparse.ArgumentParser) -> None:
+    """Add `--namespace`, which `given_flags` turns into the controller's flag `--pod-namespace`."""
+    parser.add_argument(
+        "-n",
+        "--namespace",
+        dest="installation",
+        metavar="NAMESPACE",
+        default=os.environ.get("KUBE_OVN_NS", ""),
+        help="namespace in which ovnbridge is installed (default: $KUBE_OVN_NS, $POD_NAMESPACE or kube-system)",
+    )
+
+
 def given_flags(values: argparse.Namespace) -> list[str]:
     """Return the controller's flags, followed by those on the command line. Raises InputError.
 
@@ -47,6 +59,8 @@ def given_flags(values: argparse.Namespace) -> list[str]:
         raise InputError(f"{FLAGS_VARIABLE}: {error}") from error
     if not inherited and getattr(values, "from_dir", None) is None:
         inherited = _beside()
+    if installation := getattr(values, "installation", ""):
+        inherited.append(f"--pod-namespace={installation}")
     return [*inherited, *values.rest]
 
 

@@ -79,7 +79,6 @@ def add_command(
     parser.add_argument("--nb", default="", help="remotes of the NB database")
     parser.add_argument("--sb", default="", help="remotes of the SB database")
     parser.add_argument("--kubeconfig", default="", help="kubeconfig of the cluster")
-    parser.add_argument("-n", "--namespace", default="kube-system", help="namespace in which ovnbridge is installed")
     parser.add_argument("--lines", type=int, default=5000, help="number of lines to keep of each log")
     add_option(parser)
 
@@ -210,7 +209,7 @@ class _Collector:
 
     async def _flows(self, connection: Connection) -> None:
         """Write the recent flows with their names, which the objects in the archive may no longer have."""
-        scope, namespace = Scope(backlog=_FLOWS_OF_NODE), self._values.namespace
+        scope, namespace = Scope(backlog=_FLOWS_OF_NODE), self._sources.options.namespace
         async with cluster_flows(connection, self._sources.options, namespace=namespace, scope=scope) as reader:
             page = await reader.read(limit=scope.keep)
         self._write(FLOWS, msgspec.json.encode(page))
@@ -218,7 +217,7 @@ class _Collector:
             raise InputError(f"{abridged([node.node for node in failed])}: {failed[0].reason}")
 
     async def _logs(self, connection: Connection) -> None:
-        namespace, selector = self._values.namespace, {"labelSelector": f"app in ({','.join(PARTS)})"}
+        namespace, selector = self._sources.options.namespace, {"labelSelector": f"app in ({','.join(PARTS)})"}
         pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector, timeout=_SECONDS))
         if not pods["items"]:
             raise InputError(f"no pods of ovnbridge in namespace {namespace} (select another with -n)")
@@ -234,7 +233,7 @@ class _Collector:
         file = f"logs/{node}/{name}.{container}{'.previous' if previous else ''}.log"
 
         async def read() -> None:
-            path = POD.path(self._values.namespace, name, "log")
+            path = POD.path(self._sources.options.namespace, name, "log")
             query = {**params, "previous": "true"} if previous else params
             self._write(file, await connection.request("GET", path, params=query, timeout=_SECONDS))
 
@@ -256,7 +255,6 @@ class _Collector:
         """
         values, sources = self._values, self._sources
         where = [f"--nb={','.join(sources.nb)}", f"--sb={','.join(sources.sb)}", f"--kubeconfig={values.kubeconfig}"]
-        where += [f"--namespace={values.namespace}"] if command == "status" else []
         program = (sys.executable, "-m", "ovnbridge", command, *where, *sources.flags)
         file = self._place / f"{command}.txt"
         _, errors = await _run(program, file)

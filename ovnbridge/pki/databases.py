@@ -1,8 +1,8 @@
 """Creates and renews the certificates of the OVN databases, in the controller.
 
 The Secret `kube-ovn-tls` has Kube-OVN's keys `cacert`, `cert` and `key`, and database clients mount it. The CA's key is
-in the Secret `ovnbridge-ovn-ca`, which only the controller reads. Renewal keeps the CA, so it does not matter that
-mounted Secrets update at different times on different hosts.
+in the Secret `ovnbridge-ovn-ca`, which only the controller reads. Mounted Secrets and copies update at different
+times, so a renewal never removes a valid CA (`pki/_renewal.py`).
 
 A certificate of this CA grants full write access. Nodes get certificates from a separate CA (`pki/signer.py`), which is
 stored under the key `nodes` and is trusted by `ovnbridge ovn relay`.
@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import os
+import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +25,7 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.transport import TlsFiles
+from ovnbridge.pki._renewal import Step, next_step, trust_bundle
 from ovnbridge.pki.openssl import DATABASE_CA, CertificateError
 from ovnbridge.pki.openssl import make_authority as make_authority
 from ovnbridge.pki.openssl import make_certificate as make_certificate
@@ -39,6 +41,7 @@ _TLS_SECRET: Final = "kube-ovn-tls"
 _NODES_CA: Final = "ovnbridge-node-ca"
 _NODES: Final = "nodes"
 _MADE: Final = "ovnbridge.io/made"
+_TRUSTED_SINCE: Final = "ovnbridge.io/ca-trusted-since"
 _VERSION: Final = "ovnbridge.io/certificate"
 _READERS: Final = "app in (ovn-central,ovn-ic-controller,ovn-ic-server)"
 _NODE_DAYS: Final = "365"
@@ -57,7 +60,7 @@ class Secrets:
         found = await self.get(name)
         if found is None:
             found = await self.put(name, await asyncio.to_thread(make_authority, name), None)
-        return {name: base64.b64decode(value) for name, value in found["data"].items()}
+        return _content(found)
 
     async def get(self, name: str) -> dict[str, Any] | None:
         """Return a Secret, or None if it does not exist. Raises ApiError."""
@@ -71,18 +74,22 @@ class Secrets:
     async def put(
         self, name: str, content: dict[str, bytes], old: dict[str, Any] | None, made: str = ""
     ) -> dict[str, Any]:
-        """Store a Secret and return it. After a conflict, return the version that another controller stored."""
-        made = made or datetime.now(UTC).isoformat(timespec="seconds")
+        """Store a Secret and return it. After a conflict, return the version that another controller stored.
+
+        The metadata of `old` is kept, because Helm and operators find their Secrets by it.
+        """
+        metadata = dict(old["metadata"]) if old else {"name": name, "namespace": self._namespace}
+        metadata["annotations"] = {**(metadata.get("annotations") or {}), _MADE: made or _timestamp()}
         body: dict[str, Any] = {
+            **(old or {}),
             "apiVersion": "v1",
             "kind": "Secret",
-            "metadata": {"name": name, "namespace": self._namespace, "annotations": {_MADE: made}},
+            "metadata": metadata,
             "data": {key: base64.b64encode(value).decode() for key, value in content.items()},
         }
         try:
             if old is None:
                 return await self._connection.create(SECRET, self._namespace, body)
-            body["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
             return await self._connection.replace(SECRET, self._namespace, name, body)
         except ApiError as error:
             if error.status != 409:
@@ -99,7 +106,9 @@ class DatabaseCertificates:
         self._secrets = Secrets(connection, namespace)
         self._files = {"cacert": files.ca_certificate, "cert": files.certificate, "key": files.private_key}
         interval = duration(os.environ.get("KUBE_OVN_TLS_ROTATION_INTERVAL", "") or "8760h")
-        self._life = timedelta(seconds=interval) if interval > 0 else timedelta.max
+        self._interval = timedelta(seconds=interval) if interval > 0 else None
+        """The age at which a certificate of ovnbridge's CA is renewed. None turns all renewal off."""
+        self._last_denial = ""
 
     async def keep(self) -> None:
         """Renew the certificate when it is due, and pick up other controllers' renewals, until cancelled."""
@@ -114,17 +123,52 @@ class DatabaseCertificates:
         """Create or renew the certificate if necessary, and write the files. Raises ApiError, CertificateError."""
         if not enabled():
             return
-        found = await self._secrets.get(_TLS_SECRET)
-        if found is None or _age(found) > self._life:
-            found = await self._renew(found)
-        else:
-            content = {name: base64.b64decode(value) for name, value in found["data"].items()}
-            nodes = (await self.nodes_authority())["cacert"]
-            if content.get(_NODES) != nodes:  # Kube-OVN's Secret lacks it, or the nodes' CA was recreated
-                found = await self._secrets.put(_TLS_SECRET, {**content, _NODES: nodes}, found, made=_made(found))
-                await self._refresh_mounts(found)
-        data = {name: base64.b64decode(found["data"][name]) for name in self._files}
-        await asyncio.to_thread(self._write, data)
+        secret = await self._secrets.get(_TLS_SECRET)
+        try:
+            secret = await self._updated(secret)
+        except ApiError as error:
+            if secret is None or error.status != 403 or not self._files.keys() <= _content(secret).keys():
+                raise
+            if error.message != self._last_denial:
+                self._last_denial = error.message
+                log.warning("permission is missing", feature="renewal of the databases' certificate", error=error)
+        content = _content(secret)
+        await asyncio.to_thread(self._write, {name: content[name] for name in self._files})
+
+    async def _updated(self, secret: dict[str, Any] | None) -> dict[str, Any]:
+        """Take the next step of the renewal, and return the stored Secret."""
+        step = await self._next_step(secret) if secret is not None else Step.ISSUE
+        if secret is None or step is Step.ISSUE:
+            return await self._renew(secret)
+        content = _content(secret)
+        # Kube-OVN's Secret lacks the nodes' CA, and that CA may have been recreated.
+        wanted = {**content, _NODES: (await self.nodes_authority())["cacert"]}
+        if step is Step.TRUST_OWN_CA:
+            own_ca = (await self._secrets.authority(DATABASE_CA))["cacert"]
+            wanted["cacert"] = await asyncio.to_thread(trust_bundle, own_ca, content["cacert"], now=time.time())
+            annotations = {**_annotations(secret), _TRUSTED_SINCE: _timestamp()}
+            secret = {**secret, "metadata": {**secret["metadata"], "annotations": annotations}}
+            log.warning("database CA added", advice=f"refresh every copy of the Secret {_TLS_SECRET}")
+        elif wanted == content:
+            return secret
+        stored = await self._secrets.put(_TLS_SECRET, wanted, secret, made=_made(secret))
+        await self._refresh_mounts(stored)
+        return stored
+
+    async def _next_step(self, secret: dict[str, Any]) -> Step:
+        content = _content(secret)
+        if self._interval is None:
+            return Step.KEEP if self._files.keys() <= content.keys() else Step.ISSUE
+        authority = await self._secrets.get(DATABASE_CA)
+        trusted_since = _annotations(secret).get(_TRUSTED_SINCE)
+        return await asyncio.to_thread(
+            next_step,
+            content,
+            _content(authority)["cacert"] if authority is not None else b"",
+            now=time.time(),
+            interval_passed=_age(secret) > self._interval,
+            trusted_since=datetime.fromisoformat(trusted_since).timestamp() if trusted_since else None,
+        )
 
     async def nodes_authority(self) -> dict[str, bytes]:
         """Return `cacert` and `cakey` of the nodes' CA. Raises ApiError, CertificateError."""
@@ -137,9 +181,13 @@ class DatabaseCertificates:
 
     async def _renew(self, old: dict[str, Any] | None) -> dict[str, Any]:
         leaves = await asyncio.to_thread(make_certificate, await self._secrets.authority(DATABASE_CA))
+        former = _content(old) if old is not None else {}
+        leaves["cacert"] = await asyncio.to_thread(
+            trust_bundle, leaves["cacert"], former.get("cacert", b""), now=time.time()
+        )
         leaves[_NODES] = (await self.nodes_authority())["cacert"]
         log.info("database certificate issued", renewed=old is not None)
-        found = await self._secrets.put(_TLS_SECRET, leaves, old)
+        found = await self._secrets.put(_TLS_SECRET, {**former, **leaves}, old)
         await self._refresh_mounts(found)
         return found
 
@@ -164,9 +212,20 @@ class DatabaseCertificates:
             new.replace(path)
 
 
+def _content(secret: dict[str, Any]) -> dict[str, bytes]:
+    return {name: base64.b64decode(value) for name, value in (secret.get("data") or {}).items()}
+
+
+def _annotations(secret: dict[str, Any]) -> dict[str, str]:
+    return secret["metadata"].get("annotations") or {}
+
+
+def _timestamp() -> str:
+    return datetime.fromtimestamp(time.time(), UTC).isoformat(timespec="seconds")
+
+
 def _made(secret: dict[str, Any]) -> str:
-    metadata = secret["metadata"]
-    return str((metadata.get("annotations") or {}).get(_MADE) or metadata["creationTimestamp"])
+    return str(_annotations(secret).get(_MADE) or secret["metadata"]["creationTimestamp"])
 
 
 def _age(secret: dict[str, Any]) -> timedelta:

@@ -5,14 +5,18 @@ from __future__ import annotations
 import asyncio
 import base64
 import ssl
+import subprocess
+import time
 from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.ovsdb.transport import TlsFiles, tls_context
-from ovnbridge.pki.databases import DatabaseCertificates
+from ovnbridge.pki.databases import DatabaseCertificates, make_authority, make_certificate
 from ovnbridge.webhook.server import SECRET
 
 
@@ -65,3 +69,69 @@ async def test_nothing_is_made_where_databases_speak_clear_text(connection: Conn
     with pytest.raises(ApiError) as refused:
         await connection.get(SECRET, "kube-system", "kube-ovn-tls")
     assert refused.value.status == 404
+
+
+YEAR = 365 * 86400
+
+
+async def store_foreign_secret(connection: Connection) -> dict[str, bytes]:
+    """Store a Secret as Kube-OVN's chart does: a certificate of ten years, and no key of its CA."""
+    content = make_certificate(make_authority("kube-ovn-ca"))
+    annotations = {"meta.helm.sh/release-name": "kube-ovn", "ovnbridge.io/made": "2001-01-01T00:00:00+00:00"}
+    data = {name: base64.b64encode(value).decode() for name, value in content.items()}
+    metadata = {"name": "kube-ovn-tls", "annotations": annotations}
+    await connection.create(SECRET, "kube-system", {"metadata": metadata, "data": data})
+    return content
+
+
+async def content_after(years: float, connection: Connection, directory: Path) -> dict[str, bytes]:
+    """Run the controller's check some years from now, and return the Secret's content."""
+    later = SimpleNamespace(time=lambda: time.time() + years * YEAR)
+    with mock.patch("ovnbridge.pki.databases.time", later):
+        await DatabaseCertificates(connection, "kube-system", files(directory)).ensure()
+    secret = await connection.get(SECRET, "kube-system", "kube-ovn-tls")
+    assert secret["metadata"]["annotations"]["meta.helm.sh/release-name"] == "kube-ovn"
+    return {name: base64.b64decode(value) for name, value in secret["data"].items()}
+
+
+def accept_each_other(first: dict[str, bytes], second: dict[str, bytes], directory: Path) -> bool:
+    """Return whether openssl verifies the certificate of each with the CAs of the other."""
+    for verifier, peer in ((first, second), (second, first)):
+        (directory / "trusted").write_bytes(verifier["cacert"])
+        command = ["openssl", "verify", "-CAfile", directory / "trusted"]
+        if subprocess.run(command, input=peer["cert"], capture_output=True).returncode:
+            return False
+    return True
+
+
+async def test_another_ca_is_kept_and_its_certificate_is_replaced_in_two_steps(connection, tmp_path, monkeypatch):
+    monkeypatch.setenv("ENABLE_SSL", "true")
+    original = await store_foreign_secret(connection)
+    for years in (0, 4.9):
+        assert original.items() <= (await content_after(years, connection, tmp_path)).items()
+
+    refreshed = await content_after(5.1, connection, tmp_path)
+    assert refreshed["cacert"] != original["cacert"]
+    assert accept_each_other(original, refreshed, tmp_path)
+    assert await content_after(7.4, connection, tmp_path) == refreshed
+
+    renewed = await content_after(7.7, connection, tmp_path)
+    assert renewed["cert"] != original["cert"]
+    assert original["cacert"] in renewed["cacert"]
+    assert accept_each_other(refreshed, renewed, tmp_path)
+
+
+async def test_an_expired_certificate_and_its_ca_are_replaced_at_once(connection, tmp_path, monkeypatch):
+    monkeypatch.setenv("ENABLE_SSL", "true")
+    original = await store_foreign_secret(connection)
+    renewed = await content_after(10.1, connection, tmp_path)
+    assert original["cacert"] not in renewed["cacert"]
+    assert accept_each_other(renewed, renewed, tmp_path)
+
+
+async def test_a_secret_that_the_controller_may_not_update_is_used(server, connection, tmp_path, monkeypatch):
+    monkeypatch.setenv("ENABLE_SSL", "true")
+    original = await store_foreign_secret(connection)
+    server.faults.fail(403, count=None, match="PUT .*/secrets/")
+    assert await content_after(0, connection, tmp_path) == original
+    assert (tmp_path / "cert").read_bytes() == original["cert"]
