@@ -13,6 +13,7 @@ from pathlib import Path
 from ovnbridge_lab.errors import LabError
 
 _NEEDED = ("cpu", "cpuset", "memory", "pids")
+_PROCESSES_OF_NODE = 4
 
 
 @dataclass(frozen=True)
@@ -34,6 +35,7 @@ def make_groups(tops: list[Path], nodes: tuple[str, ...]) -> dict[str, NodeGroup
     """Create the lab's cgroups, and those of each node under them."""
     for top in tops:
         _make(top)
+        _weigh(top, _PROCESSES_OF_NODE * len(nodes))
         if _delegates(top):
             _delegate(top)
     groups = {}
@@ -58,6 +60,13 @@ def _make(group: Path) -> None:
         for path in (group / "cpuset.cpus", group / "cpuset.mems"):  # a new cpuset is empty
             if path.exists():
                 path.write_text((group.parent / path.name).read_text())
+
+
+def _weigh(group: Path, processes: int) -> None:
+    """Give a cgroup v1 the CPU share of some processes. It competes with single processes, and would count as one."""
+    shares = group / "cpu.shares"
+    if shares.exists():
+        shares.write_text(str(1024 * processes))
 
 
 def _delegates(group: Path) -> bool:
