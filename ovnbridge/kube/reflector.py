@@ -17,6 +17,7 @@ from typing import Any, Generic, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
+from ovnbridge.kube import _permissions
 from ovnbridge.kube.connection import ApiError, Connection, encode
 from ovnbridge.kube.known import HasMetadata, Known, Rewound
 from ovnbridge.kube.wire import (
@@ -121,7 +122,8 @@ class Reflector(Generic[T]):
         - `transform` reduces an object, or drops it by returning None.
         - `consistent=False` lists from the API server's cache, which may lag; use it for roles that run on every node.
           A relist is never older than what the reflector has seen.
-        - `optional` treats a kind that is not installed as empty until it is installed.
+        - `optional` treats a kind that is not installed as empty until it is installed. That also applies to
+          some kinds that the role may not list (`_permissions.py`).
         """
         self.resource = resource
         self.namespace = namespace
@@ -196,7 +198,7 @@ class Reflector(Generic[T]):
                 await self._list()
             except ApiError as error:
                 self.connected = False
-                if error.status == 404 and self._optional:
+                if await self._goes_without(error):
                     await self._install({}, {}, UNKNOWN, "", served=False)
                     await self._sleep(OPTIONAL_RETRY_SECONDS * self._random.uniform(0.8, 1.2))
                     continue
@@ -205,6 +207,19 @@ class Reflector(Generic[T]):
             else:
                 self._log_recovery()
                 return
+
+    async def _goes_without(self, error: ApiError) -> bool:
+        """Return whether an optional kind counts as not installed after a failed list."""
+        if not self._optional:
+            return False
+        if error.status != 403 or self.lists:
+            return error.status == 404
+        if await _permissions.is_unserved(self._connection, self.resource):
+            return True
+        feature = _permissions.FEATURES.get(self.resource.kind)
+        if feature is not None and not self.synced.is_set():
+            log.warning("permission is missing", resource=self._name, verbs="list,watch", feature=feature)
+        return feature is not None
 
     async def _list(self) -> None:
         for attempt in range(PAGED_ATTEMPTS + 1):

@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 
 from ovnbridge.engine.items import Event, ObjectItem, Status
+from ovnbridge.kube._pruned import PrunedFields
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, delete_options, encode, object_path
 from ovnbridge.kube.events import EventPoster
 from ovnbridge.kube.lanes import Entry, Lanes, ObjectKey, Refusal
@@ -102,6 +103,7 @@ class Writer:
         self._status_with_object = status_with_object
         self._lanes = Lanes()
         self._repeats = Repeats()
+        self._pruned = PrunedFields()
         self._exists: set[ObjectKey] = set()
         self._deleted: OrderedDict[ObjectKey, str] = OrderedDict()
         self._outage = Backoff(first=0.2, longest=10.0)
@@ -284,6 +286,7 @@ class Writer:
         unwanted = False
         if actual is None:
             self._deleted.pop(place, None)
+            self._pruned.forget(place)
         else:
             unwanted = body is None and self._desired.owned(kind, key, actual)
             deleted = self._deleted.get(place)
@@ -294,7 +297,7 @@ class Writer:
         resource = self._resources[kind]
         self.events.consider(resource, key, (i for i in items if isinstance(i, Event)), actual)
         waits = any(isinstance(item, Status) and item.after_commit for item in items)
-        return plan_writes(
+        writes = plan_writes(
             items,
             actual,
             body=body,
@@ -304,6 +307,10 @@ class Writer:
             own_finalizers=self._own_finalizers,
             status_with_object=kind in self._status_with_object,
         )
+        if not writes or self._version is None:
+            return writes
+        version = self._version(kind, key)
+        return tuple(write for write in writes if not self._pruned.is_futile(place, write, version))
 
     # ---- requests
 
@@ -324,6 +331,8 @@ class Writer:
         if write.verb == "patch":
             body = await self._guarded(kind, key, write) if write.guarded else write.body
             reply = await self._connection.request("PATCH", path, body=encode(body), content_type=PATCH_TYPES["merge"])
+            if resource.group == "kubeovn.io":
+                self._pruned.compare((kind, key), write, reply)
             self._accept(kind, reply)
             return False
         actual = self._objects.get(kind, key)

@@ -18,7 +18,7 @@ from ovnbridge.kube.guard import Guard
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows import wire
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.resource import NODE, POD, SUBNET
+from ovnbridge.model.resource import ENDPOINT_SLICE, NODE, POD, SUBNET
 from ovnbridge.node import daemons
 from ovnbridge.node.agent import Agent, AgentOptions
 from ovnbridge.node.cluster import ClusterView
@@ -101,7 +101,9 @@ class CniRole:
         selectors = {POD: f"spec.nodeName={node_name}", NODE: f"metadata.name={node_name}"}
         for kind in dict.fromkeys((Kind(POD, Pod), Kind(NODE, Node), Kind(SUBNET, Subnet), *cluster.features.kinds)):
             selector = selectors.get(kind.resource, "")
-            cache.want(kind.resource, kind.type, field_selector=selector, consistent=False, optional=kind.optional)
+            # Kube-OVN's RBAC lacks EndpointSlices. Beside kube-proxy, they only serve the cleanup of UDP connections.
+            optional = kind.optional or (kind.resource == ENDPOINT_SLICE and not settings.kube_proxy_replacement)
+            cache.want(kind.resource, kind.type, field_selector=selector, consistent=False, optional=optional)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(check_kubernetes(connection), name="kubernetes version")
             tasks.create_task(database.run(), name="local open vswitch")

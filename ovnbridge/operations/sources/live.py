@@ -15,6 +15,7 @@ from typing import Final
 
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
+from ovnbridge.kube import _permissions
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
 from ovnbridge.model.resource import Resource
@@ -114,6 +115,10 @@ async def open_connection(kubeconfig: str) -> Connection:
         raise InputError(f"no Kubernetes API: {getattr(error, 'message', error)}") from error
 
 
+async def _is_dispensable(connection: Connection, resource: Resource) -> bool:
+    return resource.kind in _permissions.FEATURES or await _permissions.is_unserved(connection, resource)
+
+
 async def may_read(connection: Connection, resource: Resource) -> None:
     """Raise InputError if a resource cannot be listed for a lasting reason. A reflector would retry indefinitely."""
     try:
@@ -121,9 +126,12 @@ async def may_read(connection: Connection, resource: Resource) -> None:
     except ApiError as error:
         if error.unreachable:
             raise InputError(f"the Kubernetes API does not answer: {error.message}") from error
+        optional = resource.kind in FEATURES.optional_kinds
+        if error.status == 403 and optional and await _is_dispensable(connection, resource):
+            return
         if error.status in (401, 403):
             raise InputError(f"no permission to read {resource.plural}: {error.message}") from error
-        if error.status == 404 and resource.kind not in FEATURES.optional_kinds:
+        if error.status == 404 and not optional:
             kind = f"{resource.plural}.{resource.group}"
             raise InputError(f"the cluster does not know {kind}: install the CRDs") from error
         # Other errors may be transient, and the reflectors retry them.

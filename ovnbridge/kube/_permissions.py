@@ -1,0 +1,47 @@
+"""Decides whether a role goes on without a kind that it may not list, as under Kube-OVN's RBAC.
+
+Going on is wrong for most kinds: without its policies, for example, the controller would delete their ACLs.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import orjson
+
+from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.model.resource import Resource
+
+FEATURES: Final = {
+    "Endpoint": "Submariner",
+    "Endpoints": "the Endpoints objects of load balancer rules",
+    "EndpointSlice": "removal of stale UDP connections to Services",
+    "NetworkAttachmentDefinition": "secondary networks",
+    "ReplicaSet": "egress gateways",
+    "RouterLBRule": "RouterLBRules",
+    "ServiceCIDR": "Service CIDRs beyond --service-cluster-ip-range",
+    "ServiceMonitor": "ServiceMonitors of egress gateways",
+    "SwitchLBRule": "SwitchLBRules",
+    "VirtualMachine": "release of virtual machines' addresses",
+    "VirtualMachineInstance": "live migration",
+    "VpcDns": "VpcDns",
+    "VpcEgressGateway": "egress gateways",
+    "VpcNatGateway": "NAT gateways",
+}
+"""The feature that is off without a kind. The units keep what depends on a kind that could not be listed."""
+
+
+async def is_unserved(connection: Connection, resource: Resource) -> bool:
+    """Return whether the cluster lacks a kind. The API server checks permissions first, and answers 403 for it too."""
+    if not resource.group:
+        return False
+    try:
+        groups = orjson.loads(await connection.request("GET", "/apis"))["groups"]
+        versions = [version for group in groups if group["name"] == resource.group for version in group["versions"]]
+        for version in versions:
+            served = orjson.loads(await connection.request("GET", f"/apis/{version['groupVersion']}"))["resources"]
+            if any(kind["name"] == resource.plural for kind in served):
+                return False
+    except ApiError:
+        return False
+    return True
