@@ -28,5 +28,8 @@ RUN sed -i 's/^Suites: trixie trixie-updates$/& sid/' /etc/apt/sources.list.d/de
 COPY --from=plugins /plugins /usr/lib/cni
 COPY --from=build /site /usr/lib/python3/dist-packages
 COPY --chmod=755 image/files /
+# For /kube-ovn/common.sh. iproute2 depends on the package of setcap.
+RUN cp /usr/bin/setpriv /kube-ovn/ \
+    && setcap cap_net_bind_service,cap_net_admin,cap_net_raw,cap_sys_module,cap_sys_nice=p /kube-ovn/setpriv
 RUN python3 -m compileall -q /usr/lib/python3/dist-packages || true
 # No entry point: each workload names its command.

@@ -21,7 +21,7 @@ from datetime import date
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from oci import Layer, write_archive, write_layer
+from oci import LAUNCHER, Layer, write_archive, write_layer
 
 SOURCE: Final = Path(__file__).resolve().parent.parent
 SUITE: Final = "trixie"
@@ -126,6 +126,7 @@ def own(processor: Processor, work: Path, interpreter: Path) -> Layer:
     subprocess.run([*install(processor, root / SITE), *wheels.glob("*.whl")], check=True)
     shutil.rmtree(root / SITE / "bin", ignore_errors=True)
     own_files(root)
+    shutil.copy(work / "debian/usr/bin/setpriv", root / LAUNCHER)
     compile_python(interpreter, root, SITE)
     return write_layer(work / "own.layer", root)
 

@@ -7,6 +7,7 @@ import hashlib
 import io
 import json
 import os
+import struct
 import tarfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -16,6 +17,11 @@ EPOCH: Final = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 """The latest modification time of any file in the image, which makes builds reproducible."""
 LAYER: Final = "application/vnd.oci.image.layer.v1.tar+gzip"
 PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+LAUNCHER: Final = "kube-ovn/setpriv"
+"""A copy of setpriv with file capabilities, for `kube-ovn/common.sh`."""
+_PERMITTED: Final = {"net_bind_service": 10, "net_admin": 12, "net_raw": 13, "sys_module": 16, "sys_nice": 23}
+# struct vfs_cap_data of revision 2, without the effective flag. With it, exec fails in a container that lacks one.
+_CAPABILITIES: Final = struct.pack("<5I", 0x02000000, sum(1 << bit for bit in _PERMITTED.values()), 0, 0, 0)
 
 
 class _Measured(io.RawIOBase):
@@ -39,6 +45,8 @@ class _Measured(io.RawIOBase):
 def _entry(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     entry.uid = entry.gid = 0
     entry.uname = entry.gname = ""
+    if entry.name == LAUNCHER:
+        entry.pax_headers = {"SCHILY.xattr.security.capability": _CAPABILITIES.decode(errors="surrogateescape")}
     entry.mtime = min(int(entry.mtime), EPOCH)
     return entry
 

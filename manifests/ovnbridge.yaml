@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (3905fd22a894fa10) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (db4ab7c95ca9ee43) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -16,6 +16,12 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: ovn-ovs
+  namespace: kube-system
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: ovn-central
   namespace: kube-system
 ---
 apiVersion: v1
@@ -6353,6 +6359,23 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
+  name: system:ovn-central
+rules:
+  # The members of OVN's databases.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list]
+  # Who may read /metrics (--secure-serving).
+  - apiGroups: [authentication.k8s.io]
+    resources: [tokenreviews]
+    verbs: [create]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
   name: system:kube-ovn-pinger
 rules:
   # The nodes and the other pingers; the version is what it asks the API server for.
@@ -6459,6 +6482,19 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
+  name: ovn-central
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: system:ovn-central
+subjects:
+  - kind: ServiceAccount
+    name: ovn-central
+    namespace: kube-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
   name: kube-ovn-pinger
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -6531,6 +6567,17 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
+  name: ovn-leader-labels
+  namespace: kube-system
+rules:
+  # The labels of the leaders. The admission policy ovn-central limits the patches to those labels.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get, list, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
   name: kube-ovn-webhook
   namespace: kube-system
 rules:
@@ -6573,6 +6620,20 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
+  name: ovn-leader-labels
+  namespace: kube-system
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: ovn-leader-labels
+subjects:
+  - kind: ServiceAccount
+    name: ovn-central
+    namespace: kube-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
   name: kube-ovn-webhook
   namespace: kube-system
 roleRef:
@@ -6607,12 +6668,36 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  name: ovn-central
+  namespace: kube-system
+spec:
+  clusterIP: None  # all members, for clients that follow the leader themselves
+  selector: {app: ovn-central}
+  ports: [{name: ovn-nb, port: 6641}, {name: ovn-sb, port: 6642}]
+---
+apiVersion: v1
+kind: Service
+metadata:
   name: ovn-nb
   namespace: kube-system
 spec:
-  selector: {app: ovn-central}
+  selector:
+    app: ovn-central
+    ovn-nb-leader: "true"
   ports:
     - {name: ovn-nb, port: 6641}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: ovn-northd
+  namespace: kube-system
+spec:
+  selector:
+    app: ovn-central
+    ovn-northd-leader: "true"
+  ports:
+    - {name: ovn-northd, port: 6643}
 ---
 apiVersion: v1
 kind: Service
@@ -6620,7 +6705,9 @@ metadata:
   name: ovn-sb
   namespace: kube-system
 spec:
-  selector: {app: ovn-central}
+  selector:
+    app: ovn-central
+    ovn-sb-leader: "true"
   ports:
     - {name: ovn-sb, port: 6642}
     - {name: nodes, port: 16642}
@@ -6744,7 +6831,11 @@ spec:
   selector: {matchLabels: {app: ovn-central}}
   template:
     metadata:
-      labels: {"app":"ovn-central"}
+      labels:
+        app: ovn-central
+        ovn-nb-leader: "false"
+        ovn-northd-leader: "false"
+        ovn-sb-leader: "false"
     spec:
       tolerations: [{operator: Exists}]
       securityContext: {seLinuxOptions: {type: spc_t}}
@@ -6757,7 +6848,7 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             nodeSelectorTerms:
               - matchExpressions: [{key: "node-role.kubernetes.io/control-plane", operator: Exists}]
-      serviceAccountName: ovn-ovs
+      serviceAccountName: ovn-central
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner
@@ -6771,9 +6862,9 @@ spec:
           volumeMounts: [{name: databases, mountPath: /etc/ovn}]
       containers:
         - name: nb
+          command: [python3, -m, ovnbridge.ovn, db, nb]
           image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
-          command: [python3, -m, ovnbridge.ovn, db, nb]
           securityContext:
             runAsUser: 65534
             runAsGroup: 65534
@@ -6795,12 +6886,12 @@ spec:
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
-            - {name: OVN_NORTHD_N_THREADS, value: "1"}            
+            - {name: OVN_NORTHD_N_THREADS, value: "1"}  
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
-            - {name: databases, mountPath: /etc/ovn}            
+            - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
             exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnnb_db.ctl, version]}
@@ -6817,9 +6908,9 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 50
         - name: northd
+          command: [python3, -m, ovnbridge.ovn, northd]
           image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
-          command: [python3, -m, ovnbridge.ovn, northd]
           securityContext:
             runAsUser: 65534
             runAsGroup: 65534
@@ -6841,12 +6932,12 @@ spec:
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
-            - {name: OVN_NORTHD_N_THREADS, value: "1"}            
+            - {name: OVN_NORTHD_N_THREADS, value: "1"}  
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
-            - {name: databases, mountPath: /etc/ovn}            
+            - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
             exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovn-northd.ctl, version]}
@@ -6855,9 +6946,9 @@ spec:
             timeoutSeconds: 50
             failureThreshold: 4
         - name: relay
+          command: [python3, -m, ovnbridge.ovn, relay]
           image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
-          command: [python3, -m, ovnbridge.ovn, relay]
           securityContext:
             runAsUser: 65534
             runAsGroup: 65534
@@ -6879,12 +6970,12 @@ spec:
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
-            - {name: OVN_NORTHD_N_THREADS, value: "1"}            
+            - {name: OVN_NORTHD_N_THREADS, value: "1"}  
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
-            - {name: databases, mountPath: /etc/ovn}            
+            - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
             exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnsb_relay.ctl, version]}
@@ -6893,9 +6984,9 @@ spec:
             timeoutSeconds: 50
             failureThreshold: 4
         - name: sb
+          command: [python3, -m, ovnbridge.ovn, db, sb]
           image: localhost/ovnbridge/ovnbridge:0.2.0
           imagePullPolicy: IfNotPresent
-          command: [python3, -m, ovnbridge.ovn, db, sb]
           securityContext:
             runAsUser: 65534
             runAsGroup: 65534
@@ -6917,12 +7008,12 @@ spec:
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
-            - {name: OVN_NORTHD_N_THREADS, value: "1"}            
+            - {name: OVN_NORTHD_N_THREADS, value: "1"}  
           resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
-            - {name: databases, mountPath: /etc/ovn}            
+            - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
             exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnsb_db.ctl, version]}
@@ -6964,17 +7055,17 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
-            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}            
+            - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}    
           resources: {"limits":{"memory":"200Mi"},"requests":{"cpu":"50m","memory":"50Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
-            - {name: databases, mountPath: /etc/ovn, readOnly: true}            
+            - {name: databases, mountPath: /etc/ovn, readOnly: true}    
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
       volumes:
         - {name: run, emptyDir: {medium: Memory}}
         - {name: tmp, emptyDir: {}}
-        - {name: databases, hostPath: {path: /etc/origin/ovn, type: DirectoryOrCreate}}        
+        - {name: databases, hostPath: {path: /etc/origin/ovn, type: DirectoryOrCreate}}
         - {name: tls, secret: {secretName: kube-ovn-tls, defaultMode: 0444, optional: true}}
 ---
 apiVersion: apps/v1
@@ -7418,12 +7509,43 @@ spec:
         object.metadata.?labels[?'ovn.kubernetes.io/ip_reserved'] == oldObject.metadata.?labels[?'ovn.kubernetes.io/ip_reserved']
       messageExpression: "'the agent of node ' + variables.node + ' may only say that an address is used there'"
 ---
+# The permission to patch pods would also allow a change of any pod's image in this namespace.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: ovn-central
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [pods]}
+    namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}
+  matchConditions:
+    - name: database-member
+      expression: request.userInfo.username == 'system:serviceaccount:kube-system:ovn-central'
+  validations:
+    - expression: >-
+        oldObject.metadata.?labels.?app.orValue('') in ['ovn-central', 'ovn-ic-server'] &&
+        object.spec == oldObject.spec &&
+        object.metadata.?annotations == oldObject.metadata.?annotations &&
+        object.metadata.labels.all(key, key.endsWith('-leader') || oldObject.metadata.labels[?key] == optional.of(object.metadata.labels[key])) &&
+        oldObject.metadata.labels.all(key, key in object.metadata.labels)
+      message: a member of OVN's databases may only set the leader labels of the members' pods
+---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: kube-ovn-cni
 spec:
   policyName: kube-ovn-cni
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: ovn-central
+spec:
+  policyName: ovn-central
   validationActions: [Deny]
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -20,6 +20,10 @@ RBAC: Final = """\
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 """
+BESIDE: Final = """\
+# The permissions of the controller and the node agent, for Kube-OVN's ServiceAccounts in kube-system. The names differ
+# from those of Kube-OVN's roles, which an operator would restore. See docs/install/kube-ovn-manifests.md.
+"""
 WEBHOOK: Final = """\
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
@@ -52,9 +56,17 @@ def select(templates: Iterable[str], kinds: Collection[str], *arguments: str) ->
     return "".join(f"---\n{one}" for one in documents if any(f"\nkind: {kind}\n" in one for kind in kinds))
 
 
+def roles_beside_kube_ovn() -> str:
+    """Render the roles and bindings of the controller and the agent, with a prefix before their names."""
+    text = select(("controller", "cni"), [kind for kind in RBAC_KINDS if kind != "ServiceAccount"])
+    # The names of subjects are indented further.
+    return re.sub(r"^  name: (system:)?", "  name: ovnbridge-", text, flags=re.MULTILINE)
+
+
 FILES: Final[dict[str, Callable[[], str]]] = {
     "ovnbridge.yaml": render,
     "rbac.yaml": lambda: RBAC + select(("controller", "cni"), RBAC_KINDS),
+    "rbac-beside-kube-ovn.yaml": lambda: BESIDE + roles_beside_kube_ovn(),
     "webhook.yaml": lambda: (
         WEBHOOK
         + select(

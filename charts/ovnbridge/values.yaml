@@ -103,6 +103,9 @@ ovnbridge:
   # `cluster` runs a Raft member on each node with MASTER_NODES_LABEL, even if there is only one. `single` runs one
   # server without Raft.
   databases: cluster
+  # `standard` runs ovn-central as a DaemonSet with a container for each daemon. `kube-ovn` runs a Deployment with one
+  # container and a fixed list of members, for programs that expect that. See docs/operations/databases.md
+  centralLayout: standard
   # `system` is the kernel datapath, which needs the module openvswitch. `netdev` is the userspace datapath.
   datapath: system
   # With `netdev`, the interface that joins the bridge `br-phy`. Use one that does not have the node's own address.
@@ -119,7 +122,7 @@ ovnbridge:
   # `large` writes rows that cost OVN less from a few thousand pods on. `standard` writes Kube-OVN's rows. See
   # docs/operations/sizing.md
   nbLayout: standard
-  nodeRestriction: true  # An agent can update only its own Node.
+  nodeRestriction: true  # An agent can update only its own Node, and a database member only the leader labels.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.
   kubeProxyReplacement: false
   # `cilium` runs Cilium's plug-in after ovnbridge's. It overrides func.ENABLE_NP, because Cilium then enforces

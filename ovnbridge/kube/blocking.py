@@ -30,17 +30,26 @@ class RequestError(Exception):
 
 def request(path: str, body: Mapping[str, Any] | None = None) -> Any:
     """GET `path`, or POST `body` to it, and return the decoded reply. Raises RequestError."""
+    return _send("POST" if body else "GET", path, body, "application/json")
+
+
+def patch(path: str, change: Mapping[str, Any]) -> Any:
+    """Send a JSON merge patch, and return the object. Raises RequestError."""
+    return _send("PATCH", path, change, "application/merge-patch+json")
+
+
+def _send(method: str, path: str, body: Mapping[str, Any] | None, content_type: str) -> Any:
     server = access.in_cluster_url()
     if not server:
         raise RequestError("not running in a pod: KUBERNETES_SERVICE_HOST is not set")
     try:
         headers = {
             "Authorization": access.bearer((access.SERVICE_ACCOUNT / "token").read_text()),
-            "Content-Type": "application/json",
+            "Content-Type": content_type,
             "User-Agent": "ovnbridge",
         }
         with closing(_connection(server)) as connection:
-            connection.request("POST" if body else "GET", path, json.dumps(body) if body else None, headers)
+            connection.request(method, path, json.dumps(body) if body else None, headers)
             reply = connection.getresponse()
             content = reply.read()
         if not 200 <= reply.status < 300:

@@ -79,6 +79,7 @@ _POLICY_BINDING = Resource(
 _ACCOUNTS: Final = (
     "ovn",
     "ovn-ovs",
+    "ovn-central",
     "kube-ovn-cni",
     "kube-ovn-app",
     "kube-ovn-webhook",
@@ -87,19 +88,19 @@ _ACCOUNTS: Final = (
     "kube-ovn-flows",
     "ovnbridge-console",
 )
-_OTHER_ROLES: Final = ("ovn-leases", "kube-ovn-cni-config")
+_OTHER_ROLES: Final = ("ovn-leases", "ovn-leader-labels", "kube-ovn-cni-config")
 _OWN: Final = ((SERVICE_ACCOUNT, CLEANER), (_CLUSTER_BINDING, CLEANER))
 """The identity under which manifests/uninstall.yaml runs this command."""
 _REST: Final = (
     *((SERVICE, name) for name in ("ovn-nb", "ovn-sb", "ovn-northd", "kube-ovn-webhook", "kube-ovn-monitor")),
     *((SERVICE, name) for name in ("kube-ovn-controller", "kube-ovn-cni", "kube-ovn-pinger", "ovnbridge-console")),
+    (SERVICE, "ovn-central"),
     (_CLUSTER_ROLE, "ovnbridge-console"),
     *((_SECRET, name) for name in ("kube-ovn-tls", "kube-ovn-webhook-serving-cert")),
     *((_SECRET, name) for name in ("ovnbridge-ovn-ca", "ovnbridge-node-ca", "ovn-ipsec-ca")),
     (CONFIG_MAP, "ovn-ipsec-ca"),
     (_LEASE, "kube-ovn-controller"),
-    (_POLICY_BINDING, "kube-ovn-cni"),
-    (_POLICY, "kube-ovn-cni"),
+    *((kind, name) for name in ("kube-ovn-cni", "ovn-central") for kind in (_POLICY_BINDING, _POLICY)),
     *((kind, name) for name in (*_ACCOUNTS, *_OTHER_ROLES) for kind in (_BINDING, _ROLE, _CLUSTER_BINDING)),
     *((_CLUSTER_ROLE, f"system:{name}") for name in _ACCOUNTS),
     *((SERVICE_ACCOUNT, name) for name in _ACCOUNTS),
@@ -350,7 +351,12 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser])
         action="store_true",
         help="remove only the network's components; pods keep their addresses for the next installation",
     )
-    parser.add_argument("--namespace", default="kube-system")
+    parser.add_argument(
+        "-n",
+        "--namespace",
+        default=os.environ.get("KUBE_OVN_NS", ""),
+        help="namespace of the installation (default: $KUBE_OVN_NS, $POD_NAMESPACE or kube-system)",
+    )
     parser.add_argument("--kubeconfig", default="")
     parser.add_argument("--node", action="store_true", help="clean only the host that this command runs on")
     parser.add_argument("--cni-conf-dir", type=Path, default=Path("/etc/cni/net.d"))
@@ -390,11 +396,22 @@ def _run(values: argparse.Namespace) -> int:
     return show(result, values.output)
 
 
+async def _other_namespace(connection: Connection, namespace: str) -> str:
+    """Return a namespace that has the node agents, if this one has none. Raises ApiError."""
+    agents = await connection.list(DAEMON_SET, params={"fieldSelector": "metadata.name=kube-ovn-cni"})
+    namespaces = {agent["metadata"]["namespace"] for agent in agents["items"]}
+    return "" if namespace in namespaces else min(namespaces, default="")
+
+
 async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], None]) -> tuple[bool, str]:
     try:
         connection = await Connection.open(kubeconfig=values.kubeconfig or None)
         try:
-            uninstaller = Uninstaller(connection, values.namespace, report_step)
+            namespace = values.namespace or os.environ.get("POD_NAMESPACE") or "kube-system"
+            # In a wrong namespace, the command would delete all subnets and addresses under the running components.
+            if not values.namespace and (other := await _other_namespace(connection, namespace)):
+                return False, f"ovnbridge uninstall: the agents run in {other}, not in {namespace}. Give --namespace."
+            uninstaller = Uninstaller(connection, namespace, report_step)
             await (uninstaller.hand_over() if values.keep_pods else uninstaller.run())
         finally:
             await connection.close()

@@ -8,6 +8,7 @@ quickly and work during an outage.
 - `databases`, `members`: the files and ports of the databases, and the addresses of the Raft members.
 - `raft`, `presence`, `store`: Raft status, the join handshake, and the database files.
 - `central`, `node`, `supervise`: the daemons of each container, and the loop that runs one.
+- `_one_container`, `_leader_labels`: what manifests and programs written for Kube-OVN expect.
 - `operate`, `command`: the operator commands and the command line.
 - `remotes`: the database addresses for the roles. The supervisors do not import it.
 """

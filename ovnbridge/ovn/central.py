@@ -12,10 +12,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from ovnbridge.ovn import presence, raft, store
+from ovnbridge.ovn._leader_labels import LeaderLabel, database_view, northd_view
+from ovnbridge.ovn._sockets import listens
 from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUND, Database, run_directory
 from ovnbridge.ovn.members import latest, members_at_start, own_address
 from ovnbridge.ovn.supervise import Supervisor, wait_for
-from ovnbridge.ovn.tools import log_line, reconnect, run
+from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
 from ovnbridge.ovn.versions import newer
 from ovnbridge.pki import tls
 
@@ -25,6 +27,7 @@ _CHECK_SECONDS: Final = 2.0
 """The seconds between cluster checks. A member that wants to join waits for the leader's next check."""
 _HOUSEKEEPING: Final = 10.0
 """The seconds between checks for stale members and for a newer schema."""
+_EXIT_SECONDS: Final = 2.0
 _JOINING: Final = 4
 """The multiple of `raft.patience` after which a join restarts, if the other members have a quorum."""
 
@@ -44,11 +47,23 @@ class DatabaseServer:
     def run(self) -> int:
         """Run the server and return its exit status. If the file lacks this member's entry, rejoin instead."""
         file = self._database.file
+        LeaderLabel(self._database.kind, lambda: database_view(self._database)).start()
         while True:
-            status = Supervisor(self.command, self.look_after, interval=_CHECK_SECONDS).run()
+            status = Supervisor(self.command, self.look_after, interval=_CHECK_SECONDS, stopping=self._hand_over).run()
             if not status or not store.clustered(file) or store.names_itself(file):
                 return status
             store.put_aside(file, "outside")
+
+    def _hand_over(self) -> None:
+        """Stop the server with `exit`, at which a leader names a successor. After SIGTERM an election would be due."""
+        control = self._database.control
+        try:
+            run("ovs-appctl", "-T", "2", "-t", control, "exit")
+        except ToolError:
+            return
+        deadline = time.monotonic() + _EXIT_SECONDS
+        while listens(control) and time.monotonic() < deadline:
+            time.sleep(0.05)
 
     def command(self) -> Sequence[str]:
         """Prepare the database file and return the server's command line. Raises ToolError."""
@@ -215,6 +230,7 @@ class Northd:
 
     def run(self) -> int:
         """Run northd and return its exit status."""
+        LeaderLabel("northd", lambda: northd_view(run_directory() / "ovn-northd.ctl")).start()
         return Supervisor(self.command, self.look_after, interval=10.0).run()
 
     def command(self) -> Sequence[str]:

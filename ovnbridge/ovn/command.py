@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from ovnbridge import output
-from ovnbridge.ovn import central, node, operate
+from ovnbridge.ovn import _one_container, central, node, operate
 from ovnbridge.ovn.databases import DATABASES, IC_DATABASES
 from ovnbridge.ovn.ic_server import SharedDatabaseServer
 from ovnbridge.ovn.supervise import Supervisor
@@ -62,6 +62,8 @@ def _fill(parser: argparse.ArgumentParser) -> None:
     add("switch-db", "run Open vSwitch's database", lambda _: Supervisor(node.database_command).run())
     add("switch", "run ovs-vswitchd", lambda _: node.Switch().run())
     add("controller", "run ovn-controller", lambda _: node.OvnController().run())
+    add("central", "run the databases and northd in one container", lambda _: _one_container.run_central())
+    add("node", "run Open vSwitch and ovn-controller in one container", lambda _: _one_container.run_node())
     add_query("status", "show the state of the databases and their Raft clusters", lambda _: operate.status())
     file = "file of the backup"
     backup = add_query("backup", "write a database to a file", lambda v: operate.back_up(DATABASES[v.database], v.file))

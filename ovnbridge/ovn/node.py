@@ -7,18 +7,18 @@ only its own process.
 from __future__ import annotations
 
 import contextlib
-import errno
 import json
 import math
 import os
-import socket
 import time
+import urllib.parse
 import uuid
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
 from ovnbridge.ovn import versions
+from ovnbridge.ovn._sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
@@ -66,13 +66,6 @@ def _set_or_remove(column: str, key: str, value: str) -> None:
 
 def _version(control: Path) -> str:
     return run("ovs-appctl", "-T", "2", "-t", control, "version")
-
-
-def _listens(control: Path) -> bool:
-    """Return whether a daemon listens on a control socket, even if it is too busy to reply."""
-    with socket.socket(socket.AF_UNIX) as client:
-        client.settimeout(2)
-        return client.connect_ex(os.fspath(control)) not in (errno.ENOENT, errno.ECONNREFUSED)
 
 
 def _userspace() -> bool:
@@ -252,9 +245,7 @@ class OvnController:
         saves them.
         """
         directory = run_directory()
-        # The control socket of Kube-OVN's ovs-vswitchd has the process ID in its name.
-        sockets = (directory / "ovn-controller.ctl", *directory.glob("ovs-vswitchd.*.ctl"))
-        if not any(map(_listens, sockets)):
+        if not (listens(directory / "ovn-controller.ctl") or kube_ovn_sockets("ovs-vswitchd", directory)):
             _version(directory / "ovs-vswitchd.ctl")
             # The setting alone says nothing: on a gateway node, ovn-controller 26.03 keeps it for the next boot.
             waits = _vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}")
@@ -306,17 +297,19 @@ def _southbound_remotes(addresses: Iterable[str]) -> list[str]:
 
 
 def southbound_addresses() -> tuple[str, ...]:
-    """Return the SB addresses: a fixed list, else the Service's endpoints, else its IP. DNS may not work yet."""
+    """Return the SB addresses: a fixed list, else the Services' endpoints, else ovn-sb's IP. DNS may not work."""
     if fixed := os.environ.get("OVN_DB_IPS"):
         return tuple(part.strip(" []") for part in fixed.split(","))
     service = os.environ.get("OVN_SB_SERVICE_HOST", "")
     namespace = os.environ.get("POD_NAMESPACE", "")
     if namespace:
-        query = "labelSelector=kubernetes.io/service-name%3Dovn-sb&resourceVersion=0"
+        # ovn-sb selects only the leader. The headless Service ovn-central has all members, if it exists.
+        selector = "kubernetes.io/service-name in (ovn-central,ovn-sb)"
+        query = urllib.parse.urlencode({"labelSelector": selector, "resourceVersion": "0"})
         try:
             slices = get(f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?{query}")["items"]
         except ToolError as error:
-            log_line(f"endpoints of ovn-sb: {error}")
+            log_line(f"endpoints of ovn-central: {error}")
         else:
             endpoints = [one for part in slices for one in part.get("endpoints") or ()]
             if found := sorted({address for one in endpoints for address in one["addresses"]}):

@@ -88,6 +88,8 @@ class Status(NamedTuple):
     servers: tuple[Server, ...]
     election: float
     """The election timeout in seconds. A live member sends messages more often than this."""
+    leader: str = ""
+    """The leader's server ID as `cluster/status` prints it, which may be `self` or `unknown`."""
 
     @property
     def joining(self) -> bool:
@@ -128,6 +130,7 @@ def parse_status(text: str) -> Status:
         value("Leader") != "unknown",
         servers,
         int(value("Election timer") or 0) / 1000,
+        value("Leader"),
     )
 
 

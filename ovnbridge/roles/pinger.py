@@ -51,6 +51,8 @@ FLAGS: Final = (
     Flag("pod-ip", "", "address of this pod", env="POD_IP"),
     Flag("pod-name", "", "name of this pod", env="POD_NAME"),
     Flag("pod-namespace", "kube-system", "namespace of this pod", env="POD_NAMESPACE"),
+    Flag("ds-name", "", "DaemonSet of the pingers", inert="the pinger finds its DaemonSet through its pod"),
+    Flag("ds-namespace", "", "namespace of that DaemonSet", inert="the pinger reads POD_NAMESPACE"),
     *SERVING_FLAGS,
     Flag("ovs.timeout", 2, "timeout for a daemon's reply in seconds", int),
     Flag("ovs.poll-interval", 15, "accepted, without effect: each scrape polls the daemons", int),

@@ -22,10 +22,10 @@ NODES = ("node1", "node2")
 
 
 @asynccontextmanager
-async def bare_nodes(name: str) -> AsyncIterator[Lab]:
-    """Start a control-plane node and a worker that have the image and no pod network."""
+async def bare_nodes(name: str, nodes: int = 2) -> AsyncIterator[Lab]:
+    """Start a control-plane node and workers that have the image and no pod network."""
     async with chart_lab(
-        name, nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables"
+        name, nodes=nodes, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables"
     ) as lab:
         await lab.load_images(IMAGE)
         await lab.kubectl("label", "node", "node1", "kube-ovn/role-")
@@ -36,10 +36,10 @@ async def get(lab: Lab, *words: str) -> Any:
     return json.loads(await lab.kubectl("get", *words, "-o", "json"))
 
 
-async def rolled_out(lab: Lab) -> None:
+async def rolled_out(lab: Lab, namespace: str = "kube-system") -> None:
     """Wait for every replica. `helm --wait` accepts as many unready pods as a rolling update may have."""
-    for name in (await lab.kubectl("-n", "kube-system", "get", "deploy,ds", "-o", "name")).split():
-        await lab.kubectl("-n", "kube-system", "rollout", "status", name, "--timeout=240s", timeout=250)
+    for name in (await lab.kubectl("-n", namespace, "get", "deploy,ds", "-o", "name")).split():
+        await lab.kubectl("-n", namespace, "rollout", "status", name, "--timeout=480s", timeout=490)
 
 
 async def webhook_is_called(lab: Lab) -> None:

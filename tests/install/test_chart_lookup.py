@@ -52,3 +52,17 @@ async def test_only_nodes_with_the_label_count(tmp_path: Path) -> None:
         assert both.environment("ovn-central")["OVN_DB_IPS"] == "192.0.2.2,192.0.2.3,192.0.2.4"
         one = await render(masterNodesLabels={CONTROL_PLANE: "", "kube-ovn/role": None})
         assert one.environment("ovn-central")["OVN_DB_NODES"] == CONTROL_PLANE
+
+        fixed = await render(ovnbridge={"centralLayout": "kube-ovn"})
+        assert fixed.environment("ovn-central")["NODE_IPS"] == "192.0.2.3,192.0.2.4"
+
+        # A pod of release 0.2.0 has no leader label, so a selector with one would leave the Service empty.
+        assert "ovn-nb-leader" in (await render()).find("ovn-nb", "Service")["spec"]["selector"]
+        await plane.kubectl("-n", "kube-system", "create", "serviceaccount", "old")
+        overrides = "--overrides=" + json.dumps({"spec": {"serviceAccountName": "old"}})
+        await plane.kubectl("-n", "kube-system", "run", "old", "--image=i", "--labels=app=ovn-central", overrides)
+        running = json.dumps({"status": {"phase": "Running"}})
+        await plane.kubectl("-n", "kube-system", "patch", "pod", "old", "--subresource=status", "-p", running)
+        upgrade = await render()
+        assert upgrade.find("ovn-nb", "Service")["spec"]["selector"] == {"app": "ovn-central"}
+        assert "Run helm upgrade again" in upgrade.warnings[0]

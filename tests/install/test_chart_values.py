@@ -41,6 +41,8 @@ def test_every_value_of_the_first_release_is_accepted(chart: Chart) -> None:
         ({ADDRESS: "docker.io/kubeovn", REPOSITORY: "kube-ovn", TAG: "v1.17.0"}, DEFAULT_IMAGE, ADDRESS),
         ({ADDRESS: "mirror.example", REPOSITORY: "kubeovn/kube-ovn"}, DEFAULT_IMAGE, REPOSITORY),
         ({ADDRESS: "registry.example", TAG: "v1.17.0"}, f"registry.example/ovnbridge:{VERSION}", TAG),
+        ({ADDRESS: "ghcr.io/cozystack", REPOSITORY: "kubeovn", TAG: "v1.15.3@sha256:0f"}, DEFAULT_IMAGE, REPOSITORY),
+        ({ADDRESS: "mirror.example", REPOSITORY: "cni", TAG: "v1.14.2"}, DEFAULT_IMAGE, REPOSITORY),
         ({"ovnbridge.image": "registry.example/a:1", TAG: "2"}, "registry.example/a:1", TAG),
         ({"agent.image.tag": "v1.17.1"}, DEFAULT_IMAGE, "agent.image.tag"),
     ],

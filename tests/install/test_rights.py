@@ -21,7 +21,7 @@ from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_b
 
 from ovnbridge.kube import access
 from ovnbridge.kube.connection import ApiError, Connection
-from ovnbridge.model.resource import EVENT, IP, NODE, Resource
+from ovnbridge.model.resource import EVENT, IP, NODE, POD, Resource
 from ovnbridge.node.ipsec.keys import TunnelKeys
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.tools import ToolError
@@ -233,7 +233,7 @@ ROLES = {
         ("--cluster-as=65000", "--neighbor-as=65001", "--neighbor-address=127.0.0.9"),
     ),
     "pinger": ("kube-ovn-pinger", "port", ("--interval=60",)),
-    "monitor": ("ovn-ovs", "metrics-port", ("--ovn-nb-addr=tcp:127.0.0.1:1", "--ovn-sb-addr=tcp:127.0.0.1:1")),
+    "monitor": ("ovn-central", "metrics-port", ("--ovn-nb-addr=tcp:127.0.0.1:1", "--ovn-sb-addr=tcp:127.0.0.1:1")),
 }
 
 
@@ -294,3 +294,20 @@ async def test_metrics_are_for_whom_the_api_server_lets_read_them(
         async with aiohttp.ClientSession(f"http://127.0.0.1:{port}") as session:
             with pytest.raises(aiohttp.ClientError):
                 await session.get("/metrics")
+
+
+async def test_a_database_member_may_only_set_leader_labels(installed: Installed) -> None:
+    connection = await Connection.open(kubeconfig=await installed.account("ovn-central", "n1"))
+    await installed.token("ovn", "n1")
+    await installed.plane.kubectl("-n", SPACE, "label", "pod", "ovn-central-n1", "app=ovn-central")
+    leads = {"metadata": {"labels": {"ovn-nb-leader": "true"}}}
+    try:
+        assert not await refusal(connection.patch(POD, SPACE, "ovn-central-n1", leads))
+        for name, change in (
+            ("ovn-n1", leads),
+            ("ovn-central-n1", {"metadata": {"labels": {"app": "kube-ovn-webhook"}}}),
+            ("ovn-central-n1", {"spec": {"activeDeadlineSeconds": 1}}),
+        ):
+            assert "may only set the leader labels" in await refusal(connection.patch(POD, SPACE, name, change))
+    finally:
+        await connection.close()

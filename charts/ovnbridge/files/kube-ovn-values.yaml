@@ -3,6 +3,7 @@
 
 # A key of Kube-OVN's v2 chart, and the key in values.yaml that it sets.
 aliases:
+  mtu: networking.pods.mtu  # of Cozystack's copy of the v1 chart
   networking.pods.subnetName: networking.DEFAULT_SUBNET
   networking.pods.enableGatewayChecks: func.CHECK_GATEWAY
   networking.pods.enableLogicalGateways: func.LOGICAL_GATEWAY
@@ -178,7 +179,7 @@ unsupported:
   - reason: OVN's databases are files in OVN_DIR on their nodes
     defaults:
       ovn-central.storage: {storageClassName: "", size: 10Gi, accessModes: [ReadWriteOnce], existingClaim: ""}
-  - reason: each node with MASTER_NODES_LABEL runs one ovn-central pod, and the monitor is a container of that pod
+  - reason: each node with MASTER_NODES_LABEL runs one ovn-central pod and one monitor
     defaults:
       replicaCount: ""
       kube-ovn-monitor.replicas: 1
@@ -218,7 +219,7 @@ unsupported:
     defaults: {networking.POD_NIC_TYPE: veth-pair, networking.podNicType: veth-pair}
   - reason: ovnbridge sets the inactivity probe of the database servers itself
     defaults: {networking.PROBE_INTERVAL: 180000, ovsOvn.probeInterval: 180000}
-  - reason: ovnbridge has no leader checker. Clients find the Raft leader, and ovsdb-server compacts its own files
+  - reason: ovnbridge checks the leaders twice a second, and ovsdb-server compacts its own files
     defaults:
       networking.OVN_LEADER_PROBE_INTERVAL: 5
       networking.ENABLE_COMPACT: false

@@ -18,6 +18,7 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
   {{- include "values.speaker" . -}}
   {{- include "values.image" . -}}
   {{- include "values.masters" . -}}
+  {{- include "values.leaderLabels" . -}}
   {{- include "values.tls" . -}}
   {{- if and .Values.namespace (ne (toString .Values.namespace) .Release.Namespace) -}}
     {{- include "warn" (list . (printf "namespace has no effect: the objects are in the release's namespace, %s. Pass --namespace %v to Helm" .Release.Namespace .Values.namespace)) -}}
@@ -175,7 +176,8 @@ Arguments: the root context, the v2 key, the target key, the value.
 
 {{/*
 Chooses the image. A values file written for Kube-OVN names Kube-OVN's image, which does not contain ovnbridge. The chart
-recognises that image by its registry namespace or repository, and one of its tags by the form v1.10.0 to v1.19.x.
+recognises that image by its registry namespace or repository, and one of its tags by the form v1.10.0 to v1.19.x. Only a
+repository with `ovnbridge` in its name is kept for such a tag, because another would not have ovnbridge's version.
 */}}
 {{- define "values.image" -}}
 {{- $defaults := .Values.derived.defaults.global -}}
@@ -186,15 +188,16 @@ recognises that image by its registry namespace or repository, and one of its ta
 {{- $named := printf "%s/%s:%s" $address $repository $tag | trimPrefix "/" -}}
 {{- $default := printf "%s/%s:%s" $defaults.registry.address $defaults.images.kubeovn.repository .Chart.AppVersion -}}
 {{- $image := $named -}}
+{{- $theirTag := regexMatch `^v1\.1[0-9]\.[0-9]+` $tag -}}
 {{- if .Values.ovnbridge.image -}}
   {{- $image = .Values.ovnbridge.image -}}
   {{- if not (has $named (list $image $default "docker.io/kubeovn/kube-ovn:v1.17.0")) -}}
     {{- include "warn" (list . (printf "%s (%s) have no effect: ovnbridge.image is set" $keys $named)) -}}
   {{- end -}}
-{{- else if or (has $address (list "docker.io/kubeovn" "kubeovn")) (eq (base $repository) "kube-ovn") -}}
+{{- else if or (has $address (list "docker.io/kubeovn" "kubeovn")) (has (base $repository) (list "kube-ovn" "kubeovn")) (and $theirTag (not (contains "ovnbridge" $repository))) -}}
   {{- $image = $default -}}
   {{- include "warn" (list . (printf "%s name Kube-OVN's image (%s). The chart uses %s. Set ovnbridge.image to use another" $keys $named $image)) -}}
-{{- else if regexMatch `^v1\.1[0-9]\.[0-9]+` $tag -}}
+{{- else if $theirTag -}}
   {{- $image = printf "%s:%s" (trimSuffix (printf ":%s" $tag) $named) .Chart.AppVersion -}}
   {{- include "warn" (list . (printf "global.images.kubeovn.tag (%s) is a version of Kube-OVN. The chart uses %s. Set ovnbridge.image to use another" $tag $image)) -}}
 {{- end -}}
@@ -256,6 +259,12 @@ recognises that image by its registry namespace or repository, and one of its ta
   {{- end -}}
   {{- $_ := set .Values "MASTER_NODES" (sortAlpha $addresses | join ",") -}}
 {{- end -}}
+{{- if and (eq .Values.ovnbridge.centralLayout "kube-ovn") (not .Values.MASTER_NODES) (eq .Values.ovnbridge.databases "cluster") -}}
+  {{- if not $addresses -}}
+    {{- fail "ovnbridge.centralLayout=kube-ovn needs the members' addresses, and Helm sees no node with MASTER_NODES_LABEL. Label the nodes, or list their addresses in MASTER_NODES" -}}
+  {{- end -}}
+  {{- $_ := set .Values "MASTER_NODES" (sortAlpha $addresses | join ",") -}}
+{{- end -}}
 {{- $controllers := .Values.ovnbridge.controllers | int | default (min 3 (max 1 $count)) | int -}}
 {{- $elsewhere := ((.Values.controller).nodeAffinity).requiredDuringSchedulingIgnoredDuringExecution -}}
 {{- if and $count (gt $controllers (int $count)) (not $elsewhere) -}}
@@ -263,6 +272,21 @@ recognises that image by its registry namespace or repository, and one of its ta
 {{- end -}}
 {{- $_ := set .Values.derived "masterLabels" $labels -}}
 {{- $_ := set .Values.derived "controllers" $controllers -}}
+{{- end }}
+
+{{/* Decides whether the Services select the leader. While pods of an older release run, that would select no pod. */}}
+{{- define "values.leaderLabels" -}}
+{{- $labelled := true -}}
+{{- range (lookup "v1" "Pod" .Release.Namespace "").items -}}
+  {{- $labels := .metadata.labels | default dict -}}
+  {{- if and (eq (get $labels "app") "ovn-central") (not (hasKey $labels "ovn-northd-leader")) (not .metadata.deletionTimestamp) (eq .status.phase "Running") -}}
+    {{- $labelled = false -}}
+  {{- end -}}
+{{- end -}}
+{{- if and (not $labelled) (or (eq .Values.ovnbridge.databases "cluster") .Values.MASTER_NODES) -}}
+  {{- include "warn" (list . "the running pods of ovn-central have no leader labels, so the Services ovn-nb and ovn-sb still select all members. Run helm upgrade again after the rollout") -}}
+{{- end -}}
+{{- $_ := set .Values.derived "leaderLabels" $labelled -}}
 {{- end }}
 
 {{/* Turns the TLS versions and cipher suites into flags of the metrics endpoints. */}}

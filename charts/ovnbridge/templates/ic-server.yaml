@@ -20,7 +20,7 @@ spec:
       priorityClassName: system-cluster-critical
       affinity:
         {{- include "masters" (list . "") | nindent 8 }}
-      serviceAccountName: ovn-ovs
+      serviceAccountName: ovn-central
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner

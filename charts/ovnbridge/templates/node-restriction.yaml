@@ -43,4 +43,35 @@ metadata:
 spec:
   policyName: kube-ovn-cni
   validationActions: [Deny]
+---
+# The permission to patch pods would also allow a change of any pod's image in this namespace.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: ovn-central
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [pods]}
+    namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ .Release.Namespace }}}}
+  matchConditions:
+    - name: database-member
+      expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:ovn-central'
+  validations:
+    - expression: >-
+        oldObject.metadata.?labels.?app.orValue('') in ['ovn-central', 'ovn-ic-server'] &&
+        object.spec == oldObject.spec &&
+        object.metadata.?annotations == oldObject.metadata.?annotations &&
+        object.metadata.labels.all(key, key.endsWith('-leader') || oldObject.metadata.labels[?key] == optional.of(object.metadata.labels[key])) &&
+        oldObject.metadata.labels.all(key, key in object.metadata.labels)
+      message: a member of OVN's databases may only set the leader labels of the members' pods
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: ovn-central
+spec:
+  policyName: ovn-central
+  validationActions: [Deny]
 {{- end }}

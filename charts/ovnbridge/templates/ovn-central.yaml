@@ -3,15 +3,32 @@
        loop, and a full recompute or a compaction takes long in a large cluster, so the probes wait 45 s. */ -}}
 {{- include "values" . -}}
 {{- $cluster := or (eq .Values.ovnbridge.databases "cluster") .Values.MASTER_NODES }}
-{{- $resources := include "resources" (list $ "ovn-central") }}
 {{- $central := get .Values "ovn-central" }}
 {{- $metrics := include "port" (list . "monitor" 10661) }}
 {{- $monitor := eq (toString .Values.ovnbridge.monitor) "true" }}
 {{- $parts := dict "nb" 6641 "sb" 6642 "northd" 0 }}
 {{- $controls := dict "nb" "ovnnb_db" "sb" "ovnsb_db" "northd" "ovn-northd" "relay" "ovnsb_relay" }}
 {{- if include "tls" . }}{{ $_ := set $parts "relay" 0 }}{{ end }}
+{{- $oneContainer := eq .Values.ovnbridge.centralLayout "kube-ovn" }}
+{{- $members := len (splitList "," .Values.MASTER_NODES) }}
 {{ include "account" (list . "ovn-ovs" "system:ovn-ovs" (.Files.Get "files/ovn-ovs-rules.yaml") "central") }}
-{{- range $name, $port := dict "ovn-nb" 6641 "ovn-sb" 6642 }}
+---
+{{- /* An account of its own, because every node has a token of ovn-ovs and must not patch pods. */}}
+{{ include "account" (list . "ovn-central" "system:ovn-central" (.Files.Get "files/ovn-central-rules.yaml") "central") }}
+---
+{{ include "namespaced" (list . "ovn-central" "ovn-leader-labels" (.Files.Get "files/ovn-central-namespace-rules.yaml") "central") }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: ovn-central
+  namespace: {{ .Release.Namespace }}
+  {{- include "metadata" (list $ "central") | nindent 2 }}
+spec:
+  clusterIP: None  # all members, for clients that follow the leader themselves
+  selector: {app: ovn-central}
+  ports: [{name: ovn-nb, port: 6641}, {name: ovn-sb, port: 6642}]
+{{- range $name, $port := dict "ovn-nb" 6641 "ovn-sb" 6642 "ovn-northd" 6643 }}
 ---
 apiVersion: v1
 kind: Service
@@ -20,7 +37,11 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   {{- include "metadata" (list $ "central") | nindent 2 }}
 spec:
-  selector: {app: ovn-central}
+  selector:
+    app: ovn-central
+    {{- if and $cluster $.Values.derived.leaderLabels }}
+    {{ $name }}-leader: "true"
+    {{- end }}
   ports:
     - {name: {{ $name }}, port: {{ $port }}}
     {{- if and (eq $name "ovn-sb") (include "tls" $) }}
@@ -36,18 +57,22 @@ metadata:
   namespace: {{ .Release.Namespace }}
   {{- include "metadata" (list $ "monitor" "kube-ovn-monitor") | nindent 2 }}
 spec:
-  selector: {app: ovn-central}
+  selector: {app: {{ ternary "kube-ovn-monitor" "ovn-central" $oneContainer }}}
   ports: [{name: metrics, port: {{ $metrics }}}]
 {{- end }}
 ---
 apiVersion: apps/v1
-kind: {{ if $cluster }}DaemonSet{{ else }}Deployment{{ end }}
+kind: {{ if and $cluster (not $oneContainer) }}DaemonSet{{ else }}Deployment{{ end }}
 metadata:
   name: ovn-central
   namespace: {{ .Release.Namespace }}
   {{- include "metadata" (list $ "central" "ovn-central") | nindent 2 }}
 spec:
-  {{- if $cluster }}
+  {{- if and $cluster $oneContainer }}
+  replicas: {{ $members }}
+  strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
+  minReadySeconds: 10
+  {{- else if $cluster }}
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   minReadySeconds: 10
   {{- else }}
@@ -57,7 +82,10 @@ spec:
   selector: {matchLabels: {app: ovn-central}}
   template:
     metadata:
-      {{- include "metadata.pod" (list $ (list "central" "monitor") "ovn-central") | nindent 6 }}
+      {{- $sections := ternary (list "central") (list "central" "monitor") $oneContainer }}
+      {{- $metadata := include "metadata.pod" (list $ $sections "ovn-central") | fromYaml }}
+      {{- range list "nb" "sb" "northd" }}{{ $_ := set $metadata.labels (printf "ovn-%s-leader" .) "false" }}{{ end }}
+      {{- toYaml $metadata | nindent 6 }}
     spec:
       {{- if $central.tolerations }}
       tolerations: {{ toJson $central.tolerations }}
@@ -73,34 +101,38 @@ spec:
       priorityClassName: system-cluster-critical
       affinity:
         {{- include "masters" (list . "") | nindent 8 }}
-      serviceAccountName: ovn-ovs
+        {{- if $oneContainer }}
+        {{- include "central.apart" "ovn-central" | nindent 8 }}
+        {{- end }}
+      serviceAccountName: ovn-central
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner
           {{- include "container" . | nindent 10 }}
-          command: [chown, -R, "65534:65534", /etc/ovn]
+          command: [chown, -R, "65534:65534", /etc/ovn{{ if $oneContainer }}, /run/ovn{{ end }}]
           securityContext:
             runAsUser: 0
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL], add: [CHOWN, DAC_READ_SEARCH]}
-          volumeMounts: [{name: databases, mountPath: /etc/ovn}]
+          volumeMounts: [{name: databases, mountPath: /etc/ovn}{{ if $oneContainer }}, {name: run, mountPath: /run/ovn}{{ end }}]
       containers:
+        {{- if $oneContainer }}
+        - name: ovn-central
+          command: [/kube-ovn/start-db.sh]
+          {{- include "central.container" . | nindent 10 }}
+          livenessProbe:
+            exec:
+              command: [sh, -ec, 'for db in nb sb; do ovs-appctl -T 45 -t /run/ovn/ovn${db}_db.ctl version; done']
+            initialDelaySeconds: 60
+            periodSeconds: 30
+            timeoutSeconds: 100
+            failureThreshold: 4
+          readinessProbe: {exec: {command: [/kube-ovn/ovn-healthcheck.sh]}, periodSeconds: 5, timeoutSeconds: 150}
+        {{- else }}
         {{- range $part, $port := $parts }}
         - name: {{ $part }}
-          {{- include "container" $ | nindent 10 }}
           command: [python3, -m, ovnbridge.ovn, {{ if $port }}db, {{ end }}{{ $part }}]
-          {{- include "unprivileged" $ | nindent 10 }}
-          env:
-            {{- include "environment" $ | nindent 12 }}
-            - {name: OVN_NORTHD_PROBE_INTERVAL, value: {{ $.Values.networking.OVN_NORTHD_PROBE_INTERVAL | int | quote }}}
-            - {name: OVN_NORTHD_N_THREADS, value: {{ $.Values.networking.OVN_NORTHD_N_THREADS | int | quote }}}
-            {{- include "extraEnv" (list $ "central") | indent 12 }}
-          resources: {{ $resources }}
-          volumeMounts:
-            - {name: run, mountPath: /run/ovn}
-            - {name: tmp, mountPath: /tmp}
-            - {name: databases, mountPath: /etc/ovn}
-            {{- include "tls.mount" $ | indent 12 }}
+          {{- include "central.container" $ | nindent 10 }}
           {{- $control := printf "/run/ovn/%s.ctl" (get $controls $part) }}
           livenessProbe:
             exec: {command: [ovs-appctl, -T, "45", -t, {{ $control }}, version]}
@@ -123,24 +155,38 @@ spec:
           {{- end }}
         {{- end }}
         {{- if $monitor }}
-        - name: monitor
-          {{- include "container" . | nindent 10 }}
-          command: [ovnbridge, --role=monitor]
-          args:
-            {{- include "flags" (list . "monitor") | nindent 12 }}
-          {{- include "unprivileged" . | nindent 10 }}
-          env:
-            {{- include "environment" . | nindent 12 }}
-            {{- include "extraEnv" (list . "monitor") | indent 12 }}
-          resources: {{ include "resources" (list $ "kube-ovn-monitor") }}
-          volumeMounts:
-            - {name: run, mountPath: /run/ovn}
-            - {name: tmp, mountPath: /tmp}
-            - {name: databases, mountPath: /etc/ovn, readOnly: true}
-            {{- include "tls.mount" . | indent 12 }}
+        {{- include "central.monitor" . | nindent 8 }}
+        {{- end }}
         {{- end }}
       volumes:
-        - {name: run, emptyDir: {medium: Memory}}
-        - {name: tmp, emptyDir: {}}
-        - {name: databases, hostPath: {path: {{ .Values.OVN_DIR }}, type: DirectoryOrCreate}}
-        {{- include "tls.volume" . | indent 8 }}
+        {{- include "central.volumes" . | nindent 8 }}
+{{- if and $monitor $oneContainer }}
+---
+{{- /* Kube-OVN's `kubectl ko` needs a pod with one container, so the monitor has pods of its own on the same nodes. */}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: kube-ovn-monitor
+  namespace: {{ .Release.Namespace }}
+  {{- include "metadata" (list $ "monitor" "kube-ovn-monitor") | nindent 2 }}
+spec:
+  replicas: {{ $members }}
+  strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
+  selector: {matchLabels: {app: kube-ovn-monitor}}
+  template:
+    metadata:
+      {{- include "metadata.pod" (list $ (list "monitor") "kube-ovn-monitor") | nindent 6 }}
+    spec:
+      {{- include "of node" . | nindent 6 }}
+      {{- include "nodeSelector" $central.nodeSelector | nindent 6 }}
+      affinity:
+        podAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {labelSelector: {matchLabels: {app: ovn-central}}, topologyKey: kubernetes.io/hostname}
+        {{- include "central.apart" "kube-ovn-monitor" | nindent 8 }}
+      serviceAccountName: ovn-ovs
+      containers:
+        {{- include "central.monitor" . | nindent 8 }}
+      volumes:
+        {{- include "central.volumes" . | nindent 8 }}
+{{- end }}
