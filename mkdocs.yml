@@ -33,6 +33,10 @@ nav:
       - install/upgrade.md
       - install/migrate-from-kube-ovn.md
       - install/kube-ovn-values.md
+      - install/kube-ovn-manifests.md
+      - install/cozystack.md
+      - install/harvester.md
+      - install/genestack.md
       - install/uninstall.md
   - Guides:
       - guide/index.md
