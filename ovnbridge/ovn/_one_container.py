@@ -99,6 +99,8 @@ def run_node() -> None:
         log_line("waiting for the Open vSwitch of the previous pod to stop")
         time.sleep(1)
     _STARTED.touch()
+    if os.access(databases.run_directory(), os.W_OK):  # ovn-appctl and the pinger look there
+        os.environ["OVN_CONTROLLER_PIDFILE"] = os.fspath(databases.run_directory() / "ovn-controller.pid")
 
     def link_sockets() -> None:
         for daemon in ("ovsdb-server", "ovs-vswitchd"):
@@ -132,16 +134,13 @@ def _stop_kube_ovn(directory: Path) -> None:
                 time.sleep(0.1)
 
 
-def _link_by_pid(daemon: str, source: Path, target: Path) -> None:
-    """Make `ovs-appctl -t DAEMON` work: it reads `DAEMON.pid` in its directory, and connects to `DAEMON.PID.ctl`."""
-    pid_file = source / f"{daemon}.pid"
-    with contextlib.suppress(OSError):  # the daemon has not started, or the manifest mounts no such directory
-        link = target / f"{daemon}.{pid_file.read_text().strip()}.ctl"
+def _link_by_pid(daemon: str, sockets: Path, pid_files: Path) -> None:
+    """Make `ovs-appctl -t DAEMON` work: it reads `DAEMON.pid`, and connects to `DAEMON.PID.ctl` beside it."""
+    with contextlib.suppress(OSError):  # the daemon has not started
+        pid = (pid_files / f"{daemon}.pid").read_text().strip()
+        link = pid_files / f"{daemon}.{pid}.ctl"
         if link.is_symlink():
             return
-        for stale in target.glob(f"{daemon}.*.ctl"):
+        for stale in pid_files.glob(f"{daemon}.*.ctl"):
             stale.unlink()
-        link.symlink_to(source / f"{daemon}.ctl")
-        if source != target:
-            (target / pid_file.name).unlink(missing_ok=True)
-            (target / pid_file.name).symlink_to(pid_file)
+        link.symlink_to(sockets / f"{daemon}.ctl")

@@ -72,13 +72,12 @@ def _userspace() -> bool:
     return os.environ.get("DATAPATH", "system") == "netdev"
 
 
-def _daemon_command(program: str) -> list[str]:
+def _daemon_command(program: str, pid_file: str = "") -> list[str]:
     """Return the common part of a daemon's command line. Control sockets have fixed names for other containers."""
-    run_directory().mkdir(parents=True, exist_ok=True)
-    files = [
-        f"--{option}={run_directory() / f'{program}.{end}'}" for option, end in (("pidfile", "pid"), ("unixctl", "ctl"))
-    ]
-    return [program, *QUIET, *files]
+    directory = run_directory()
+    directory.mkdir(parents=True, exist_ok=True)
+    pid_file = pid_file or f"{directory / program}.pid"
+    return [program, *QUIET, f"--pidfile={pid_file}", f"--unixctl={directory / program}.ctl"]
 
 
 def database_command() -> Sequence[str]:
@@ -222,7 +221,8 @@ class OvnController:
             self._compare_versions()
         except ToolError:  # start anyway, but hold back the rollout
             self._publish("ovn-controller has not reached the southbound database to compare its version")
-        return [*_daemon_command("ovn-controller"), *tls.options(), _remote()]
+        pid_file = os.environ.get("OVN_CONTROLLER_PIDFILE", "")
+        return [*_daemon_command("ovn-controller", pid_file), *tls.options(), _remote()]
 
     def look_after(self) -> bool:
         """Update the remotes, the certificate and the version check. No restart is ever needed. Raises ToolError."""
