@@ -25,7 +25,7 @@ from ovnbridge.pki import tls
 
 _POLL_SECONDS: Final = 0.5
 _RESTART_SECONDS: Final = 5.0
-_STARTED: Final = Path("/tmp/ovnbridge-started")
+_STARTED: Final = Path(os.environ.get("TMPDIR") or "/tmp", "ovnbridge-started")
 """A file of this container, which `ovs-healthcheck.sh` requires. Until it exists, the daemons are another pod's."""
 
 

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ovnbridge.ovn import presence, raft, store
-from ovnbridge.ovn._leader_labels import LeaderLabel, database_view, northd_view
+from ovnbridge.ovn._leader_labels import LeaderLabel, Role, database_view, northd_view
 from ovnbridge.ovn._sockets import listens
 from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUND, Database, run_directory
 from ovnbridge.ovn.members import latest, members_at_start, own_address
@@ -28,6 +28,7 @@ _CHECK_SECONDS: Final = 2.0
 _HOUSEKEEPING: Final = 10.0
 """The seconds between checks for stale members and for a newer schema."""
 _EXIT_SECONDS: Final = 2.0
+_NORTHD_POLL_SECONDS: Final = 0.5
 _JOINING: Final = 4
 """The multiple of `raft.patience` after which a join restarts, if the other members have a quorum."""
 
@@ -227,11 +228,15 @@ class Northd:
 
     def __init__(self) -> None:
         self._members: tuple[str, ...] = ()
+        self._checked = time.monotonic()
+        self._polls_as_leader = 0
+        """The number of successive polls at which the local member has led SB."""
+        self._reconnecting = False
 
     def run(self) -> int:
         """Run northd and return its exit status."""
         LeaderLabel("northd", lambda: northd_view(run_directory() / "ovn-northd.ctl")).start()
-        return Supervisor(self.command, self.look_after, interval=10.0).run()
+        return Supervisor(self.command, self._poll, interval=_NORTHD_POLL_SECONDS).run()
 
     def command(self) -> Sequence[str]:
         """Wait for NB, set its options, and return northd's command line."""
@@ -241,7 +246,10 @@ class Northd:
         settings = [f"options:northd_probe_interval={os.environ.get('OVN_NORTHD_PROBE_INTERVAL', '5000')}"]
         settings += ["options:use_logical_dp_groups=true"]
         client = ["ovn-nbctl", *tls.options(), f"--db={remotes['nb']}", "--timeout=5"]
-        wait_for("a leader of OVN_Northbound", lambda: run(*client, "init", "--", "set", "NB_Global", ".", *settings))
+        if not self._reconnecting:  # NB has the options then, and may still be electing its own leader
+            initialize = [*client, "init", "--", "set", "NB_Global", ".", *settings]
+            wait_for("a leader of OVN_Northbound", lambda: run(*initialize))
+        self._reconnecting = False
         return [
             "ovn-northd",
             *QUIET,
@@ -258,6 +266,33 @@ class Northd:
         if not self._members:
             return f"unix:{database.socket}"
         return ",".join(tls.remote(address, database.port) for address in self._members)
+
+    def _poll(self) -> bool:
+        """Return whether northd must restart. Raises ToolError."""
+        if self._misses_new_leader():
+            log_line("this member leads OVN_Southbound now; restarting northd, so that it connects at once")
+            self._reconnecting = True
+            return True
+        if time.monotonic() - self._checked < _HOUSEKEEPING:
+            return False
+        self._checked = time.monotonic()
+        return self.look_after()
+
+    def _misses_new_leader(self) -> bool:
+        """Return whether the local member has just been elected in SB, and northd has not found it. Raises ToolError.
+
+        During an election northd's delay between attempts grows to 8 s, and each attempt tries only one member.
+        """
+        try:
+            leads = database_view(SOUTHBOUND).role is Role.LEADER
+        except TimeoutError:
+            return False
+        self._polls_as_leader = self._polls_as_leader + 1 if leads else 0
+        # At the first poll, northd may still be following a leader that handed over without an election.
+        if self._polls_as_leader != 2 or len(self._members) < 2:
+            return False
+        control = run_directory() / "ovn-northd.ctl"
+        return run("ovs-appctl", "-T", "2", "-t", control, "sb-connection-status") != "connected"
 
     def look_after(self) -> bool:
         """Return whether the members changed, which requires a restart of northd. Raises ToolError."""

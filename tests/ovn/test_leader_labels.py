@@ -6,6 +6,7 @@ import pytest
 from ovn_harness import Member, cluster, until
 
 from ovnbridge.kube import blocking
+from ovnbridge.ovn import central
 from ovnbridge.ovn._leader_labels import LeaderLabel, Role, View, database_view
 from ovnbridge.ovn.databases import NORTHBOUND
 
@@ -69,6 +70,17 @@ def test_the_label_follows_the_leader_of_a_real_cluster(tmp_path, monkeypatch):
         others = [member for member in made.members.values() if member is not lost]
         until("the others take the label from a failed node", lambda: leader_alone_is_selected(others))
         assert pods.view_of(lost) == View(Role.FOLLOWER)
+
+
+@pytest.mark.parametrize(("status", "restarts"), [("not connected", [False, True, False]), ("connected", [False] * 3)])
+def test_the_new_leader_of_sb_restarts_a_northd_that_still_waits(monkeypatch, status, restarts):
+    monkeypatch.setenv("NODE_IPS", "192.0.2.1,192.0.2.2,192.0.2.3")
+    monkeypatch.setattr(central, "wait_for", lambda *_: None)
+    monkeypatch.setattr(central, "database_view", lambda _: View(Role.LEADER))
+    monkeypatch.setattr(central, "run", lambda *_: status)
+    northd = central.Northd()
+    northd.command()
+    assert [northd._misses_new_leader() for _ in restarts] == restarts
 
 
 def test_a_standalone_server_leads(tmp_path, monkeypatch):

@@ -175,6 +175,40 @@ def test_ovn_controller_takes_over_from_the_pod_of_kube_ovn(node):
     until("the mismatch is gone", lambda: not node.setting("external_ids:ovn-version-mismatch"))
 
 
+def test_one_container_takes_over_from_kube_ovn_and_hands_over_to_its_successor():
+    """Kube-OVN's DaemonSet starts each new pod beside the old one."""
+    with TemporaryDirectory() as directory:
+        node = Node(Path(directory))
+        for name in ("ovn", "first", "second"):
+            (node.directory / name).mkdir()
+        node.environment["OVN_RUNDIR"] = str(node.directory / "ovn")
+        if "--unixctl" not in node.run("ovn-controller", "--help"):
+            node.emulate_unixctl()
+        pods = []
+        try:
+            node.run("ovsdb-tool", "create")
+            database = node.start("ovsdb-server", "--pidfile", f"--remote=punix:{node.directory}/db.sock")
+            node.vsctl("--no-wait", "init")
+            switch = node.start("ovs-vswitchd", "--disable-system", "--pidfile")
+            before = node.add_pipeline()
+            for name in ("first", "second"):
+                pods.append(node.container("node", "env", f"TMPDIR={node.directory / name}"))
+                until(f"the {name} pod has taken over", (node.directory / name / "ovnbridge-started").exists)
+                until("the bridge has its pipeline again", lambda: node.pipeline() == before)
+                for tool in ("ovs-appctl", "ovn-appctl"):
+                    until(f"{tool} finds its daemon", lambda tool=tool: node.run(tool, "version", check=False))
+            assert (switch.wait(60), database.wait(60)) == (0, 0)
+            assert pods[0].poll() is None, "a container that exits would be restarted, and take over again"
+        finally:
+            for pod in pods:
+                pod.terminate()
+                pod.wait(60)
+            for process in node.processes:
+                process.kill()
+                process.wait()
+            print((node.directory / "log").read_text()[-4000:])
+
+
 @pytest.mark.parametrize(("northd", "works"), [("21.03.0-20.16.1-56.0", True), ("99.03.0-99.0.0-99.0", False)])
 def test_a_node_without_flows_does_not_wait_for_an_older_northd(node, northd, works):
     node.start_southbound()
