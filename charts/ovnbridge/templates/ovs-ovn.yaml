@@ -1,5 +1,6 @@
 {{- /* Open vSwitch of each node. At SIGTERM the container `switch` saves the flows, and the next one restores them. */ -}}
 {{- include "values" . -}}
+{{- $loadsModule := eq .Values.ovnbridge.datapath "system" -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -44,7 +45,7 @@ spec:
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: configuration, mountPath: /etc/openvswitch}
-            {{- if eq $part "switch" }}
+            {{- if and (eq $part "switch") $loadsModule }}
             - {name: modules, mountPath: /lib/modules, readOnly: true}
             {{- end }}
           {{- include "switch.probes" $daemon | nindent 10 }}
@@ -52,4 +53,6 @@ spec:
         {{- end }}
       volumes:
         {{- include "switch.volumes" . | nindent 8 }}
+        {{- if $loadsModule }}
         - {name: modules, hostPath: {path: /lib/modules}}
+        {{- end }}
