@@ -29,7 +29,7 @@ from ovnbridge_lab.nodes.node import find_node_binaries
 from ovnbridge_lab.options import LabOptions, Network
 from ovnbridge_lab.ovn import file_stem
 from ovnbridge_lab.paths import LabPaths
-from ovnbridge_lab.processes import Completed, complete
+from ovnbridge_lab.processes import SLOWDOWN, Completed, complete
 from ovnbridge_lab.remote import Remote
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 _KUBECTL_TIMEOUT = 120.0
 _PULL_TIMEOUT = 600.0
-_CLIENT_TIMEOUT = "20"
+_CLIENT_TIMEOUT = f"{20 * SLOWDOWN:.0f}"
 _POLL = 0.05
 
 
