@@ -6,6 +6,10 @@ import os
 import subprocess
 import sys
 
+from ovnbridge.engine.items import Member, Row
+from ovnbridge.features import FEATURES
+from ovnbridge.node.compile.rows import udp_service
+
 ENTRY_POINTS = """
 [ovnbridge.features]
 ext = ext:FEATURE
@@ -34,3 +38,19 @@ def test_one_module_may_define_a_feature_and_then_import_the_controller(tmp_path
     environment = os.environ | {"PYTHONPATH": str(tmp_path)}
     done = subprocess.run([sys.executable, "-m", "ovnbridge", "count"], env=environment, capture_output=True, text=True)
     assert (done.stdout, done.stderr) == ("read_objects\n", "")
+
+
+def test_the_constants_of_release_0_1_0():
+    from ovnbridge.compile.service import GIVEN_VIPS, ROUTER_NOTE, SWITCH_VIP_NOTE, VPC_NOTE
+    from ovnbridge.compile.subnet import HOLDERS
+
+    assert GIVEN_VIPS == (SWITCH_VIP_NOTE, "ovn.kubernetes.io/router_lb_vip")
+    assert (ROUTER_NOTE, VPC_NOTE) == ("ovn.kubernetes.io/logical_router", "ovn.kubernetes.io/vpc")
+    assert set(HOLDERS.values()) <= {index.name for index in FEATURES.indexes}
+
+
+def test_udp_service_is_a_row_as_in_0_1_0_and_iterable_as_in_0_2_0():
+    row = udp_service("10.96.0.10", 53, ["10.16.0.2:53"])
+    assert isinstance(row, Row)
+    assert row.columns == {"backends": {"10.16.0.2:53"}}
+    assert [type(item) for item in row] == [Row, Member]

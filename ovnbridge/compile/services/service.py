@@ -13,6 +13,7 @@ from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unkn
 from ovnbridge.compile.services import health_checks as lb_health
 from ovnbridge.compile.services import topology as service_topology
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
+from ovnbridge.compile.services.placement import ROUTER_NOTE as ROUTER_NOTE
 from ovnbridge.compile.services.placement import reported, vpc_of_service
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
@@ -41,6 +42,9 @@ from ovnbridge.model.service import (
     service_of,
     slice_ports,
 )
+from ovnbridge.model.service import GIVEN_VIPS as GIVEN_VIPS
+from ovnbridge.model.service import SWITCH_VIP_NOTE as SWITCH_VIP_NOTE
+from ovnbridge.model.service import VPC_NOTE as VPC_NOTE
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:

@@ -17,6 +17,7 @@ from ovnbridge.compile.indexes import (
     IPS_BY_SUBNET,
     SUBNETS_BY_NAMESPACE,
     SUBNETS_WITH_SELECTORS,
+    VIPS_BY_SUBNET,
 )
 from ovnbridge.compile.lease import OWNER_NAMESPACE, eip_lease, own_lease
 from ovnbridge.compile.options import Options, options
@@ -43,6 +44,8 @@ from ovnbridge.model.names import MCAST_PREFIX, U2O_PREFIX, is_ovn, u2o_owner
 __all__ = ["CENTRALIZED", "DISTRIBUTED"]
 
 
+HOLDERS: Final = {"IP": IPS_BY_SUBNET, "Vip": VIPS_BY_SUBNET, "OvnEip": "eip-subnet"}
+"""For extensions of release 0.1.0: the index that finds each kind's objects by their subnet."""
 _HOLDERS: Final = "subnet-holders"
 
 
@@ -317,6 +320,7 @@ INDEXES = (
     Index(IPS_BY_SUBNET, "IP", _by_holder),
     Index(ADDRESSED_IPS_BY_SUBNET, "IP", _by_address),
     subnet_holder("OvnEip", _by_external),
+    Index(HOLDERS["OvnEip"], "OvnEip", _by_external),
     Index("subnet-vpc", "Subnet", _by_vpc),
     Index(SUBNETS_BY_NAMESPACE, "Subnet", _by_namespace),
     Index(SUBNETS_WITH_SELECTORS, "Subnet", _by_selector),

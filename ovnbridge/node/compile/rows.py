@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from typing import Final, cast
 
 from ovnbridge.engine.items import Member, Row
 from ovnbridge.model.kernel import (
@@ -122,10 +122,18 @@ def chain(name: str, rules: Iterable[str], *, hook: str = "") -> Row:
     return Row(NFT_CHAIN, name, {"hook": hook, "rules": "\n".join(rules)})
 
 
-def udp_service(address: str, port: int, backends: Iterable[str]) -> Iterable[Row | Member]:
-    """Yield the valid backends of a UDP address and port. Services of several VPCs may share the address."""
-    yield Row(UDP_SERVICE, (address, port), {}, members=("backends",))
-    yield from (Member(UDP_SERVICE, (address, port), "backends", backend) for backend in backends)
+class _UdpService(Row, frozen=True, gc=False):
+    """One Row, as extensions of release 0.1.0 yield it. Iteration gives the items that several Services can share."""
+
+    def __iter__(self) -> Iterator[Row | Member]:
+        yield Row(self.table, self.key, {}, members=("backends",))
+        for backend in cast(frozenset[str], self.columns["backends"]):
+            yield Member(self.table, self.key, "backends", backend)
+
+
+def udp_service(address: str, port: int, backends: Iterable[str]) -> _UdpService:
+    """Return the valid backends of a UDP address and port. Services of several VPCs may share the address."""
+    return _UdpService(UDP_SERVICE, (address, port), {"backends": frozenset(backends)})
 
 
 def local_address(address: str) -> Row:
