@@ -24,6 +24,10 @@ EXTERNAL_VPC: Final = annotation("vpc_external")
 """Label of a Vpc that mirrors a router created by another program."""
 _NEUTRON_SWITCH: Final = "NeutronSwitch"
 """World table: True for each of Neutron's switches, by name."""
+_NEUTRON_GROUP: Final = "NeutronGroup"
+"""World table: True for the port group `_NEUTRON_DROP_GROUP`, which Neutron creates when it first starts."""
+_NEUTRON_DROP_GROUP: Final = "neutron_pg_drop"
+_NETWORK_KEY: Final = "neutron:network_name"
 
 
 class ExistingRouter(msgspec.Struct, frozen=True):
@@ -40,6 +44,7 @@ class ForeignPort(msgspec.Struct, frozen=True):
     name: str
     switch: str
     networks: tuple[str, ...]
+    is_gateway: bool = False
 
 
 def is_external(reader: Reader, name: str) -> bool:
@@ -53,6 +58,22 @@ def foreign_ports(reader: Reader, vpc: str) -> tuple[ForeignPort, ...]:
     router = reader.get(ExistingRouter, vpc) if reader.query(is_external, vpc) else None
     found = (reader.get(ForeignPort, uuid) for uuid in (router.ports if router is not None else ()))
     return tuple(sorted((port for port in found if port is not None), key=lambda port: port.name))
+
+
+def _shared_with_neutron(reader: Reader) -> bool:
+    """Return whether Neutron uses the same northbound database."""
+    return bool(reader.get(_NEUTRON_GROUP, _NEUTRON_DROP_GROUP))
+
+
+def _ids_for_neutron(reader: Reader, vpc: str) -> dict[str, str]:
+    """Return the external_ids that a subnet's port needs on a router of Neutron. Memoised query.
+
+    Neutron reads the network of every port when the router's gateway changes, and fails unless it is one of its own.
+    It handles each network once, so the port names one that the router has anyway.
+    """
+    networks = (port.switch for port in reader.query(foreign_ports, vpc) if port.switch and not port.is_gateway)
+    network = min(networks, default="")
+    return {_NETWORK_KEY: network} if network else {}
 
 
 def conflicts(reader: Reader, name: str, spec: SubnetSpec) -> Iterator[Fault]:
@@ -87,12 +108,15 @@ def _router(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Existing
 def _port(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, ForeignPort | None]:
     if not _is_foreign(row):
         return uuid, None
-    switch = (row.get("external_ids") or {}).get("neutron:network_name", "")
-    return uuid, ForeignPort(str(key), switch, tuple(sorted(row.get("networks") or ())))
+    ids = row.get("external_ids") or {}
+    networks = tuple(sorted(row.get("networks") or ()))
+    is_gateway = ids.get("neutron:is_ext_gw", "").lower() == "true"
+    return uuid, ForeignPort(str(key), ids.get(_NETWORK_KEY, ""), networks, is_gateway)
 
 
 FACTS: Final = (
     Fact("Logical_Router", ExistingRouter.__name__, _router),
     Fact("Logical_Router_Port", ForeignPort.__name__, _port),
     Fact("Logical_Switch", _NEUTRON_SWITCH, lambda _, key, row: (str(key), _of_neutron(row) or None)),
+    Fact("Port_Group", _NEUTRON_GROUP, lambda _, key, row: (str(key), key == _NEUTRON_DROP_GROUP or None)),
 )

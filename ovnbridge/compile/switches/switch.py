@@ -16,7 +16,7 @@ from ovnbridge.compile.services import hairpin as service_hairpin
 from ovnbridge.compile.services.service import extra_load_balancers, node_load_balancers
 from ovnbridge.compile.subnets import conflicts as subnet_conflict
 from ovnbridge.compile.subnets import view as subnets
-from ovnbridge.compile.subnets.foreign import is_external
+from ovnbridge.compile.subnets.foreign import _ids_for_neutron, is_external
 from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
@@ -30,6 +30,7 @@ from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Pool, Row, Spec, warning
 from ovnbridge.ipam import SubnetFacts
 from ovnbridge.model import address
+from ovnbridge.model.crd._applied import applied_fields
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
@@ -42,6 +43,8 @@ from ovnbridge.model.resource import IP as IP_RESOURCE
 from ovnbridge.model.resource import NODE, OVN_EIP, SUBNET
 
 _RA_DEFAULTS = "address_mode=dhcpv6_stateful,max_interval=30,min_interval=5,send_periodic=true"
+_APPLIED_IN_MEMORY = frozenset({"excludeIps", "gatewayNode", "enableEcmp"})
+"""Fields whose defaults only the controller needs. It does not write them while a GitOps tool manages them."""
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -92,7 +95,8 @@ def _write_back(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
     wanted = default_spec(name, subnet.spec, opts)
     if wanted != subnet.spec:
         before, after = msgspec.to_builtins(subnet.spec), msgspec.to_builtins(wanted)
-        fields = sorted({*before, *after})
+        untouched = applied_fields(subnet.metadata) & _APPLIED_IN_MEMORY
+        fields = sorted({*before, *after} - untouched)
         changed = {field: after.get(field) for field in fields if before.get(field) != after.get(field)}
         if changed:
             yield Spec("Subnet", name, changed)
@@ -134,6 +138,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
             "peer": None,
             "ipv6_ra_configs": _advertisement(view, spec),
         },
+        reader.query(_ids_for_neutron, view.vpc),
         # Clear `gateway_chassis` in case an external port had this name. The default external switch keeps it.
         members=() if view.name == opts.external_gateway_switch else ("gateway_chassis",),
     )

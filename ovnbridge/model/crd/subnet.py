@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar
 
-from ovnbridge.model.crd import subnet_rules
+from msgspec.structs import force_setattr, replace
+
+from ovnbridge.model import address
+from ovnbridge.model.crd import _applied, subnet_rules
 from ovnbridge.model.crd.base import (
     BigInt,
     Conditions,
@@ -108,6 +111,13 @@ class SubnetSpec(
         "allow_subnets",
         "vips",
         "u2o_interconnection_ip",
+    )
+    _lower_case: ClassVar[tuple[str, ...]] = (
+        "cidr_block",
+        "gateway",
+        "exclude_ips",
+        "external_egress_gateway",
+        "allow_subnets",
     )
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(rules=subnet_rules.SPEC)
@@ -347,5 +357,24 @@ class Subnet(Object, frozen=True, kw_only=True):
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(rules=(subnet_rules.NAME,))
 
+    metadata: _applied.Metadata
     spec: SubnetSpec = SubnetSpec()
     status: SubnetStatus = SubnetStatus()
+
+    def __post_init__(self) -> None:
+        """Normalise the CIDRs and gateways that a GitOps tool manages, because the controller does not rewrite them."""
+        _applied.keep_applied(self)
+        spec, applied = self.spec, _applied.applied_fields(self.metadata)
+        written = spec.cidr_block + spec.gateway
+        if not applied or not spec.cidr_block or written != written.lower():
+            return
+        try:
+            cidr_block = address.normalise(spec.cidr_block)
+            gateway = address.default_gateway(cidr_block, spec.gateway)
+        except ValueError:
+            return  # The controller reports the field.
+        if "cidrBlock" in applied:
+            spec = replace(spec, cidr_block=cidr_block)
+        if "gateway" in applied:
+            spec = replace(spec, gateway=gateway)
+        force_setattr(self, "spec", spec)

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from msgspec.structs import force_setattr
+
+from ovnbridge.model.crd import _applied
 from ovnbridge.model.crd.base import Condition, Conditions, Object, Status, Value, doc
 from ovnbridge.model.crd.core import LabelSelector
 
@@ -35,8 +38,17 @@ class VlanStatus(Status, frozen=True, kw_only=True):
 class Vlan(Object, frozen=True, kw_only=True):
     """A VLAN of a physical network."""
 
+    metadata: _applied.Metadata
     spec: VlanSpec = VlanSpec()
     status: VlanStatus = VlanStatus()
+
+    def __post_init__(self) -> None:
+        """Move the deprecated fields that a GitOps tool manages, because the controller does not remove them."""
+        _applied.keep_applied(self)
+        if _applied.applied_fields(self.metadata) & {"vlanId", "providerInterfaceName"}:
+            spec = self.spec
+            moved = VlanSpec(id=spec.id or spec.vlan_id, provider=spec.provider or spec.provider_interface_name)
+            force_setattr(self, "spec", moved)
 
 
 class CustomInterface(Value, frozen=True, kw_only=True):
