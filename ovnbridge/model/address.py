@@ -35,7 +35,7 @@ SPECIAL: Final = tuple(
     )
 )
 _MAC = re.compile(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}")
-_NOT_SHORTEST: Final = re.compile(r"(?:^|:)0|::.*::|(?:[^,./]*:){7}")
+_NOT_SHORTEST: Final = re.compile(r"[A-F]|(?:^|:)0|::.*::|(?:[^,./]*:){7}")
 """Matches every IPv6 address that is not in its shortest form, and some that are."""
 _BETWEEN_ADDRESSES: Final = re.compile(r"(,|/|\.\.)")
 _OCTETS: Final = {str(number): number for number in range(256)}
@@ -151,9 +151,9 @@ def canonical(text: str) -> str:
 
 
 def shortest(text: str) -> str:
-    """Convert each IPv6 address in a list, range or CIDR to its shortest form, so that it can be compared as text.
+    """Convert each IPv6 address in a list, range or CIDR to its shortest lower-case form, which compares as text.
 
-    Other text is left unchanged. So is an upper-case address, so that validation can reject it as written.
+    Other text is left unchanged.
     """
     return _shortest(text) if ":" in text and _NOT_SHORTEST.search(text) else text
 
@@ -161,8 +161,7 @@ def shortest(text: str) -> str:
 @lru_cache(maxsize=8192)
 def _shortest(text: str) -> str:
     return "".join(
-        canonical(part) if ":" in part and part == part.lower() and host_family(part) else part
-        for part in _BETWEEN_ADDRESSES.split(text)
+        canonical(part) if ":" in part and host_family(part) else part for part in _BETWEEN_ADDRESSES.split(text)
     )
 
 

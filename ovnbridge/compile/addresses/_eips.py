@@ -65,7 +65,7 @@ def _fixed_fields(eip: Eip, lease: Lease) -> Iterator[tuple[str, str, str]]:
     v4_field, v6_field = _address_fields(eip)
     yield "externalSubnet", spec.external_subnet, lease.subnet
     yield v4_field, spec.v4_ip, lease.v4
-    yield v6_field, address.shortest(spec.v6_ip.lower()), lease.v6
+    yield v6_field, spec.v6_ip, lease.v6
     yield "macAddress", spec.mac_address.lower(), lease.mac.lower()
 
 

@@ -70,7 +70,7 @@ def _gateway(reader: Reader, endpoint: Endpoint) -> NodeView | None:
         return None
     nodes = [node for name in reader.query(node_names) if (node := reader.query(node_view, name))]
     written = (endpoint.spec.private_ip, *(endpoint.spec.private_ips or ()))
-    hosts = {address.shortest(host.lower()) for host in written}
+    hosts = {address.shortest(host) for host in written}
     by_address = (node for node in nodes if not hosts.isdisjoint(node.addresses))
     by_name = (node for node in nodes if node.name == endpoint.spec.hostname.lower())
     return next(by_address, None) or next(by_name, None)

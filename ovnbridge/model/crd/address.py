@@ -42,6 +42,8 @@ class IPSpec(
     There is one per pod interface, so equal strings are shared to save memory.
     """
 
+    _lower_case: ClassVar[tuple[str, ...]] = ("ip_address", "v6_ip_address")
+
     pod_name: Annotated[str, doc("Pod (or virtual machine) that holds the addresses.")] = ""
     namespace: Annotated[
         str, doc("Namespace of the holder; empty for a node, default for a subnet's own addresses.")
@@ -156,6 +158,7 @@ class VipSpec(Value, frozen=True, kw_only=True, rename=_VIP_NAMES):
     """The address to reserve."""
 
     addresses: ClassVar[tuple[str, ...]] = ("v6_ip",)
+    _lower_case: ClassVar[tuple[str, ...]] = ("v6_ip",)
 
     namespace: Annotated[
         str, doc("Namespace of the pods that may use the address. If this and type are empty, it has no port.")

@@ -170,13 +170,19 @@ def make_exact(holder: msgspec.Struct, *fields: str) -> None:
 def shorten(holder: msgspec.Struct, *fields: str) -> None:
     """Normalise the IPv6 addresses in these fields of a struct under construction.
 
-    All later code can then compare addresses as text. The object in Kubernetes is not modified.
+    All later code can then compare addresses as text. The object in Kubernetes is not modified. Kube-OVN rejects upper
+    case in the fields that the struct lists in `_lower_case`, so such a value stays as written, for the error.
     """
     for field in fields:
         value = getattr(holder, field)
-        short = shortest(value) if isinstance(value, str) else tuple(map(shortest, value))
+        normalise = _shortest_if_lower_case if field in getattr(holder, "_lower_case", ()) else shortest
+        short = normalise(value) if isinstance(value, str) else tuple(map(normalise, value))
         if short != value:
             msgspec.structs.force_setattr(holder, field, short)
+
+
+def _shortest_if_lower_case(text: str) -> str:
+    return shortest(text) if text == text.lower() else text
 
 
 class Value(msgspec.Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True, rename=camel):

@@ -32,7 +32,9 @@ LONG, SHORT = "2001:db8:7:0:0::5", "2001:db8:7::5"
         ("1::2:0:0:0:3", "1:0:0:2::3"),
         ("1:0:0:0:2::3", "1::2:0:0:3"),
         ("::/0", "::/0"),
-        ("FD00:0::1", "FD00:0::1"),  # validation rejects it as written
+        ("FD00:0::1", "fd00::1"),
+        ("fd00::AB/64", "fd00::ab/64"),
+        ("00:00:00:0A:BB:01", "00:00:00:0A:BB:01"),
         ("00:00:00:0a:bb:01", "00:00:00:0a:bb:01"),
         ("x:0::y,:0::,%0:", "x:0::y,:0::,%0:"),
     ],
@@ -76,6 +78,18 @@ def test_every_field_that_holds_addresses(struct: type[Any], field: Any) -> None
     given: Any = LONG if field.default == "" else [LONG]
     read = getattr(convert({field.encode_name: given}, struct), field.name)
     assert read == (SHORT if field.default == "" else (SHORT,))
+
+
+@pytest.mark.parametrize(("struct", "field"), _fields())
+def test_upper_case_is_normalised_unless_kube_ovn_rejects_it(struct, field):
+    rejected = {
+        "SubnetSpec": ("cidrBlock", "gateway", "excludeIps", "externalEgressGateway", "allowSubnets"),
+        "VipSpec": ("v6ip",),
+        "IPSpec": ("ipAddress", "v6IpAddress"),
+    }
+    expected = SHORT.upper() if field.encode_name in rejected.get(struct.__name__, ()) else SHORT
+    given = SHORT.upper() if field.default == "" else [SHORT.upper()]
+    assert getattr(convert({field.encode_name: given}, struct), field.name) in (expected, (expected,))
 
 
 def test_nodes_say_addresses_in_any_form() -> None:
