@@ -32,7 +32,7 @@ from ovnbridge.operations.paths.reachability import End, Reach
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
 from ovnbridge.operations.policy.recent import Replay
-from ovnbridge.operations.sources import _yaml, manifests
+from ovnbridge.operations.sources import _validation, _yaml, manifests
 from ovnbridge.operations.sources.files import InputError, why
 
 MOST_BYTES: Final = 64 << 10
@@ -161,6 +161,8 @@ def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Ite
             raise InputError(f"a {name} lacks metadata.name")
         if name in _CLUSTER_KINDS and not cluster_policies:
             raise InputError(f"the controller enforces {name} only with --enable-anp")
+        if reason := _validation.rejection(found):
+            raise InputError(f"{name} {metadata['name']}: {reason}")
         namespace = metadata.get("namespace") or question.namespace or "default"
         metadata = {key: metadata[key] for key in ("name", "labels", "annotations") if key in metadata}
         metadata["namespace"] = namespace if kind.resource.namespaced else ""

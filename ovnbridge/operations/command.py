@@ -129,7 +129,7 @@ def _sources(values: argparse.Namespace) -> sysdump.Sources:
 async def _compiled(values: argparse.Namespace) -> ControllerState:
     """Return the state after a dry run, for queries about desired rows. No NB database is needed."""
     state, notes, settings = await loading.read_state(values, nb_needed=False)
-    if notes.problems and notes.manifests:
+    if notes.rejected or (notes.problems and notes.manifests):
         raise InputError("cannot evaluate policies until the unreadable objects are corrected")
     for kind in () if settings.enable_anp else _CLUSTER_POLICIES:
         if count := state.world.size(kind):

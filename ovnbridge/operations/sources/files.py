@@ -23,7 +23,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
-from ovnbridge.operations.sources import _yaml, manifests
+from ovnbridge.operations.sources import _validation, _yaml, manifests
 from ovnbridge.ovsdb.dumps import documents
 from ovnbridge.ovsdb.file import NB_SCHEMA, SB_SCHEMA, FileDatabase
 from ovnbridge.settings import FLAGS_VARIABLE
@@ -70,6 +70,8 @@ class Notes(msgspec.Struct):
     """Why OVN SB was not examined, or "" if it was."""
     manifests: bool = False
     """Whether the objects are an application's manifests rather than a cluster dump."""
+    rejected: bool = False
+    """Whether `problems` has an object that an API server would reject."""
 
 
 def why(error: Exception) -> str:
@@ -209,6 +211,9 @@ def read_manifests(path: Path) -> list[Json]:
         raise InputError(f"{path}: {why(error)}") from error
     if warnings or not found:
         raise InputError("; ".join(warnings) or f"{path}: no Kubernetes objects")
+    for manifest in found:
+        if "metadata" in manifest and (reason := _validation.rejection(manifest)):
+            raise InputError(f"{path}: {manifest['kind']} {manifest['metadata']['name']}: {reason}")
     return found
 
 
@@ -266,21 +271,38 @@ async def from_files(
         if not objects or (nb is not None and not notes.manifests):  # an incomplete dump would plan deletions
             raise InputError(f"{path}: {reason}" if objects else _unparsed(path, reason))
         notes.warnings.append(_unparsed(path, reason))
+    objects = list(_accepted(objects, notes))
     if notes.manifests or nb is None:
         objects = manifests.applied(objects, namespace, notes.warnings.append)
     state = ControllerState(database, southbound)
     database.publish()
     if southbound is not None:
         southbound.publish()
-    notes.problems = feed_objects(state, also(objects))
+    notes.problems += feed_objects(state, also(objects))
     if not database.says_uuids:
         _take_uuids(state)
     notes.warnings += () if notes.manifests else held(state)
-    if not any(state.world.size(kind) for kind in _BY_KIND):
+    if not notes.problems and not any(state.world.size(kind) for kind in _BY_KIND):
         ignored = "".join(f"; ignored: {warning}" for warning in notes.warnings[:5])
         kinds = ", ".join(_BY_KIND)
         raise InputError(f"{directory}: no objects of the kinds that the controller reads ({kinds}){ignored}")
     return state, notes
+
+
+def _accepted(objects: Iterable[Json], notes: Notes) -> Iterator[Json]:
+    """Yield the objects that an API server would accept, and add the others to the problems.
+
+    An object with a uid comes from an API server, which may be a newer one. Of those, only a NetworkPolicy is checked,
+    because users export one, edit it and then test it.
+    """
+    for candidate in objects:
+        metadata = candidate.get("metadata")
+        needs_check = metadata is not None and (not metadata.get("uid") or candidate["kind"] == "NetworkPolicy")
+        if needs_check and (reason := _validation.rejection(candidate)):
+            notes.problems.append(Malformed(f"{candidate['kind']} {candidate['metadata']['name']}", reason))
+            notes.rejected = True
+        else:
+            yield candidate
 
 
 async def _database(path: Path, columns: Mapping[str, Sequence[str]], stand_in: Path) -> FileDatabase:

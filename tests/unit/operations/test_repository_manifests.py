@@ -13,7 +13,9 @@ from ovnbridge.cli import main
 def workload(kind: str, name: str, place: str = "", more: str = "") -> str:
     container = "{name: c, ports: [{containerPort: 8080}]}"
     template = f"template: {{metadata: {{labels: {{app: {name}}}}}, spec: {{containers: [{container}]{more}}}}}"
-    spec = f"jobTemplate: {{spec: {{{template}}}}}" if kind == "CronJob" else f"selector: {{a: b}}, {template}"
+    spec = f"selector: {{matchLabels: {{app: {name}}}}}, {template}"
+    if kind == "CronJob":
+        spec = f"jobTemplate: {{spec: {{{template}}}}}"
     group = "batch" if kind.endswith("Job") else "apps"
     return f"---\n{{apiVersion: {group}/v1, kind: {kind}, metadata: {{name: {name}{place}}}, spec: {{{spec}}}}}\n"
 
