@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (8d152711da099532) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (a5327309bc1956a8) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

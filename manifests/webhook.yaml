@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (8d152711da099532) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (a5327309bc1956a8) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -190,7 +190,7 @@ webhooks:
         expression: >-
           request.resource.resource != 'services' || has(object.spec.externalIPs) || object.spec.type == 'LoadBalancer' ||
           has(object.metadata.annotations) &&
-          object.metadata.annotations.exists(key, key.matches('[.]kubernetes[.]io/(bgp|logical_(router|switch)|(router|switch)_lb_vip)$'))
+          object.metadata.annotations.exists(key, key.matches('[.]kubernetes[.]io/(bgp|vpc|logical_(router|switch)|(router|switch)_lb_vip)$'))
       - name: not-selected-by-kubernetes
         expression: >-
           !(request.userInfo.username in ['system:serviceaccount:kube-system:endpointslice-controller', 'system:kube-controller-manager'] &&

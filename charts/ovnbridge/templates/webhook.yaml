@@ -132,7 +132,7 @@ webhooks:
         expression: >-
           request.resource.resource != 'services' || has(object.spec.externalIPs) || object.spec.type == 'LoadBalancer' ||
           has(object.metadata.annotations) &&
-          object.metadata.annotations.exists(key, key.matches('[.]kubernetes[.]io/(bgp|logical_(router|switch)|(router|switch)_lb_vip)$'))
+          object.metadata.annotations.exists(key, key.matches('[.]kubernetes[.]io/(bgp|vpc|logical_(router|switch)|(router|switch)_lb_vip)$'))
       - name: not-selected-by-kubernetes
         expression: >-
           !(request.userInfo.username in ['system:serviceaccount:kube-system:endpointslice-controller', 'system:kube-controller-manager'] &&
