@@ -20,12 +20,14 @@ SHUFFLED := --random-order $(if $(SEED),--random-order-seed=$(SEED))
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
 MATRICES := tests/unit tests/oracle
 OWN_PARTS := $(addprefix tests/,cluster conformance console emulated faults install kernel nat)
+INTEGRATIONS := tests/cluster/test_neutron.py tests/cluster/test_real_metallb.py tests/install/test_neutron_on_nodes.py
+NOT_INTEGRATIONS := $(addprefix --ignore=,$(INTEGRATIONS))
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
 SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real \
-	test-console test-faults test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
+	test-integrations test-console test-faults test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
 
@@ -121,10 +123,15 @@ test-emulated: test-tools
 	@$(IMAGE_PYTEST) $(LONG) tests/emulated
 
 test-cluster: test-tools
-	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "slow and not real_kubernetes and not real_nodes" tests/cluster tests/nat
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "slow and not real_kubernetes and not real_nodes" $(NOT_INTEGRATIONS) tests/cluster tests/nat
 
 test-cluster-real: test-tools nodes
-	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "real_kubernetes or real_nodes" tests/cluster
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "real_kubernetes or real_nodes" $(NOT_INTEGRATIONS) tests/cluster
+
+test-integrations: test-tools nodes image
+	@tools/neutron > /dev/null
+	@kubernetes/build.sh metallb
+	@$(IMAGE_PYTEST) $(INTEGRATIONS)
 
 test-console: test-tools kube
 	@tools/system-packages chromium
@@ -137,7 +144,7 @@ test-components: test-tools nodes
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) $(addprefix --ignore=,$(MATRICES) $(OWN_PARTS))
 
 test-install: test-tools nodes image
-	@$(IMAGE_PYTEST) $(LONG) tests/install --ignore=tests/install/test_upgrade.py
+	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) --ignore=tests/install/test_upgrade.py
 
 test-upgrade: test-tools nodes image
 	@$(IMAGE_PYTEST) -s $(LONG) tests/install/test_upgrade.py
@@ -204,6 +211,7 @@ LOCK := uv pip compile --quiet --universal --python-version 3.11 --generate-hash
 lock: $(VENV)/.installed
 	@$(BIN)/$(LOCK) --output-file requirements.lock pyproject.toml
 	@$(BIN)/$(LOCK) --constraints requirements.lock --all-extras --output-file requirements-dev.lock pyproject.toml
+	@$(BIN)/$(subst --universal,,$(LOCK)) --output-file lab/neutron/requirements.lock lab/neutron/requirements.in
 
 crds: $(VENV)/.installed
 	@$(BIN)/python tools/generate_crds.py

@@ -5,6 +5,7 @@
 #   kubernetes/build.sh               the control plane: kube-apiserver, its companions, kubectl, etcd
 #   kubernetes/build.sh nodes         also what real nodes run: kubelet, kube-proxy, containerd, CNI plug-ins, container images
 #   kubernetes/build.sh conformance   also Kubernetes' own network tests, those of the network-policy-api, and Multus
+#   kubernetes/build.sh metallb       the control plane, and MetalLB's controller and speaker
 #   kubernetes/build.sh --print       print the directory that holds (or will hold) the binaries, and build nothing
 set -eu
 
@@ -36,6 +37,9 @@ ginkgo                   cluster     github.com/onsi/ginkgo/v2              /gin
 e2e.test                 cluster     k8s.io/kubernetes                      ./e2e
 multus                   multus      gopkg.in/k8snetworkplumbingwg/multus-cni.v4 /cmd/multus
 network-policy-api.test  network-policy-api sigs.k8s.io/network-policy-api  ./'
+metallb='
+metallb-controller       metallb     go.universe.tf/metallb                 /controller
+metallb-speaker          metallb     go.universe.tf/metallb                 /speaker'
 
 # The versions are those that the go.mod files require.
 required() { sed -n "s|^\(require\)\{0,1\}[[:space:]]*$2 \(v[0-9][^ ]*\).*|\2|p" "$here/$1/go.mod" | head -n 1; }
@@ -54,7 +58,8 @@ case ${1:-} in
     '') wanted=$control_plane ;;
     nodes) wanted=$control_plane$nodes ;;
     conformance) wanted=$control_plane$nodes$conformance ;;
-    *) die "unknown argument $1: nodes, conformance or --print" ;;
+    metallb) wanted=$control_plane$metallb ;;
+    *) die "unknown argument $1: nodes, conformance, metallb or --print" ;;
 esac
 mkdir -p "$output"
 
@@ -157,7 +162,7 @@ else
     say "nothing to build: Kubernetes $kubernetes_version is in $output"
 fi
 # Images are made anew when their recipe or the programs in them change.
-if [ "$wanted" != "$control_plane" ]; then
+if [ "${1:-}" = nodes ] || [ "${1:-}" = conformance ]; then
     recipe=$(cat "$here"/images/* "$here/cluster/go.mod" "$here/coredns/go.mod" | cksum)
     if [ "$(cat "$output/images/recipe" 2>/dev/null)" != "$recipe" ]; then
         say "making container images"

@@ -45,6 +45,7 @@ Check = Literal[
     "link-down",
     "match-not-resolved",
     "mtu-mismatch",
+    "neutron-setting",
     "no-integration-bridge",
     "node-interface",
     "node-without-chassis",

@@ -107,6 +107,8 @@ async def test_a_subnet_on_a_router_of_neutron() -> None:
             pod("client", "node2", subnet="hybrid"),
         )
         address = (await lab.wait_pods("default"))[0]["status"]["podIP"]
+        network_of_port = ("get", "Logical_Router_Port", f"{VPC}-hybrid", 'external_ids:"neutron:network_name"')
+        assert (await lab.nbctl(*network_of_port)).strip() == SWITCH, "Neutron reads this key of every port"
         await vpc_lists(SWITCH, "hybrid")
 
         async def connected() -> bool:

@@ -25,3 +25,9 @@ async def python(lab: Lab, *arguments: str, machine: str = "central", timeout: f
 async def command(lab: Lab, *arguments: str, machine: str = "central") -> Completed:
     """One of ovnbridge's commands."""
     return await python(lab, "-m", "ovnbridge", *arguments, machine=machine)
+
+
+async def only_network(lab, netns):
+    """Return the prefix that runs one of this host's programs, with this host's files, in a network namespace."""
+    (option,) = (word for word in await lab.remote.in_pod(netns) if word.startswith("--net="))
+    return ("nsenter", option, "--")

@@ -19,7 +19,7 @@ from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, options_of, router_mac
 from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
 from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_route, switch_port
-from ovnbridge.compile.subnets.foreign import is_external
+from ovnbridge.compile.subnets.foreign import _shared_with_neutron, is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import _gateway_session, _mtu, _nat_users, bfd, failover, next_hops
@@ -398,7 +398,9 @@ def _port(reader: Reader, router: str, name: str, found: Attachment, chassis_ord
     uplink: dict[str, Value] = {"type": "router", "addresses": frozenset({"router"}), "options": peer}
     yield switch_port(switch_router_port_name(found.subnet, router), found.subnet, uplink)
     yield from gateway_chassis(name, chassis_order)
-    if len(chassis_order) > 1 and (interval := options_of(reader, GatewayOptions).gateway_failover_interval) > 0:
+    interval = options_of(reader, GatewayOptions).gateway_failover_interval
+    # The two options apply to all gateways of the database, and Neutron sets them too.
+    if len(chassis_order) > 1 and interval > 0 and not _shared_with_neutron(reader):
         yield from (Member("NB_Global", (), "options", key, str(interval)) for key in ("bfd-min-rx", "bfd-min-tx"))
     if reader.query(_has_many_routers, found.subnet):
         yield Member("Logical_Switch", found.subnet, "other_config", "broadcast-arps-to-all-routers", "false")

@@ -24,6 +24,7 @@ from ovnbridge.operations.checks import limits as doctor_limits
 from ovnbridge.operations.checks import matches as doctor_matches
 from ovnbridge.operations.checks import observed as doctor_observed
 from ovnbridge.operations.checks._exposure import exposed_vpcs
+from ovnbridge.operations.checks._neutron import has_neutron, neutron_settings
 from ovnbridge.operations.checks._workarounds import active_workarounds
 from ovnbridge.operations.checks.conflicts import conflicts
 from ovnbridge.operations.checks.pods import (
@@ -111,7 +112,10 @@ def chassis_and_nodes(facts: Facts) -> Iterator[Finding]:
             where = ("Chassis", name)
             found = facts.remedied("chassis-without-node", "warning", (" ".join(where),), message, where)
             action = f"only if that host is permanently removed: ovn-sbctl chassis-del {name}"
-            yield found if found.about else msgspec.structs.replace(found, action=action)
+            if found.about:
+                yield found
+            elif not has_neutron(facts):  # Otherwise the chassis is probably one of OpenStack's compute hosts.
+                yield msgspec.structs.replace(found, action=action)
     for node in sorted(set(facts.all("Node")) - set(known.values())):
         message = "ovn-controller of this node has not registered"
         action = "run `ovnbridge doctor --node` there"
@@ -307,6 +311,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     doctor_limits.cluster_size,
     doctor_limits.unsupported_settings,
     active_workarounds,
+    neutron_settings,
     exposed_vpcs,
     doctor_matches.unresolved_matches,
     failing_conditions,

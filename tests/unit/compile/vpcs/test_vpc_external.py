@@ -190,6 +190,21 @@ def gateways(cluster: Cluster) -> list[str]:
     return [row["chassis_name"] for row in rows]
 
 
+def test_the_bfd_interval_between_gateway_nodes_is_left_to_neutron():
+    cluster = ready(G1, G2, EXTERNAL, eip("v1-external"), vpc("v1", enableExternal=True))
+    assert cluster.row("NB_Global", ())["options"]["bfd-min-rx"] == "400"
+    cluster.memory.put("Port_Group", name="neutron_pg_drop")
+    cluster.run()
+
+    def maintain(content):
+        (row,) = content["NB_Global"].values()
+        row["options"] = {**row["options"], "bfd-min-rx": "1000"}
+
+    cluster.database.edit(maintain)
+    cluster.run()
+    assert cluster.row("NB_Global", ())["options"]["bfd-min-rx"] == "1000"
+
+
 def test_a_chassis_that_loses_the_external_gateway_goes_last() -> None:
     """The session is lost on one chassis after the other, and then recovers."""
     nodes = [gateway(f"n-{n}", f"192.168.0.1{n}", f"chassis-{n}", external_gw="true") for n in (1, 2, 3)]
