@@ -32,6 +32,10 @@ _PORT_NAME: Final = {
     "message": "is not a port name, which has a letter and at most 15 characters; write a number without quotes",
 }
 _PORT_NUMBER: Final = {"minimum": 1, "maximum": 65535}
+_QUANTITY: Final = {
+    "pattern": r"^\s*[+-]?[0-9.]+([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]+)?\s*$",
+    "message": "is not a quantity, such as 100m or 1Gi",
+}
 _RULES: Final[Mapping[tuple[str, str], _Schema]] = {
     ("io.k8s.api.core.v1.ContainerPort", "name"): _PORT_NAME,
     ("io.k8s.api.core.v1.ContainerPort", "containerPort"): _PORT_NUMBER,
@@ -67,6 +71,7 @@ def _kubernetes() -> _Schema:
     document: _Schema = json.loads(gzip.decompress(files(__package__).joinpath("kubernetes.json.gz").read_bytes()))
     for (definition, field), rules in _RULES.items():
         document["definitions"][definition]["properties"][field].update(rules)
+    document["definitions"]["io.k8s.apimachinery.pkg.api.resource.Quantity"].update(_QUANTITY)
     return document
 
 
