@@ -29,7 +29,7 @@ RANGE = ("172.31.0.100", "172.31.0.101")
 KINDS = {
     "BFDProfile": ("bfdprofiles", "v1beta1"),
     "BGPAdvertisement": ("bgpadvertisements", "v1beta1"),
-    "BGPPeer": ("bgppeers", "v1beta2"),
+    "BGPPeer": ("bgppeers", "v1beta1", "v1beta2"),
     "Community": ("communities", "v1beta1"),
     "ConfigurationState": ("configurationstates", "v1beta1"),
     "IPAddressPool": ("ipaddresspools", "v1beta1"),
@@ -37,13 +37,13 @@ KINDS = {
     "ServiceBGPStatus": ("servicebgpstatuses", "v1beta1"),
     "ServiceL2Status": ("servicel2statuses", "v1beta1"),
 }
-"""The kinds that MetalLB's programs watch or write, with the plural and the version of each."""
+"""The kinds that MetalLB's programs watch or write, with the plural and the versions of each."""
 
 
-def definition(kind, plural, version):
+def definition(kind, plural, *versions):
     """Return a CRD that accepts any content."""
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    served = {"name": version, "served": True, "storage": True, "schema": schema, "subresources": {"status": {}}}
+    served = {"served": True, "schema": schema, "subresources": {"status": {}}}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -52,7 +52,7 @@ def definition(kind, plural, version):
             "group": "metallb.io",
             "scope": "Namespaced",
             "names": {"kind": kind, "plural": plural},
-            "versions": [served],
+            "versions": [{"name": version, "storage": version == versions[-1], **served} for version in versions],
         },
     }
 
