@@ -101,7 +101,8 @@ class RealCluster:
     async def act(self, name: str, action: str) -> None:
         if action == "start":
             self._plane.launch(name)
-            await self._plane.wait_ready(name)
+            if API_SERVER in self._plane.processes:  # only the API server shows whether etcd is ready
+                await self._plane.wait_ready(name)
         else:
             await self._plane.halt(name, kill=action == "kill")
 

@@ -100,21 +100,24 @@ class Informer:
                 version = ""
             except CONNECTION_ERRORS as error:
                 log.info("watch_lost", error=repr(error))
+                version = ""  # etcd may have been restored, and a resumed watch would skip events
             await asyncio.sleep(delay * random.uniform(0.5, 1.0))
             delay = min(delay * 2, _BACK_OFF_LAST)
 
     async def _list(self) -> str:
+        newest = max(map(_version, self.objects.values()), default=0)
         answer = await self._client.list(self.resource)
         found = {key_of(value): value for value in answer.get("items") or ()}
         version: str = answer["metadata"]["resourceVersion"]
+        restored = int(version) < newest
         for key, old in list(self.objects.items()):
-            if key not in found and _version(old) <= int(version):
+            if key not in found and (restored or _version(old) <= int(version)):
                 self._unset(key, old)
         for key, value in found.items():
             # Items of a list have no kind of their own.
             value = {"apiVersion": self.resource.api_version, "kind": self.resource.kind, **value}
             known = self.objects.get(key)
-            if known is None or _version(known) < _version(value):
+            if known is None or restored or _version(known) < _version(value):
                 self._set(key, known, value)
         self._gone.clear()
         return version

@@ -9,7 +9,8 @@ resourceVersions increase across all objects of a kind, which gives these rules:
 - A list replaces everything, except newer replies that arrived while it was being read.
 
 A server that is restored from a backup restarts at lower versions. An event with a lower version therefore raises
-`Rewound`, which triggers a relist.
+`Rewound`, which triggers a relist. A resumed watch delivers no such event, so the reflector also asks for the server's
+version before it resumes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Lists and watches one kind, and keeps a sink in sync with the API server.
 
-The sink is notified only of changes. After a failure the watch resumes, with backoff, or the kind is listed again if
-continuity is lost. An object that cannot be decoded is reported and keeps its previous value. Large lists and bursts of
-events are processed in slices, so the event loop is never blocked for long.
+The sink is notified only of changes. After a failure the watch resumes, with backoff. The kind is listed again if
+continuity is lost, or if etcd may have been restored from a backup. An object that cannot be decoded is reported and
+keeps its previous value. Large lists and bursts of events are processed in slices, so the event loop is never blocked
+for long.
 """
 
 from __future__ import annotations
@@ -149,6 +150,7 @@ class Reflector(Generic[T]):
         self._backoff = Backoff(first=0.1, longest=30.0, random_source=self._random)
         self._known: Known[T] = Known(complete=not self._selectors)
         self._version = ""
+        self._api_version = ""
         self._last_problem = ""
 
     @property
@@ -169,8 +171,11 @@ class Reflector(Generic[T]):
                 try:
                     while True:
                         await self._watch_once()
+                        await self._check_history()
                 except (_Relist, Rewound) as reason:
-                    log.info("relist", resource=self._name, reason=reason)
+                    # The connection has logged an unreachable server, once for all kinds.
+                    logged = isinstance(reason.__cause__, ApiError) and reason.__cause__.unreachable
+                    log.log(logging.DEBUG if logged else logging.INFO, "relist", resource=self._name, reason=reason)
                     await self._sleep(self._backoff.next())
         finally:
             self.connected = False
@@ -261,7 +266,7 @@ class Reflector(Generic[T]):
                 break
             params["continue"] = page.metadata.continue_token
             params.pop("resourceVersion", None)
-        version = page.metadata.resource_version
+        version, self._api_version = page.metadata.resource_version, page.api_version
         await self._install(objects, versions, number(version), version)
         self.lists += 1
 
@@ -340,7 +345,40 @@ class Reflector(Generic[T]):
         if time.monotonic() - started < STABLE_SECONDS or least:
             await self._sleep(max(self._backoff.next(), least))
 
+    async def _check_history(self) -> None:
+        """Raise _Relist or Rewound unless the server still has the history that the last watch followed.
+
+        After a restore of etcd, the server accepts a watch from a version that it has not reached, and skips all events
+        up to it. By the time this client reconnects, the server may also have passed that version with other changes.
+        So equal or higher versions prove nothing after an outage, and every restore needs an outage.
+        """
+        params: dict[str, str | int] = {**self._selectors, "limit": 1}
+        try:
+            body = await self._connection.request("GET", self.resource.path(self.namespace), params=params)
+            page = decode(pages, body)
+        except ApiError as error:
+            if not error.unreachable and error.status < 500:
+                return  # the next watch gets the same refusal, and handles it
+            self.connected = False
+            raise _Relist(f"the server was unavailable: {error}") from error
+        except UNREADABLE as error:
+            raise _Relist("malformed list") from error
+        if page.api_version != self._api_version:
+            raise _Relist(f"the kind is now served as {page.api_version}")
+        current = number(page.metadata.resource_version)
+        if UNKNOWN < current < self._known.position:
+            self._version = ""
+            raise Rewound(f"the server is at version {current}, and was at {self._known.position}")
+
     async def _read_events(self, params: dict[str, str | int], idle_timeout: float) -> None:
+        # A watch of a kind that rarely changes delivers no line for a long time.
+        stable = asyncio.get_running_loop().call_later(STABLE_SECONDS, setattr, self, "connected", True)
+        try:
+            await self._read_lines(params, idle_timeout)
+        finally:
+            stable.cancel()
+
+    async def _read_lines(self, params: dict[str, str | int], idle_timeout: float) -> None:
         path = self.resource.path(self.namespace)
         slice_started = time.perf_counter()
         count = 0

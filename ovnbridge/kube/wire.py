@@ -34,6 +34,7 @@ class Page(msgspec.Struct, gc=False):
 
     items: list[msgspec.Raw] | None = None
     metadata: ListMeta = ListMeta()
+    api_version: str = msgspec.field(default="", name="apiVersion")
 
 
 class WatchEvent(msgspec.Struct, gc=False):

@@ -139,12 +139,21 @@ class Cut(Exception):
     """Raised by a script: the connection is reset here."""
 
 
+def _reply(value: Any) -> web.Response:
+    if isinstance(value, web.Response):
+        return value
+    if value.get("kind") == "Status":
+        return web.json_response(value, status=value["code"])
+    return web.Response(body=orjson.dumps(value), content_type="application/json")
+
+
 class Scripted:
     """A server of pods that does what the scripts say: one call of a script for each request."""
 
     def __init__(self) -> None:
         self.lists: list[Callable[[web.Request], Any]] = []
         self.watches: list[Callable[[web.Request], AsyncIterator[bytes]]] = []
+        self.current: Callable[[web.Request], Any] = page(1_000_000)
         self.watch_refusals: list[dict[str, Any]] = []
         self.requests: list[dict[str, str]] = []
         self.counts: Counter[str] = Counter()
@@ -159,14 +168,12 @@ class Scripted:
                 return web.json_response(refusal, status=refusal["code"])
             script = self.watches.pop(0) if len(self.watches) > 1 else self.watches[0]
             return await self._stream(request, script)
+        if request.query.get("limit") == "1":  # the reflector asks for the version before it resumes a watch
+            self.requests.pop()
+            return _reply(self.current(request))
         self.counts["list"] += 1
         answer = self.lists.pop(0) if len(self.lists) > 1 else self.lists[0]
-        value = answer(request)
-        if isinstance(value, web.Response):
-            return value
-        if value.get("kind") == "Status":
-            return web.json_response(value, status=value["code"])
-        return web.Response(body=orjson.dumps(value), content_type="application/json")
+        return _reply(answer(request))
 
     async def _stream(
         self, request: web.Request, script: Callable[[web.Request], AsyncIterator[bytes]]

@@ -40,7 +40,9 @@ def lines(caplog: pytest.LogCaptureFixture) -> Iterator[Lines]:
     logging.getLogger("ovnbridge").removeHandler(handler)
 
 
-async def test_a_server_that_goes_and_comes_back(server: ApiServer, connection: Connection, lines: Lines) -> None:
+async def test_a_server_that_goes_and_comes_back(
+    server: ApiServer, connection: Connection, lines: Lines, caplog
+) -> None:
     """One line each, however many kinds are watched and however often it is tried."""
     await create_pods(connection, "a")
     table = Table()
@@ -51,10 +53,8 @@ async def test_a_server_that_goes_and_comes_back(server: ApiServer, connection: 
         await asyncio.wait_for(cache.synced(), 5)
         await until(lambda: server.faults.open_watches == 3)
         port = int(server.url.rpartition(":")[2])
-        reflectors = list(cache.reflectors())
-        watches = [reflector.watches for reflector in reflectors]
         await server.stop()
-        await until(lambda: all(r.watches > before + 2 for r, before in zip(reflectors, watches, strict=True)))
+        await until(lambda: caplog.messages.count("list failed") >= 9)
         assert len(lines) == 1, lines
         assert lines[0].startswith("no answer from the API server")
         await server.start(host="127.0.0.1", port=port)

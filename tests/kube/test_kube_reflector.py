@@ -389,6 +389,28 @@ async def test_lost_continuity_relists(fault: Any) -> None:
     assert sleeps.seconds
 
 
+@pytest.mark.parametrize("end", [Cut, 0.0], ids=["reset", "closed"])
+@pytest.mark.parametrize("current", [page(20), refuse(503, "ServiceUnavailable")], ids=["behind", "unavailable"])
+async def test_a_server_that_may_be_restored_is_listed_again(end: Any, current: Any) -> None:
+    """As after a restore of etcd, the second watch is accepted and delivers nothing."""
+    scripted, table = Scripted(), Table()
+    scripted.lists = [page(500, pod_at("lost", 400)), page(20, pod_at("restored", 10))]
+    scripted.watches = [watch(end), watch()]
+    scripted.current = current
+    async with scripted.serve() as connection, running(reflect(connection, table, consistent=False).run()):
+        await until(lambda: table.names() == {"default/restored"})
+
+
+async def test_a_resumed_watch_without_events_counts_as_connected() -> None:
+    scripted = Scripted()
+    scripted.lists = [page(5)]
+    scripted.watches = [watch(Cut), watch()]
+    async with scripted.serve() as connection:
+        reflector = reflect(connection, Table())
+        async with running(reflector.run()):
+            await until(lambda: reflector.watches == 2 and reflector.connected)
+
+
 async def test_http_410_relists() -> None:
     script = Scripted()
     script.lists = [page(10, pod_at("a", 5)), page(20, pod_at("b", 15))]
