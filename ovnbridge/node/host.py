@@ -17,6 +17,7 @@ from ovnbridge.node import plan
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import reachability, snapshot
+from ovnbridge.node.linux._ipv6 import kernel_has_ipv6
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.names import NODE_INTERFACE
@@ -30,6 +31,7 @@ log = logger(__name__)
 
 _VERSION_MISMATCH: Final = "ovn-version-mismatch"
 """The key in Open_vSwitch external_ids that ovn-controller's container sets (`ovn/versions.py`)."""
+_NO_IPV6: Final = "the join subnet has IPv6: remove ipv6.disable=1 from the kernel command line, and reboot"
 CHASSIS: Final = "ovn.kubernetes.io/chassis"
 
 
@@ -148,6 +150,8 @@ class Host:
         await self._annotate_node(node)
         port = plan.node_port(node)
         self._problem("join", "" if port else f"node {node.metadata.name} has no join address yet")
+        needs_ipv6 = port is not None and any(":" in ip for ip in port.ips)
+        self._problem("ipv6", _NO_IPV6 if needs_ipv6 and not kernel_has_ipv6() else "")
         if port is None or self._encapsulation is None:
             return
         if NODE_INTERFACE not in state.links:

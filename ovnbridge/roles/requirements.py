@@ -7,10 +7,8 @@ the network of a working cluster.
 from __future__ import annotations
 
 import asyncio
-import errno
 import os
 import re
-import socket
 from typing import Final
 
 import orjson
@@ -18,7 +16,6 @@ import orjson
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.observe.log import logger
 from ovnbridge.retry import Backoff
-from ovnbridge.settings import Unusable
 
 log = logger(__name__)
 
@@ -52,16 +49,6 @@ async def check_kubernetes(connection: Connection) -> None:
 
 
 def check_kernel() -> None:
-    """Log an error if the kernel is too old. Raises Unusable if it has no IPv6 sockets, which every pod needs."""
+    """Log an error if the kernel is too old."""
     if problem := too_old("Linux", os.uname().release, MINIMUM_KERNEL):
         log.error(problem)
-    try:
-        socket.socket(socket.AF_INET6, socket.SOCK_DGRAM).close()
-    except OSError as error:
-        if error.errno != errno.EAFNOSUPPORT:
-            raise
-        raise Unusable(
-            "the kernel has no IPv6 support, which the node agent needs even in an IPv4 cluster: remove "
-            "ipv6.disable=1 from the kernel command line and reboot. To keep IPv6 off on the host's interfaces, "
-            "set the sysctl net.ipv6.conf.all.disable_ipv6=1 instead"
-        ) from None

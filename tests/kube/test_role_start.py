@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import os
 import socket
 import sys
@@ -17,7 +16,6 @@ from http_server import answer, connected
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.roles import requirements
-from ovnbridge.settings import Unusable
 
 
 @pytest.fixture
@@ -39,15 +37,6 @@ def test_an_old_kernel_is_reported(errors: list[str], monkeypatch: pytest.Monkey
         monkeypatch.setattr(os, "uname", lambda release=release: SimpleNamespace(release=release))
         requirements.check_kernel()
     assert errors == ["Linux 4.19.0-27-amd64 is not supported: upgrade to 5.4 or later"]
-
-
-def test_a_kernel_without_ipv6_stops_the_agent(monkeypatch: pytest.MonkeyPatch) -> None:
-    def unsupported(*_: object) -> None:
-        raise OSError(errno.EAFNOSUPPORT, os.strerror(errno.EAFNOSUPPORT))
-
-    monkeypatch.setattr(socket, "socket", unsupported)
-    with pytest.raises(Unusable, match=r"remove ipv6\.disable=1"):
-        requirements.check_kernel()
 
 
 async def test_health_is_served_with_metrics_disabled(server: ApiServer, tmp_path: Path) -> None:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import re
+import socket
 import time
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -20,6 +22,7 @@ from ovnbridge.node.cni.service import Limits
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.linux import reachability as probe
 from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux._ipv6 import kernel_has_ipv6
 from ovnbridge.node.names import nic_names
 from ovnbridge.node.ovs import SwitchError
 
@@ -61,6 +64,34 @@ async def test_add_check_del(switch: Switch, sandboxes: New) -> None:
         await rig.service.delete(rig.request(sandbox, "p", "DEL"))
         assert rig.leftovers() == ([], [])
         assert "eth0" not in sandbox.ip("link")
+
+
+async def test_an_ipv4_pod_needs_no_ipv6_socket(
+    switch: Switch, sandboxes: New, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A kernel with `ipv6.disable=1` refuses them."""
+    create = socket.socket.__init__
+
+    def refuse_ipv6(self, family=-1, *arguments, **keywords):
+        if family == socket.AF_INET6:
+            raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+        create(self, family, *arguments, **keywords)
+
+    monkeypatch.setattr(socket.socket, "__init__", refuse_ipv6)
+    kernel_has_ipv6.cache_clear()
+    try:
+        async with Rig(switch) as rig:
+            sandbox = sandboxes()
+            rig.set_pod(pod_object("p", annotations=address_annotations(5)))
+            await rig.service.add(rig.request(sandbox, "p"))
+            run("ip", "netns", "exec", sandbox.name, "ping", "-c1", "-w10", "10.16.0.1")
+            await rig.service.delete(rig.request(sandbox, "p", "DEL"))
+            rig.set_pod(pod_object("q", annotations=address_annotations(6, families="46")))
+            with pytest.raises(CniError) as refused:
+                await rig.service.add(rig.request(sandboxes(), "q"))
+            assert "remove ipv6.disable=1" in refused.value.details
+    finally:
+        kernel_has_ipv6.cache_clear()
 
 
 async def test_tcp_checksums_are_made_in_software(switch: Switch, sandboxes: New) -> None:

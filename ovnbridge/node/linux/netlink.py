@@ -43,6 +43,8 @@ from pyroute2.netlink.rtnl.ndmsg import ndmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 from pyroute2.netlink.rtnl.tcmsg import tcmsg
 
+from ovnbridge.node.linux._ipv6 import kernel_has_ipv6
+
 IFF_UP: Final = 1
 IFA_F_NODAD: Final = 0x02
 IFA_F_DADFAILED: Final = 0x08
@@ -138,6 +140,8 @@ class Netlink:
 
         `keep` filters the raw payloads, which avoids the cost of decoding.
         """
+        if message.get("family") == socket.AF_INET6 and not kernel_has_ipv6():
+            return []  # the kernel would reject the request, or reply with the objects of other families
         for _ in range(8):
             found, consistent = self._dump_once(message, reply, keep)
             if consistent:

@@ -15,6 +15,7 @@ import msgspec
 from pyroute2.netlink.rtnl import RTM_NEWADDR, RTM_NEWROUTE
 
 from ovnbridge.node.linux import netlink, netns
+from ovnbridge.node.linux._ipv6 import kernel_has_ipv6
 from ovnbridge.node.linux.netlink import Netlink
 from ovnbridge.node.plan import HostLink, Route
 
@@ -54,6 +55,9 @@ class Built(msgspec.Struct, frozen=True):
 
 def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: None) -> Built:
     """Create the pair, call `on_pair`, and configure the pod's end. Raises NamespaceGone, LinkTaken, NetlinkError."""
+    if not kernel_has_ipv6() and any(":" in address for address in wanted.addresses):
+        advice = "remove ipv6.disable=1 from the node's kernel command line, or use an IPv4 subnet"
+        raise netlink.NetlinkError(errno.EAFNOSUPPORT, f"the kernel has no IPv6: {advice}")
     with Netlink() as outside, netns.entered(path) as target:
         netns.allow_ipv6()
         with Netlink() as inside:
@@ -193,7 +197,10 @@ def neighbour_sockets(path: str) -> tuple[Netlink, socket.socket]:
     The caller closes them. Raises NamespaceGone.
     """
     with netns.entered(path):
-        echo = socket.socket(socket.AF_INET6, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.IPPROTO_ICMPV6)
+        if kernel_has_ipv6():
+            echo = socket.socket(socket.AF_INET6, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.IPPROTO_ICMPV6)
+        else:  # all gateways are IPv4 ones, which need no echo request
+            echo = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         echo.setblocking(False)
         return Netlink(groups=_NEIGHBOUR_GROUP), echo
 
