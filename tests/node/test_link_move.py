@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 SETUP = """
 link add name nic type veth peer name far
 link add name br0 type veth peer name inside
@@ -73,3 +75,55 @@ def test_addresses_with_a_lifetime_are_found() -> None:
     batch = f'ip -batch - <<\'END\'\n{SETUP}\n{leases}\nEND\nexec "$0" -c "$1"'
     command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, script)
     assert subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout == "192.0.2.7\n"
+
+
+BARE = """
+link add name nic type veth peer name far
+link add name br0 type veth peer name inside
+link set far up
+link set nic up
+link set inside up
+link set dev br0 up
+"""
+FAILOVER = """
+import socket, subprocess, sys
+from ovnbridge.node.linux.link_move import move, move_to_bridge
+
+def ip(text):
+    return subprocess.check_output(["ip", "-o", *text.split()], text=True)
+
+def holders():
+    return sorted(line.split()[1] for line in ip(f"address show to {host}").splitlines())
+
+when, address, neighbour = sys.argv[1:]
+host = address.partition("/")[0]
+nic, br = (socket.if_nametoindex(name) for name in ("nic", "br0"))
+ip(f"address add {address} dev nic")
+for joined in (when == "later", True):
+    move_to_bridge(nic, br, joined=joined, own=["203.0.113.1"])
+    assert holders() == ["br0", "nic"], holders()
+    assert not neighbour or " dev br0 " in ip(f"route get {neighbour}"), ip(f"route get {neighbour}")
+ip(f"address del {address.split()[0]} dev nic")
+move_to_bridge(nic, br, joined=True)
+assert holders() == []
+assert "proto 179" not in ip("-4 route") + ip("-6 route")
+"""
+
+
+@pytest.mark.parametrize(
+    ("when", "address", "neighbour"),
+    [
+        ("later", "192.0.2.5/32", ""),
+        ("later", "192.0.2.5/24", "192.0.2.1"),
+        ("later", "192.0.2.5/24 valid_lft 60 preferred_lft 60", "192.0.2.1"),
+        ("later", "2001:db8::5/128", ""),
+        ("later", "2001:db8::5/64", "2001:db8::1"),
+        ("before", "192.0.2.5/32", ""),
+        ("before", "2001:db8::5/128", ""),
+    ],
+)
+def test_a_floating_address_on_an_interface_without_addresses(when, address, neighbour) -> None:
+    batch = f'ip -batch - <<\'END\'\n{BARE}\nEND\nexec "$0" -c "$@"'
+    command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, FAILOVER, when, address, neighbour)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode, done.stderr) == (0, "")

@@ -32,6 +32,7 @@ NETWORK: Final = "provider-network"
 """The key in a Bridge's external_ids that names its provider network. Only bridges with this key are removed."""
 INTERFACE: Final = "provider-interface"
 CARRIED: Final = "provider-carried"
+_LEASED: Final = "provider-leased"
 MAPPINGS: Final = "ovn-bridge-mappings"
 """The key in Open_vSwitch external_ids, and the World table that holds its current entries."""
 _PATCH_PORTS: Final = "PatchPort"
@@ -102,6 +103,8 @@ class ProviderBridge(msgspec.Struct, frozen=True):
     """The encoded addresses, routes and neighbours that moved from the interface to the bridge."""
     served: bool = False
     """Whether the bridge is listed in `ovn-bridge-mappings`."""
+    leased: tuple[str, ...] = ()
+    """The moved IPv4 addresses that came from DHCP."""
 
 
 def read_bridge(rows: Rows, network: str, name: str, port: str) -> ProviderBridge:
@@ -114,6 +117,7 @@ def read_bridge(rows: Rows, network: str, name: str, port: str) -> ProviderBridg
         mac=bridge["other_config"].get("hwaddr", "") if bridge else "",
         tags=tuple(sorted(trunks)),
         carried=bridge["external_ids"].get(CARRIED, "") if bridge else "",
+        leased=tuple(bridge["external_ids"].get(_LEASED, "").split()) if bridge else (),
         served=any(f"{network}:{name}" in _entries(row) for row in rows["Open_vSwitch"].values()),
     )
 
@@ -146,6 +150,8 @@ def _bridge(reader: Reader, network: str) -> Iterator[Item]:
     if wanted is None:
         return
     ids = {"vendor": VENDOR, NETWORK: network, INTERFACE: wanted.port}
+    if wanted.leased:
+        ids[_LEASED] = " ".join(wanted.leased)
     yield from bridge(
         wanted.name,
         datapath_type=reader.get(DATAPATH, "") or "",

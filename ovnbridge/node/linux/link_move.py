@@ -4,7 +4,7 @@ Each item is copied before it is removed, so an interrupted move can be repeated
 sent back with the other link's index, which preserves route attributes that this module does not know.
 
 A floating address does not move, because kube-vip or keepalived will delete it from the link where they added it. The
-other link has a copy for as long as the original exists.
+other link has a copy for as long as the original exists, and a route to its subnet.
 """
 
 from __future__ import annotations
@@ -38,6 +38,10 @@ _PERMANENT: Final = 0x80
 _NO_PREFIX_ROUTE: Final = 0x200
 _COPY_METRIC: Final = struct.pack("=I", 1079)
 """The metric that marks an address as the copy of a floating one."""
+_COPY_PROTOCOL: Final = 179
+"""The protocol that marks a route to the subnet of a floating address."""
+_RTA_DST, _RTA_PRIORITY = 1, 6
+_MAIN_TABLE, _UNICAST, _LINK_SCOPE = 254, 1, 253
 _RTA_OIF, _RTA_MULTIPATH, _RTA_CACHEINFO, _RTA_NEXTHOP = 4, 9, 12, 30
 _NDA_CACHEINFO, _NDA_PROBES = 3, 4
 _BY_KERNEL: Final = 2
@@ -51,6 +55,7 @@ _GONE: Final = (errno.ESRCH, errno.EADDRNOTAVAIL, errno.ENOENT)
 Things: TypeAlias = list[tuple[int, bytes]]
 """The type and payload of netlink messages that describe addresses, routes and neighbours."""
 _Prefix: TypeAlias = ipaddress.IPv4Interface | ipaddress.IPv6Interface
+_Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class _Message(dict[str, Any]):
@@ -77,16 +82,21 @@ def move(source: int, target: int) -> int:
         return _move(sock, source, target, _read(sock, source))
 
 
-def move_to_bridge(interface: int, bridge: int) -> int:
-    """Move like `move`, but leave floating addresses on the interface and synchronize their copies on the bridge."""
+def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Collection[str] = ()) -> int:
+    """Move like `move`, but leave floating addresses on the interface and synchronize their copies on the bridge.
+
+    `joined` means that the host's addresses have moved before. `own` has the node's addresses, which never float.
+    """
     with Netlink() as sock:
         addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
-        floating = _floating(addresses, interface, bridge)
+        floating = _floating(addresses, interface, bridge, joined=joined, own=own)
         wanted = {_prefix(payload): (RTM_NEWADDR, _address(payload, 0, bridge, copy=True)) for payload in floating}
         have = {_prefix(p): (RTM_NEWADDR, p) for p in addresses if _index(p) == bridge and _is_copy(p)}
         _remove(sock, [thing for prefix, thing in have.items() if prefix not in wanted])
         added = [thing for prefix, thing in wanted.items() if prefix not in have]
         _create(sock, added)
+        moved = {_prefix(payload).network for payload in addresses if _moves(payload, bridge)}
+        _route_subnets(sock, bridge, {_prefix(payload).network for payload in floating if _has_route(payload)} - moved)
         return len(added) + _move(sock, interface, bridge, _read(sock, interface, without=floating))
 
 
@@ -96,10 +106,11 @@ def snapshot(*links: int) -> Things:
         return list(dict.fromkeys(thing for link in links for thing in _copies(_read(sock, link), link, 0)))
 
 
-def carried(bridge: int, interface: int) -> Things:
+def carried(bridge: int, interface: int, *, joined: bool = False, own: Collection[str] = ()) -> Things:
     """Return what the bridge will have after `move_to_bridge`, without the copies of floating addresses."""
     with Netlink() as sock:
-        floating = _floating(_dump(sock, netlink.get_addresses(), RTM_NEWADDR), interface, bridge)
+        addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
+        floating = _floating(addresses, interface, bridge, joined=joined, own=own)
         found = (_copies(_read(sock, link, without=floating), link, 0) for link in (bridge, interface))
         return list(dict.fromkeys(thing for things in found for thing in things))
 
@@ -134,21 +145,67 @@ def _move(sock: Netlink, source: int, target: int, found: Things) -> int:
     return len(found)
 
 
-def _floating(addresses: list[bytes], interface: int, bridge: int) -> list[bytes]:
-    """Return the permanent addresses that another program added to the interface beside the host's own.
+def _floating(
+    addresses: list[bytes], interface: int, bridge: int, *, joined: bool, own: Collection[str]
+) -> list[bytes]:
+    """Return the addresses that another program added to the interface beside the host's own.
 
-    These are host addresses (/32, /128) if the link also has a subnet of that family, and new addresses in a subnet
-    that has moved to the bridge.
+    After the interface has joined the bridge, these are all new addresses. Before, they are the permanent host
+    addresses (/32, /128), and new ones in a subnet that an interrupted move has brought to the bridge.
     """
     here = {_prefix(payload): payload for payload in addresses if _moves(payload, interface)}
     there = {_prefix(payload) for payload in addresses if _moves(payload, bridge)}
-    families = {one.version for one in (*here, *there) if one.network.num_addresses > 1}
-    moved = {one.network for one in there} - {one.network for one in there if one in here}
+    families = {prefix.version for prefix in (*here, *there) if prefix.network.num_addresses > 1}
+    moved = {prefix.network for prefix in there} - {prefix.network for prefix in there if prefix in here}
+    of_node = set(map(ipaddress.ip_address, own))
 
-    def floats(one: _Prefix) -> bool:
-        return one.version in families if one.network.num_addresses == 1 else one.network in moved
+    def floats(prefix: _Prefix, payload: bytes) -> bool:
+        if prefix in there or prefix.ip in of_node:
+            return False
+        if joined:
+            return True
+        if not payload[2] & _PERMANENT:
+            return False
+        if prefix.network.num_addresses > 1:
+            return prefix.network in moved
+        return bool(of_node) or prefix.version in families  # without `own`, a single address may be the node's
 
-    return [payload for one, payload in here.items() if payload[2] & _PERMANENT and one not in there and floats(one)]
+    return [payload for prefix, payload in here.items() if floats(prefix, payload)]
+
+
+def _has_route(address: bytes) -> bool:
+    """Return whether the kernel has added a route to the subnet of an address."""
+    flags = struct.unpack("=I", dict(_attributes(address, _ADDRESS_HEADER)).get(_IFA_FLAGS, bytes(4)))[0]
+    return _prefix(address).network.num_addresses > 1 and not flags & _NO_PREFIX_ROUTE
+
+
+def _route_subnets(sock: Netlink, bridge: int, subnets: Collection[_Network]) -> None:
+    """Route exactly these subnets of floating addresses to the bridge.
+
+    The kernel's own route leads to the interface, which no longer delivers replies. These routes take precedence: an
+    IPv4 route as the first of equal ones, and an IPv6 route by its metric.
+    """
+    routes = (route for family in _FAMILIES for route in _dump(sock, netlink.get_routes(family), RTM_NEWROUTE))
+    have = {_destination(route): route for route in routes if route[5] == _COPY_PROTOCOL and _leads_to(route, bridge)}
+    _remove(sock, [(RTM_NEWROUTE, _route(route, 0, 0)) for subnet, route in have.items() if subnet not in subnets])
+    missing = (_subnet_route(subnet, bridge) for subnet in subnets if subnet not in have)
+    sock.apply([_Message(RTM_NEWROUTE, route, flags=NLM_F_CREATE) for route in missing], tolerate=(errno.EEXIST,))
+
+
+def _subnet_route(subnet: _Network, link: int) -> bytes:
+    family, scope, metric = (_INET6, 0, 1) if subnet.version == 6 else (2, _LINK_SCOPE, 0)
+    header = struct.pack("=8BI", family, subnet.prefixlen, 0, 0, _MAIN_TABLE, _COPY_PROTOCOL, scope, _UNICAST, 0)
+    attributes = [
+        (_RTA_DST, subnet.network_address.packed),
+        (_RTA_OIF, struct.pack("=i", link)),
+        (_RTA_PRIORITY, struct.pack("=I", metric)),
+    ]
+    return header + _encoded(attributes)
+
+
+def _destination(route: bytes) -> _Network:
+    everything = bytes(16 if route[0] == _INET6 else 4)
+    return ipaddress.ip_network((dict(_attributes(route, _ROUTE_HEADER)).get(_RTA_DST, everything), route[1]))
 
 
 def _remove(sock: Netlink, things: Things) -> None:
@@ -171,7 +228,8 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
         for family in _FAMILIES
         for route in _dump(sock, netlink.get_routes(family), RTM_NEWROUTE)
         for payload in _separate_hops(route)
-        if payload[4] != netlink.LOCAL_TABLE and payload[5] != _BY_KERNEL and _leads_to(payload, link)
+        if payload[4] != netlink.LOCAL_TABLE and payload[5] not in (_BY_KERNEL, _COPY_PROTOCOL)
+        if _leads_to(payload, link)
     ]
     neighbours = [
         payload

@@ -13,10 +13,12 @@ import asyncio
 import base64
 import contextlib
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
+from pyroute2.netlink.rtnl import RTM_NEWADDR
 
 from ovnbridge.model.address import derived_mac
 from ovnbridge.model.kube import Node
@@ -32,6 +34,7 @@ from ovnbridge.node.linux.veth import read_addresses, read_link
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError, changed_names
 from ovnbridge.node.plan import HostLink, internal_ips
 from ovnbridge.node.provider import uplink as uplink_link
+from ovnbridge.node.provider._dhcp import Lease, Renewals
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
 from ovnbridge.retry import Backoff
@@ -82,6 +85,9 @@ class Underlay:
         self._names: set[str] = set()
         self._problems: dict[str, str] = {}
         self._failed: dict[str, _Failure] = {}
+        self._ports: dict[str, str] = {}
+        self._leases: dict[str, list[Lease]] = {}
+        self._renewals = Renewals(partial(self._warn, "LeaseNotRenewed"))
         self._announced: dict[str, int] = {}
         """For each network, the ifindex on which this process has announced the addresses. A restart announces again.
         """
@@ -93,7 +99,10 @@ class Underlay:
         await self._switch.synced()
         await asyncio.gather(self._cluster.node_synced.wait(), self._cluster.listed.wait())
         with snapshot.watching(self._concerned, self._dirty.set):
-            await self._reconcile_loop()
+            try:
+                await self._reconcile_loop()
+            finally:
+                self._renewals.keep(())
 
     async def _reconcile_loop(self) -> None:
         backoff = Backoff(first=1.0, longest=30.0, jitter=False)
@@ -116,6 +125,12 @@ class Underlay:
     def _concerned(self, data: bytes) -> bool:
         return bool(self._links) and snapshot.concerns_host(data, self._links)
 
+    async def _carriers(self) -> dict[str, bool]:
+        """Return, for each provider network that this node should have, whether its interface has a link."""
+        return {
+            network: await self._kernel.run(uplink_link._has_carrier, port) for network, port in self._ports.items()
+        }
+
     # ---- one pass
 
     async def reconcile(self) -> bool:
@@ -127,6 +142,7 @@ class Underlay:
         networks, vlans = ([world.get(kind, key) for key in world.keys(kind)] for kind in ("ProviderNetwork", "Vlan"))
         wanted = uplinks(filter(None, networks), filter(None, vlans), node.metadata.name, node.metadata.all_labels())
         rejected = await self._add_external_gateway(node, wanted)
+        self._ports = {network: uplink.port for network, uplink in wanted.items() if uplink.interface}
         self._links = set()
         self._names = {name for uplink in wanted.values() for name in (uplink.bridge, uplink.port) if name}
         self._failed = {network: failure for network, failure in self._failed.items() if network in wanted}
@@ -145,6 +161,7 @@ class Underlay:
             problem = await self._attempt(network, self._set_up(uplink)) if uplink.interface else ""
             link = await self._link(uplink.port) if uplink.interface else None
             states.append(_State(uplink, link.mtu if link else 0, problem))
+        self._renewals.keep([lease for leases in self._leases.values() for lease in leases])
         if rejected is not None:
             states = [*(state for state in states if state.uplink.network != rejected.uplink.network), rejected]
         return await self._report(states) and ok and not any(state.problem for state in states)
@@ -228,29 +245,52 @@ class Underlay:
             if not link.up:
                 await self._kernel.run(_up, link.index)
         await self._change(uplink, tags=uplink.tags)
-        await self._restore(uplink, bridge)
-        await self._record(uplink, bridge, interface)  # first, because the bridge's link can vanish
-        leased = await self._kernel.run(link_move.leased, interface.index)
-        if moved := await self._move(uplink, interface, bridge):
+        joined = self._has_joined(uplink)
+        await self._restore(uplink, bridge, interface, joined)
+        await self._record(uplink, bridge, interface, joined)  # first, because the bridge's link can vanish
+        dynamic = await self._kernel.run(link_move.leased, interface.index)
+        if moved := await self._move(uplink, interface, bridge, joined):
             log.info("moved to the bridge", interface=uplink.interface, bridge=uplink.bridge, things=moved)
-        if leased:
-            message = (
-                f"{', '.join(leased)} of {uplink.interface} came from DHCP or SLAAC and is now permanent on "
-                f"{uplink.bridge}, where nothing renews it. Configure the address statically or reserve it on the "
-                f"DHCP server, and make NetworkManager or systemd-networkd leave {uplink.interface} unmanaged"
-            )
-            log.warning(message)
-            self._reporter.node_event(reason="DynamicAddressMoved", message=message)
+        floating = await self._kernel.run(link_move.leased, interface.index)
+        await self._take_leases(uplink, interface, [address for address in dynamic if address not in floating], joined)
         if moved or self._announced.get(uplink.network) != bridge.index:
             self._announced[uplink.network] = bridge.index
             self._kernel.later(_announce, bridge)
-        await self._record(uplink, bridge, interface)
+        await self._record(uplink, bridge, interface, joined=True)
         await self._change(uplink, served=True)
 
-    async def _move(self, uplink: Uplink, interface: HostLink, bridge: HostLink) -> int:
+    async def _take_leases(self, uplink: Uplink, interface: HostLink, moved: list[str], joined: bool) -> None:
+        """Record which addresses on the bridge need DHCP renewals. `moved` are the dynamic ones of this pass."""
+        earlier = self._bridges()[uplink.network].leased if joined else ()
+        leased = sorted({*earlier, *(address for address in moved if ":" not in address)})
+        await self._change(uplink, leased=tuple(leased))
+        self._leases[uplink.network] = [Lease(uplink.bridge, address, interface.mac) for address in leased]
+        if moved:
+            message = (
+                f"{', '.join(moved)} of {uplink.interface} came from DHCP or SLAAC and is now permanent on "
+                f"{uplink.bridge}. The agent renews the leases of IPv4 addresses, and nothing renews IPv6 ones. Make "
+                f"NetworkManager or systemd-networkd leave {uplink.interface} unmanaged, or use a static address"
+            )
+            self._warn("DynamicAddressMoved", message)
+
+    def _warn(self, reason: str, message: str) -> None:
+        log.warning(message)
+        self._reporter.node_event(reason=reason, message=message)
+
+    def _has_joined(self, uplink: Uplink) -> bool:
+        """Return whether the interface's addresses have moved to the bridge since the host's boot."""
+        kept = self._bridges()[uplink.network]
+        return kept.served and _decode_record(kept.carried)[0] == _boot()
+
+    def _own_addresses(self) -> list[str]:
+        node = self._cluster.node
+        return list(internal_ips(node).values()) if node is not None else []
+
+    async def _move(self, uplink: Uplink, interface: HostLink, bridge: HostLink, joined: bool) -> int:
         """Move the host's addresses. If the kernel rejects the first move, detach the interface from the bridge."""
+        move = partial(link_move.move_to_bridge, joined=joined, own=self._own_addresses())
         try:
-            return await self._kernel.run(link_move.move_to_bridge, interface.index, bridge.index)
+            return await self._kernel.run(move, interface.index, bridge.index)
         except NetlinkError as error:
             kept, now = self._bridges()[uplink.network], await self._link(bridge.name)
             if kept.served or now is None or now.index != bridge.index:
@@ -302,16 +342,22 @@ class Underlay:
             raise UnderlayError(f"ovs-vswitchd has not created the link {name}; see its log")
         return link
 
-    async def _restore(self, uplink: Uplink, bridge: HostLink) -> None:
+    async def _restore(self, uplink: Uplink, bridge: HostLink, interface: HostLink, joined: bool) -> None:
         """Restore the recorded addresses and routes if the bridge's link was recreated during this boot."""
         boot, index, things = _decode_record(self._bridges()[uplink.network].carried)
         if things and boot == _boot() and index != bridge.index:
+            # A recorded route may lead through the subnet of a floating address, so that comes first.
+            await self._kernel.run(
+                link_move.restore, bridge.index, [thing for thing in things if thing[0] == RTM_NEWADDR]
+            )
+            await self._move(uplink, interface, bridge, joined)
             await self._kernel.run(link_move.restore, bridge.index, things)
             log.info("restored on the bridge", bridge=uplink.bridge, things=len(things))
 
-    async def _record(self, uplink: Uplink, bridge: HostLink, interface: HostLink) -> None:
+    async def _record(self, uplink: Uplink, bridge: HostLink, interface: HostLink, joined: bool) -> None:
         """Record in the bridge's row which addresses, routes and neighbours the bridge should have."""
-        things = await self._kernel.run(link_move.carried, bridge.index, interface.index)
+        carried = partial(link_move.carried, joined=joined, own=self._own_addresses())
+        things = await self._kernel.run(carried, bridge.index, interface.index)
         for link in (bridge, interface):
             now = await self._link(link.name)
             if now is None or now.index != link.index or not now.up:
@@ -322,6 +368,7 @@ class Underlay:
 
     async def _release(self, network: str, bridge: ProviderBridge) -> None:
         """Move the addresses back to the interface, and then remove the bridge."""
+        self._leases.pop(network, None)
         await self._put(network, msgspec.structs.replace(bridge, served=False))
         if action := await self._kernel.run(give_back, bridge):
             log.info("provider network removed", network=network, what=action)

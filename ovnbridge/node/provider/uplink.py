@@ -19,6 +19,7 @@ from ovnbridge.node.plan import HostLink
 
 _NAMED: Final = "provider-name:"
 _MADE: Final = "provider-vlan:"
+_LOWER_UP: Final = 0x10000
 _BRIDGES: Final = ("tun", "openvswitch")
 """The link kinds that Open vSwitch creates."""
 
@@ -50,6 +51,13 @@ def spare_error(name: str, node_addresses: Collection[str]) -> str:
             return f"interface {name} does not exist on this node"
         own = [text for text in read_addresses(sock, link.index) if text.partition("/")[0] in node_addresses]
     return f"interface {name} has the node's own address {own[0]}" if own else ""
+
+
+def _has_carrier(name: str) -> bool:
+    """Return whether an interface exists, is up, and has a link."""
+    with Netlink() as sock:
+        message = netlink.one(sock, netlink.get_link(name))
+    return message is not None and bool(message["flags"] & _LOWER_UP)
 
 
 def exchange(name: str, port: str) -> str:
