@@ -20,7 +20,17 @@ from ovnbridge._gateway.nat.watch import Objects, Watch
 from ovnbridge.model._multus import attached_interfaces
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.nat_gateway import GATEWAY_POD, PLAN, REPORTS, Plan, Report, decode, encode, plan_digest
+from ovnbridge.model.nat_gateway import (
+    GATEWAY_POD,
+    PLAN,
+    REPORTS,
+    Plan,
+    ReplicaStatus,
+    Report,
+    decode,
+    encode,
+    plan_digest,
+)
 from ovnbridge.model.resource import VPC_NAT_GATEWAY
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.dataplane.ports import PodPorts
@@ -180,11 +190,12 @@ class NatGateways:
         newest_first = (*sorted(gateway.eips), *gateway.released)
         gateway.released = tuple(host for host in newest_first if host not in eips)[:_MOST_LISTED]
         gateway.eips = eips
+        lost_uplink = gateway.sandbox.lost_uplink
         gateway.report = Report(
             pod=pod.metadata.uid,
             plan=plan_digest(plan),
             entries=entries_digest,
-            standing=gateway.sandbox.standing,
+            standing=ReplicaStatus(active=True, warning=lost_uplink) if lost_uplink else gateway.sandbox.standing,
             applied=tuple(waiting[:_MOST_LISTED]),
             released=gateway.released,
         )

@@ -8,6 +8,7 @@ from typing import Final
 
 from ovnbridge._gateway.common import floating
 from ovnbridge._gateway.nat import connections, kube_ovn, ruleset, table
+from ovnbridge._gateway.nat.next_hops import NextHops
 from ovnbridge._gateway.nat.wanted import Class, Interfaces, Wanted
 from ovnbridge.model.nat_gateway import SOCKET, ReplicaConfig, ReplicaStatus, Translation, decode, encode
 from ovnbridge.node.linux import _htb, _interfaces, netns
@@ -30,6 +31,9 @@ class Sandbox:
         self.path = path
         self.standing: ReplicaStatus | None = None
         """The last answer of the program in the pod, or None if the pod has no program."""
+        self.lost_uplink = ""
+        """Why a single pod does not reach the external network, or ""."""
+        self._next_hops = NextHops()
         self._config: ReplicaConfig | None = None
         self._table = table.Table()
         self._queues = Queues()
@@ -68,6 +72,9 @@ class Sandbox:
                 self._configure_program(wanted, names)
             else:
                 self._config = self.standing = None
+            if wanted.plan.failover is None:
+                gateways = {gateway for eip in wanted.bindings for gateway in eip.gateways}
+                self.lost_uplink = self._next_hops.problem(links[outer].ifindex, gateways)
 
     def _write_rules(self, wanted: Wanted, names: Interfaces) -> None:
         if self._built is None or self._built[:2] != (wanted, names):
