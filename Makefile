@@ -19,7 +19,7 @@ LONG := -m "$(LONG_MARKERS)"
 SHUFFLED := --random-order $(if $(SEED),--random-order-seed=$(SEED))
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
 MATRICES := tests/unit tests/oracle
-OWN_PARTS := $(addprefix tests/,cluster conformance console emulated faults install kernel nat)
+OWN_PARTS := $(addprefix tests/,cluster conformance console emulated failures faults install kernel nat)
 INTEGRATIONS := tests/cluster/test_neutron.py tests/cluster/test_real_metallb.py tests/install/test_neutron_on_nodes.py
 NOT_INTEGRATIONS := $(addprefix --ignore=,$(INTEGRATIONS))
 IMAGE := tools/with-image-programs
@@ -27,7 +27,7 @@ IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
 SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real \
-	test-integrations test-console test-faults test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
+	test-integrations test-console test-faults test-failures test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
 
@@ -139,6 +139,9 @@ test-console: test-tools kube
 
 test-faults: test-tools kube
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) tests/faults
+
+test-failures: test-tools kube
+	@$(IMAGE_PYTEST) -v $(LONG) tests/failures
 
 test-components: test-tools nodes
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) $(addprefix --ignore=,$(MATRICES) $(OWN_PARTS))

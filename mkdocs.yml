@@ -74,6 +74,7 @@ nav:
       - operations/policy.md
       - operations/sysdump.md
       - operations/alerts.md
+      - operations/failures.md
       - operations/sizing.md
       - operations/databases.md
       - operations/controller.md

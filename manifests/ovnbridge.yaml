@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (a5327309bc1956a8) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (b199e366407bbe7c) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -7057,6 +7057,12 @@ spec:
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}    
           resources: {"limits":{"memory":"200Mi"},"requests":{"cpu":"50m","memory":"50Mi"}}
+          livenessProbe:
+            httpGet: {path: /livez, port: 10661, scheme: HTTP}
+            initialDelaySeconds: 60
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
@@ -7277,6 +7283,12 @@ spec:
             - {name: run, mountPath: /run/openvswitch}
             - {name: tmp, mountPath: /tmp}
           readinessProbe: {httpGet: {path: /readyz, port: 8080, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}
+          livenessProbe:
+            httpGet: {path: /livez, port: 8080, scheme: HTTP}
+            initialDelaySeconds: 60
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
       volumes:
         - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
         - {name: tmp, emptyDir: {}}
@@ -7467,6 +7479,12 @@ spec:
           resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"200m","memory":"200Mi"}}
           volumeMounts: [{name: tmp, mountPath: /tmp}]
           readinessProbe: {httpGet: {path: /readyz, port: 10663, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}
+          livenessProbe:
+            httpGet: {path: /livez, port: 10663, scheme: HTTP}
+            initialDelaySeconds: 60
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
       volumes: [{name: tmp, emptyDir: {}}]
 ---
 apiVersion: admissionregistration.k8s.io/v1

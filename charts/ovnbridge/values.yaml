@@ -138,6 +138,9 @@ ovnbridge:
   consoleSecret: ""  # A TLS Secret with the console's certificate. Without one, the certificate is self-signed.
   monitor: true  # Export metrics of OVN's databases and of ovn-northd, on port 10661.
   pinger: true  # Check connectivity from each node, and export the results on port 8080.
+  # The labels by which your Prometheus selects ServiceMonitors and PrometheusRules. Empty means those that the cluster's
+  # Prometheus objects ask for when Helm runs, or else `release: kube-prometheus-stack`.
+  prometheusLabels: {}
   connectionChecks: false  # Each agent answers probes on TCP 8100 and UDP 8101. See docs/guide/monitoring.md
   # Run the databases that interconnected clusters share, in one of them. See docs/guide/interconnection.md
   icServer: false

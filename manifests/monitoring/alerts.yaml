@@ -1,9 +1,23 @@
-# Alert rules for Prometheus, on what the controller (port 10660), the monitor (10661), the agents (10665), the speakers
-# (10667) and the pingers (8080) expose. docs/operations/alerts.md has a section for each alert: what it means, what to look at
-# first, what to do.
+# Alert rules for Prometheus, on what the controller (port 10660), the monitor (10661), the webhook (10663), the agents
+# (10665), the speakers (10667) and the pingers (8080) expose. The job of each is the label `app` of its Service.
+# docs/operations/alerts.md has a section for each alert: what it means, what to look at first, what to do.
 groups:
   - name: ovnbridge
     rules:
+      - alert: OvnbridgeProcessDown
+        expr: up{job=~"kube-ovn-(controller|monitor|webhook|cni|speaker|pinger)"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} at {{ $labels.instance }} does not answer Prometheus"
+          runbook: docs/operations/alerts.md#ovnbridgeprocessdown
+      - alert: OvnbridgeClockSkew
+        expr: abs(ovnbridge_clock_seconds - timestamp(ovnbridge_clock_seconds)) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from Prometheus' by {{ $value | humanizeDuration }}"
+          runbook: docs/operations/alerts.md#ovnbridgeclockskew
       - alert: OvnbridgeControllerGone
         expr: absent(ovnbridge_committer_queue)
         for: 5m
@@ -11,6 +25,13 @@ groups:
         annotations:
           summary: No controller of ovnbridge answers; new pods get no network
           runbook: docs/operations/alerts.md#ovnbridgecontrollergone
+      - alert: OvnbridgeNoLeader
+        expr: max(ovnbridge_controller_leader) == 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Controllers run, but none is the leader; new pods get no network"
+          runbook: docs/operations/alerts.md#ovnbridgenoleader
       - alert: OvnbridgeDatabaseLost
         expr: ovnbridge_ovsdb_connected == 0
         for: 3m
@@ -58,6 +79,13 @@ groups:
         annotations:
           summary: "Subnet {{ $labels.subnet_name }} has most of the ports that the encapsulation allows"
           runbook: docs/operations/alerts.md#ovnbridgetunnelkeyslow
+      - alert: OvnbridgeGatewayNotReady
+        expr: max by (kind, gateway) (ovnbridge_gateway_ready) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.gateway }} does not forward, or has lost a replica"
+          runbook: docs/operations/alerts.md#ovnbridgegatewaynotready
       - alert: OvnMemberDown
         expr: ovnbridge_ovn_member_up == 0
         for: 5m
@@ -73,14 +101,69 @@ groups:
           summary: "{{ $labels.db_name }} has no leader: nothing can be written"
           runbook: docs/operations/alerts.md#ovnnoleader
       - alert: OvnNorthdInactive
-        expr: max(kube_ovn_ovn_status{component="ovn-northd"} == bool 1) == 0
+        expr: count(ovnbridge_ovn_member_up) unless count(kube_ovn_ovn_status{component="ovn-northd"} == 1)
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: No ovn-northd is active; what is written to NB has no effect
           runbook: docs/operations/alerts.md#ovnnorthdinactive
+      - alert: OvnDiskFull
+        expr: min by (hostname) (ovnbridge_ovn_disk_free_bytes) < 256 * 1024 * 1024
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "OVN's databases on {{ $labels.hostname }} have {{ $value | humanize1024 }}B of disk space left"
+          runbook: docs/operations/alerts.md#ovndiskfull
+      - alert: OvnCertificateExpiring
+        expr: ovnbridge_ovn_certificate_expiry_seconds - time() < 14 * 24 * 3600
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.file }} of OVN's databases on {{ $labels.hostname }} has expired, or will within 14 days"
+          runbook: docs/operations/alerts.md#ovncertificateexpiring
+      - alert: OvnbridgeAgentDown
+        expr: >-
+          count by (node_name) (ovnbridge_node_info or ovnbridge_node_agent_ready)
+          unless on (node_name) (ovnbridge_node_agent_ready == 1)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The agent of {{ $labels.node_name }} is gone or not ready; new pods there get no network"
+          runbook: docs/operations/alerts.md#ovnbridgeagentdown
+      - alert: OvnbridgeNodeDisconnected
+        expr: >-
+          count by (node_name) (ovnbridge_node_southbound_connected == 0
+          or label_replace(pinger_ovn_controller_down == 1, "node_name", "$1", "nodeName", "(.*)"))
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "ovn-controller on {{ $labels.node_name }} has no connection to SB; the node takes no changes"
+          runbook: docs/operations/alerts.md#ovnbridgenodedisconnected
+      - alert: OvnbridgeDuplicateChassis
+        expr: count by (chassis) (count by (chassis, node_name) (ovnbridge_node_info)) > 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} nodes have the chassis ID {{ $labels.chassis }}"
+          runbook: docs/operations/alerts.md#ovnbridgeduplicatechassis
+      - alert: OvnbridgeUplinkDown
+        expr: ovnbridge_node_uplink_up == 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "The interface of provider network {{ $labels.network }} on {{ $labels.node_name }} has no link"
+          runbook: docs/operations/alerts.md#ovnbridgeuplinkdown
+      - alert: OvnbridgeApiServerUnreachable
+        expr: pinger_apiserver_unhealthy == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Pods on {{ $labels.nodeName }} get no answer from the API server"
+          runbook: docs/operations/alerts.md#ovnbridgeapiserverunreachable
       - alert: OvnbridgeSwitchDown
-        expr: pinger_ovs_down == 1 or pinger_ovn_controller_down == 1
+        expr: >-
+          count by (nodeName) (pinger_ovs_down == 1
+          or label_replace(ovnbridge_node_daemon_up == 0, "nodeName", "$1", "node_name", "(.*)"))
         for: 3m
         labels: {severity: critical}
         annotations:

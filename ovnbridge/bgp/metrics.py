@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from ovnbridge.bgp.frr import Engine
+from ovnbridge.model.address import shortest
 from ovnbridge.observe.metrics import Metrics
 
 _PREFIX: Final = "kube_ovn_speaker"
@@ -25,8 +26,7 @@ _Sample = tuple[Sequence[str], float]
 
 async def publish(metrics: Metrics, engine: Engine, node: str) -> None:
     """Replace the speaker's metrics with the current values from FRR."""
-    sessions = await engine.sessions()
-    peers = {address: peer for address, peer in sessions.items() if isinstance(peer, dict)}
+    peers = await _peers(engine)
 
     def each(value: Any) -> Iterator[_Sample]:
         for address, peer in peers.items():
@@ -44,6 +44,13 @@ async def publish(metrics: Metrics, engine: Engine, node: str) -> None:
         samples = _messages(peers, node, end)
         await metrics.family(f"{_PREFIX}_bgp_peer_{direction}_messages", f"Messages {direction}", labels, samples)
     await _bfd(metrics, await engine.bfd_peers(), node)
+
+
+async def _peers(engine: Engine) -> dict[str, Any]:
+    """Return bgpd's neighbours by address. While bgpd does not answer, return the configured ones without a state."""
+    sessions, settings = await engine.sessions(), engine._settings
+    reported = {address: peer for address, peer in sessions.items() if isinstance(peer, dict)}
+    return reported or {shortest(address): {"remoteAs": settings.neighbour_as} for address in settings.neighbours}
 
 
 def _state(peer: Mapping[str, Any]) -> int:

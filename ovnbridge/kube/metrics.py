@@ -14,11 +14,10 @@ _PREFIX = "ovnbridge_kubernetes"
 
 def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
     """Yield the metrics of the reflectors and, if there is one, of the writer."""
+    yield from _watch_states(cache)
     for kind_name, group in groupby(cache.reflectors(), lambda reflector: reflector.resource.kind):
         kind, watches = {"kind": kind_name}, list(group)
-        connected = all(one.connected for one in watches)
         yield Figure(f"{_PREFIX}_objects", "Objects in the cache", sum(len(one.objects) for one in watches), kind)
-        yield Figure(f"{_PREFIX}_watch_connected", "Whether the watch works (0 or 1)", int(connected), kind)
         for name, doc, counts in (
             (
                 "lists",
@@ -32,6 +31,13 @@ def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
             yield Figure(f"{_PREFIX}_{name}_total", doc, sum(counts), kind, total=True)
     if writer is not None:
         yield from _writer(writer)
+
+
+def _watch_states(cache: Cache) -> Iterator[Figure]:
+    """Yield the one metric of the reflectors that every role exports."""
+    for kind, watches in groupby(cache.reflectors(), lambda reflector: reflector.resource.kind):
+        connected = all(watch.connected for watch in watches)
+        yield Figure(f"{_PREFIX}_watch_connected", "Whether the watch works (0 or 1)", int(connected), {"kind": kind})
 
 
 def _writer(writer: Writer) -> Iterator[Figure]:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.monitor._resources import publish_certificates, publish_disks
 from ovnbridge.monitor.control import ControlError, ask
 from ovnbridge.monitor.ovs import publish_files
 from ovnbridge.monitor.query import Row, select
@@ -107,6 +108,7 @@ class OvnMonitor:
     ) -> None:
         self._node = node
         self._controls = controls
+        self._tls = tls
         self._logs = logs
         self._data = data
         self._interval = interval
@@ -130,10 +132,12 @@ class OvnMonitor:
         if now - self._last_update < self._interval:
             return
         self._last_update = now
-        await self._daemons(metrics)
         labels = ("db_name", "member", "role")
         members = [member.sample() for member in self._members]
         await metrics.family("ovnbridge_ovn_member_up", "Whether a member serves its database", labels, members)
+        await publish_disks(metrics, self._node, self._data)
+        await publish_certificates(metrics, self._node, self._tls)
+        await self._daemons(metrics)
         await publish_files(metrics, self._node, self._logs, self._data)
         try:
             await self._switches(metrics)

@@ -1,4 +1,4 @@
-"""Checks the health of this node's ovs-vswitchd and ovn-controller, for `ovnbridge status` and `doctor`.
+"""Checks the health of this node's Open vSwitch and ovn-controller, for metrics, `ovnbridge status` and `doctor`.
 
 The OVN databases do not show that ovn-controller has died: its chassis remains, and its ports stay up.
 """
@@ -13,9 +13,11 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.observe.http import Observation
+from ovnbridge.observe.metrics import Metrics
 
 _SECONDS: Final = 3.0
 _REPLY_BYTES: Final = 65536
+_COMMANDS: Final = {"ovs-vswitchd": "version", "ovsdb-server": "version", "ovn-controller": "connection-status"}
 
 
 def run_directories(remote: str) -> tuple[Path, ...]:
@@ -25,18 +27,33 @@ def run_directories(remote: str) -> tuple[Path, ...]:
 
 
 async def observe(directories: Sequence[Path]) -> list[Observation]:
-    """Return the current problems of the two daemons."""
-    switch, controller = await asyncio.gather(
-        _ask(directories, "ovs-vswitchd", "version"), _ask(directories, "ovn-controller", "connection-status")
-    )
-    found = []
-    if switch is None:
-        found.append(Observation("ovs", "ovs-vswitchd does not answer"))
-    if controller is None:
-        found.append(Observation("ovn-controller", "ovn-controller does not answer"))
-    elif controller != "connected":
-        found.append(Observation("ovn-controller", f"ovn-controller is {controller} to OVN SB"))
-    return found
+    """Return the current problems of the daemons."""
+    replies = await _ask_all(directories)
+    connection = replies.pop("ovn-controller")
+    problems = [Observation("ovs", f"{daemon} does not answer") for daemon, reply in replies.items() if reply is None]
+    if connection is None:
+        problems.append(Observation("ovn-controller", "ovn-controller does not answer"))
+    elif connection != "connected":
+        problems.append(Observation("ovn-controller", f"ovn-controller is {connection} to OVN SB"))
+    return problems
+
+
+async def _publish(directories: Sequence[Path], metrics: Metrics, node: str) -> None:
+    """Export the state of the daemons. Prometheus reaches the agent even if the pods' network is down."""
+    replies = await _ask_all(directories)
+    for daemon, reply in replies.items():
+        labels = {"node_name": node, "daemon": daemon}
+        metrics.gauge(
+            "ovnbridge_node_daemon_up", "Whether a daemon of the node answers", int(reply is not None), labels
+        )
+    connected = int(replies["ovn-controller"] == "connected")
+    doc = "Whether ovn-controller is connected to OVN SB"
+    metrics.gauge("ovnbridge_node_southbound_connected", doc, connected, {"node_name": node})
+
+
+async def _ask_all(directories: Sequence[Path]) -> dict[str, str | None]:
+    replies = await asyncio.gather(*(_ask(directories, daemon, command) for daemon, command in _COMMANDS.items()))
+    return dict(zip(_COMMANDS, replies, strict=True))
 
 
 async def _ask(directories: Sequence[Path], daemon: str, command: str) -> str | None:

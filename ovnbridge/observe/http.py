@@ -33,7 +33,7 @@ Query: TypeAlias = Callable[[bytes], Awaitable[tuple[int, bytes]]]
 
 
 class Observation(msgspec.Struct, frozen=True):
-    """A current problem on a node. `subject` is ovn-controller, ovs, agent, cluster or other."""
+    """A current problem on a node. `subject` is ovn-controller, ovs, agent, uplink, bgp, cluster or other."""
 
     subject: str
     text: str

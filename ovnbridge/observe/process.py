@@ -37,6 +37,7 @@ def figures(lines: CountedLines) -> Iterator[Sample]:
     yield Sample("process_cpu_seconds_total", "CPU time in seconds", times.user + times.system, total=True)
     yield Sample("process_resident_memory_bytes", "Resident memory", resident)
     yield Sample("process_start_time_seconds", "Start time in seconds since the epoch", _STARTED)
+    yield Sample("ovnbridge_clock_seconds", "The host's clock in seconds since the epoch", time.time())
     yield Sample("process_open_fds", "Open file descriptors", len(os.listdir("/proc/self/fd")))
     yield Sample("go_goroutines", "asyncio tasks (named for Kube-OVN's dashboards)", len(asyncio.all_tasks()))
     for level, count in lines.lines.items():

@@ -20,6 +20,7 @@ Severity = Literal["error", "warning", "note"]
 Check = Literal[
     "address-differs",
     "agent-not-ready",
+    "bgp-session-down",
     "chassis-behind",
     "chassis-differs",
     "chassis-without-node",
@@ -35,6 +36,7 @@ Check = Literal[
     "double-pod-address",
     "double-port-address",
     "drift",
+    "duplicate-chassis",
     "failing-condition",
     "foreign-entries",
     "foreign-rows",
@@ -77,6 +79,7 @@ Check = Literal[
     "tunnel-keys-low",
     "unbound-port",
     "unreadable-object",
+    "uplink-down",
     "vpc-exposed",
 ]
 """The stable names of all findings. `docs/operations/doctor.md` describes each."""
@@ -132,12 +135,12 @@ class Southbound(msgspec.Struct, frozen=True):
 
 
 class Observer(msgspec.Struct, frozen=True):
-    """A node's agent or pinger, and its observations.
+    """A node's agent, pinger or speaker, and its observations.
 
     If it did not answer, `refused` marks a refused connection and `unknown` holds any other reason.
     """
 
-    role: Literal["agent", "pinger"]
+    role: Literal["agent", "pinger", "speaker"]
     node: str
     address: str
     observations: tuple[Observation, ...] = ()

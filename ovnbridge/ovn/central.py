@@ -7,8 +7,10 @@ upgrades the schema. A member that the cluster has removed renames its file and 
 from __future__ import annotations
 
 import os
+import shutil
 import time
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 from ovnbridge.ovn import presence, raft, store
@@ -29,6 +31,7 @@ _HOUSEKEEPING: Final = 10.0
 """The seconds between checks for stale members and for a newer schema."""
 _EXIT_SECONDS: Final = 2.0
 _NORTHD_POLL_SECONDS: Final = 0.5
+_RESTART_BYTES: Final = 8 << 20
 _JOINING: Final = 4
 """The multiple of `raft.patience` after which a join restarts, if the other members have a quorum."""
 
@@ -97,6 +100,8 @@ class DatabaseServer:
             return True
         status = raft.status(database)
         led, self._leads = self._leads, status.member and status.role == "leader"
+        if status.state == "failed":
+            return self._can_write_again()
         if not status.member:
             return self._outside(status)
         self._outside_since = None
@@ -108,6 +113,13 @@ class DatabaseServer:
                 self._maintained = time.monotonic()
                 self._maintain(status)
         return False
+
+    def _can_write_again(self) -> bool:
+        """Return whether to restart a member after a write error, which it never gets over by itself."""
+        if shutil.disk_usage(self._database.file).free < _RESTART_BYTES:
+            return False
+        log_line(f"{self._database.name}: a write has failed, and the disk has free space; restarting")
+        return True
 
     def _maintain(self, status: raft.Status) -> None:
         database = self._database
@@ -220,7 +232,7 @@ def listen_addresses() -> tuple[str, ...]:
     given = os.environ.get("POD_IPS") or os.environ.get("POD_IP", "")
     if os.environ.get("ENABLE_BIND_LOCAL_IP", "").lower() == "true" and given:
         return tuple(part.strip() for part in given.split(","))
-    return ("::",)
+    return ("::",) if Path("/proc/sys/net/ipv6").exists() else ("0.0.0.0",)
 
 
 class Northd:

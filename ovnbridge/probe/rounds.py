@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from ovnbridge.kube.connection import ApiError
 from ovnbridge.observe.metrics import Metrics
 from ovnbridge.probe import answers
 from ovnbridge.probe.echo import echoes
@@ -60,7 +61,7 @@ class Prober:
     async def round(self, plan: Plan, *, spread: float = _SPREAD) -> list[str]:
         """Run all probes of a plan. Returns a message for each failure."""
         found = await asyncio.gather(
-            self._probe("apiserver", "the API server", self._api_server(), 10.0),
+            self._probe("apiserver", "the API server", self._ask_api_server(), 10.0),
             self._name("internal_dns", plan.internal_name),
             self._name("external_dns", plan.external_name),
             self._each(plan.pods, self._pod, spread),
@@ -70,6 +71,13 @@ class Prober:
         )
         self.unreached = [*found[0], *found[3], *found[4]]
         return [problem for problems in found for problem in problems]
+
+    async def _ask_api_server(self) -> None:
+        """Raise OSError, as the other probes do, if the API server is unreachable or replies with an error."""
+        try:
+            await self._api_server()
+        except ApiError as error:
+            raise OSError(str(error)) from error
 
     async def _each(self, targets: Sequence[T], ask: Callable[[T], Awaitable[str]], spread: float) -> list[str]:
         allowed = asyncio.Semaphore(AT_ONCE)

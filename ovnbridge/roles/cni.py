@@ -32,6 +32,7 @@ from ovnbridge.node.flows.recorder import FlowLimits
 from ovnbridge.node.host import HostOptions
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
+from ovnbridge.observe._refresh import without_blocking
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.ovsdb import exchange_observer
@@ -95,6 +96,7 @@ class CniRole:
             options=options,
             watch_nat=partial(watch, connection),
         )
+        _export_health(settings, shared, agent, node_name)
         await self._listen(settings, shared, agent, options.pod_ips)
         shared.objects.subscribe(cluster)
         cache = await shared.cache()
@@ -132,6 +134,29 @@ class CniRole:
         shared.health.action("cni", agent.configuration, refusal="run this on the node itself: ovnbridge doctor --node")
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port, pod_ips)
+
+
+def _export_health(settings: argparse.Namespace, shared: Shared, agent: Agent, node: str) -> None:
+    """Export the state of the node, for alerts and for `doctor`."""
+    metrics, directories = shared.health.metrics, daemons.run_directories(ovs_remote(settings.ovs_socket))
+
+    def publish_readiness() -> None:
+        ready = int(agent.not_ready() is None)
+        metrics.gauge("ovnbridge_node_agent_ready", "Whether the agent can connect pods", ready, {"node_name": node})
+
+    async def publish_uplinks() -> None:
+        samples = [((node, network), float(up)) for network, up in (await agent.underlay._carriers()).items()]
+        doc = "Whether the interface of a provider network has a link"
+        await metrics.family("ovnbridge_node_uplink_up", doc, ("node_name", "network"), samples)
+
+    async def observe_uplinks() -> list[Observation]:
+        lost = (network for network, up in (await agent.underlay._carriers()).items() if not up)
+        return [Observation("uplink", f"the interface of provider network {network} has no link") for network in lost]
+
+    shared.health.observer(observe_uplinks)
+    shared.health.before_scrape(publish_readiness)
+    shared.health.before_scrape(without_blocking(publish_uplinks))
+    shared.health.before_scrape(without_blocking(lambda: daemons._publish(directories, metrics, node)))
 
 
 def _wildcards(pod_ips: tuple[str, ...]) -> tuple[str, ...]:

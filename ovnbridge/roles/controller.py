@@ -20,15 +20,17 @@ from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import tunnel_keys
 from ovnbridge.compile.workloads.networks import pod_annotation
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples
+from ovnbridge.controller._health_metrics import publish_health
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.metrics import publish
 from ovnbridge.controller.self_check import Checked, SelfChecks
 from ovnbridge.controller.term import TermConnection, TermFence
 from ovnbridge.engine.desired import RowKey, UnitKey
 from ovnbridge.engine.items import Event, ObjectItem
+from ovnbridge.engine.reader import Reader
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.cache import Cache
-from ovnbridge.kube.connection import Connection
+from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.lease import Elector, Leadership
 from ovnbridge.kube.metrics import figures as kubernetes_figures
 from ovnbridge.kube.writer import Writer
@@ -54,6 +56,7 @@ from ovnbridge.pki.databases import DatabaseCertificates
 from ovnbridge.pki.ipsec import TunnelAuthority
 from ovnbridge.pki.signer import Issuer, NodeCertificates
 from ovnbridge.pki.tls import enabled
+from ovnbridge.retry import Backoff
 from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_problems
 from ovnbridge.roles.requirements import check_kubernetes
 from ovnbridge.roles.serving import problems, serve
@@ -70,6 +73,18 @@ def _sent(items: Iterable[ObjectItem]) -> list[ObjectItem]:
     """Return the items whose events count as already sent. Events about limits do not: Kube-OVN never sent them."""
     again = (unsupported.REASON, tunnel_keys.REASON)
     return [item for item in items if not (isinstance(item, Event) and item.reason in again)]
+
+
+async def _ensure_certificates(certificates: DatabaseCertificates) -> None:
+    """Wait for an unavailable API server. After an exit, the kubelet would delay the next start by minutes."""
+    backoff = Backoff(first=1.0, longest=10.0)
+    while True:
+        try:
+            return await certificates.ensure()
+        except ApiError as error:
+            if 400 <= error.status < 429:
+                raise
+        await asyncio.sleep(backoff.next())
 
 
 class LeadershipLost(Exception):
@@ -116,10 +131,11 @@ class Controller:
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port)
         checks = SelfChecks(shared.health, self._self_check, remote=settings.self_check_remote)
+        shared.health.before_scrape(self._publish_leadership)
         shared.objects.subscribe(self.state.source)
         connection = await shared.connection()
         certificates = DatabaseCertificates(connection, settings.pod_namespace, tls_files(settings))
-        await certificates.ensure()
+        await _ensure_certificates(certificates)
         elector = self._elector(connection)
         cache = await shared.cache()
         for kind in FEATURES.asked:
@@ -136,6 +152,7 @@ class Controller:
             database.on_exchange(exchange_observer(metrics, database.name))
         shared.health.before_scrape(expose(metrics, lambda: self._metrics(cache)))
         shared.health.before_scrape(lambda: publish(metrics, self.state))
+        shared.health.before_scrape(lambda: publish_health(metrics, Reader(self.state.engine)))
         desired, replica = self.state.engine.desired, self.state.replica
         shared.health.before_scrape(lambda: samples.publish(metrics, desired, replica.keys("Sample")))
         gc.disable()
@@ -286,6 +303,10 @@ class Controller:
         key = problem_key(_TABLES[unit.unit], unit.key)
         if self.state.world.put(TABLE, key, problem):
             self.state.reactor.wake()
+
+    def _publish_leadership(self) -> None:
+        doc = "Whether this controller is the leader"
+        self._shared.health.metrics.gauge("ovnbridge_controller_leader", doc, int(self.leading))
 
     def _metrics(self, cache: Cache) -> Iterable[Figure]:
         yield from kubernetes_figures(cache, self._writer)

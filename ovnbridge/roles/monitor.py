@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import socket
 from collections.abc import Iterable
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Final
 
 from ovnbridge.monitor.control import ControlError, control_socket
 from ovnbridge.monitor.ovn import OvnMonitor
+from ovnbridge.observe._refresh import without_blocking
 from ovnbridge.ovn.remotes import TLS_FLAGS, northbound_remotes, remote_problems, southbound_remotes, tls_files
 from ovnbridge.roles.serving import SERVING_FLAGS, problems, serve
 from ovnbridge.roles.shared import Shared
@@ -62,10 +64,7 @@ class _Role:
             _NORTH: Path(values["database.northbound.socket.control"]),
             _SOUTH: Path(values["database.southbound.socket.control"]),
         }
-        try:
-            controls["northd"] = control_socket(Path(values["system.run.dir"]), "ovn-northd")
-        except ControlError:  # northd runs on another host, whose monitor reports it
-            pass
+        present: dict[str, Path] = {}
         monitor = OvnMonitor(
             node=settings.node_name or socket.gethostname(),
             remotes={
@@ -73,7 +72,7 @@ class _Role:
                 _SOUTH: southbound_remotes(settings.ovn_sb_addr),
             },
             tls=tls_files(settings),
-            controls={name: path for name, path in controls.items() if path.exists()},
+            controls=present,
             logs={
                 "ovsdb-server-northbound": Path(values["database.northbound.file.log.path"]),
                 "ovsdb-server-southbound": Path(values["database.southbound.file.log.path"]),
@@ -85,8 +84,16 @@ class _Role:
             },
             interval=values["ovs.poll_interval"],
         )
+
+        async def refresh() -> None:
+            # A daemon of this pod may start after the monitor. One that has run here stays listed when it is gone.
+            with contextlib.suppress(ControlError):
+                controls["northd"] = control_socket(Path(values["system.run.dir"]), "ovn-northd")
+            present.update({name: path for name, path in controls.items() if path.exists()})
+            await monitor.publish(shared.health.metrics)
+
         if settings.enable_metrics:
-            shared.health.before_scrape(lambda: monitor.publish(shared.health.metrics))
+            shared.health.before_scrape(without_blocking(refresh))
         await serve(settings, shared, settings.metrics_port)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(monitor.run(), name="monitor")

@@ -16,14 +16,17 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.address import host_family
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import DAEMON_SET, NODE, POD
+from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.monitor.ovs import COLUMNS, SwitchMonitor
 from ovnbridge.monitor.switch_health import ports_without_flows, responds
+from ovnbridge.observe._refresh import without_blocking
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.probe import targets
 from ovnbridge.probe.answers import answer
 from ovnbridge.probe.rounds import Here, Plan, Prober, problems_of_switch
+from ovnbridge.retry import Backoff
 from ovnbridge.roles.serving import SERVING_FLAGS, problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, Unusable, boolean, comma_list
@@ -32,6 +35,7 @@ log = logger(__name__)
 
 _SERVER, _JOB = "server", "job"
 _RUN = "/var/run/openvswitch"
+_LIST_SECONDS: Final = 15.0
 FLAGS: Final = (
     Flag("port", 8080, "port of /metrics, /livez and /readyz; 0 for none", int),
     Flag("interval", 5, "seconds between two rounds", float),
@@ -86,6 +90,7 @@ class Pinger:
         self._node = settings.node_name or socket.gethostname().lower()
         self._local: Database | None = None
         self._switch: SwitchMonitor | None = None
+        self._selector = ""
         self._rounds = 0
         self._last: list[Observation] = []
 
@@ -93,10 +98,6 @@ class Pinger:
         """Probe until cancelled, or once in job mode."""
         settings, shared = self._settings, self._shared
         connection = await shared.connection()
-        selector = await _own_selector(connection, settings)
-        cache = await shared.cache()
-        cache.want(NODE, Node, consistent=False)
-        cache.want(POD, Pod, consistent=False, label_selector=selector, namespace=settings.pod_namespace)
         shared.health.ready("pinger", lambda: None if self._rounds else "no round has ended yet")
         shared.health.observer(self._observed)
         async with asyncio.TaskGroup() as tasks:
@@ -106,14 +107,24 @@ class Pinger:
                 await serve(settings, shared, settings.port)
             if settings.enable_verbose_conn_check:
                 await answer(settings.pod_ip or None, settings.tcp_conn_check_port, settings.udp_conn_check_port)
-            await cache.synced()
+            listing = tasks.create_task(self._list_targets(connection), name="targets")
             here = Here(node=self._node, node_ip=settings.host_ip, pod_ip=settings.pod_ip, pod_name=settings.pod_name)
             prober = Prober(here, shared.health.metrics, lambda: connection.request("GET", "/version"))
+            # Rounds begin without the targets if the API server is unavailable, so that they report it.
+            await asyncio.wait([listing], timeout=_LIST_SECONDS)
             while True:
-                problems = await self._round(prober, bool(selector))
+                problems = await self._round(prober)
                 if settings.mode == _JOB:
                     self._end(problems)
                 await asyncio.sleep(settings.interval * random.uniform(0.9, 1.1))
+
+    async def _list_targets(self, connection: Connection) -> None:
+        """Start watching the nodes and the other pingers, and wait for their first lists."""
+        self._selector = await _own_selector(connection, self._settings)
+        cache = await self._shared.cache()
+        cache.want(NODE, Node, consistent=False)
+        cache.want(POD, Pod, consistent=False, label_selector=self._selector, namespace=self._settings.pod_namespace)
+        await cache.synced()
 
     async def _observed(self) -> list[Observation]:
         return self._last
@@ -125,11 +136,11 @@ class Pinger:
         print(count if problems else "all is well")
         raise JobEnded(self._settings.exit_code if problems else 0)
 
-    async def _round(self, prober: Prober, others: bool) -> list[str]:
+    async def _round(self, prober: Prober) -> list[str]:
         cache = {r.resource.kind: r.objects for r in (await self._shared.cache()).reflectors()}
-        nodes: dict[str, Node] = dict(cache["Node"])
+        nodes: dict[str, Node] = dict(cache.get("Node", {}))
         families = frozenset(filter(None, (host_family(self._settings.pod_ip),))) or frozenset((4, 6))
-        pods = tuple(targets.pods(cache["Pod"].values(), nodes, families)) if others else ()
+        pods = tuple(targets.pods(cache["Pod"].values(), nodes, families)) if self._selector else ()
         plan = Plan(
             pods=pods,
             nodes=tuple(targets.nodes(nodes.values(), families)),
@@ -173,7 +184,7 @@ class Pinger:
             },
         )
         switch = self._switch
-        self._shared.health.before_scrape(lambda: switch.publish(self._shared.health.metrics))
+        self._shared.health.before_scrape(without_blocking(lambda: switch.publish(self._shared.health.metrics)))
 
     async def _check_switch(self) -> list[str]:
         """Check the local daemons and ports, publish the metrics, and return the problems."""
@@ -190,28 +201,49 @@ class Pinger:
         missing = await ports_without_flows(self._local, values["ovs.timeout"])
         metrics, labels = self._shared.health.metrics, {"nodeName": self._node}
         switch = answering["ovsdb-server"] and answering["ovs-vswitchd"]
-        for name, up in (("ovs", switch), ("ovn_controller", answering["ovn-controller"])):
-            metrics.gauge(f"pinger_{name}_up", f"Whether {name} answers", int(up), labels)
-            metrics.gauge(f"pinger_{name}_down", f"Whether {name} does not answer", int(not up), labels)
+        connected = answering["ovn-controller"] and await _has_southbound(pid_file.parent, values["ovs.timeout"])
+        for name, up in (("ovs", switch), ("ovn_controller", connected)):
+            metrics.gauge(f"pinger_{name}_up", f"Whether {name} works", int(up), labels)
+            metrics.gauge(f"pinger_{name}_down", f"Whether {name} does not work", int(not up), labels)
         doc = "Ports of this node that OVN has not set up"
         metrics.gauge("pinger_inconsistent_port_binding", doc, len(missing), labels)
-        return problems_of_switch(answering, missing)
+        problems = problems_of_switch(answering, missing)
+        if answering["ovn-controller"] and not connected:
+            problems.append("ovn-controller is not connected to OVN SB")
+        return problems
+
+
+async def _has_southbound(directory: Path, seconds: float) -> bool:
+    """Return whether ovn-controller is connected to OVN SB."""
+    try:
+        status = await ask(control_socket(directory, "ovn-controller"), "connection-status", seconds=seconds)
+    except ControlError:
+        return False
+    return status.strip() == "connected"
 
 
 async def _own_selector(connection: Connection, settings: argparse.Namespace) -> str:
-    """Return the label selector of this pod's DaemonSet, or "" if it has none."""
+    """Return the label selector of this pod's DaemonSet, or "" if it has none. Waits for the API server."""
+    backoff = Backoff(first=1.0, longest=10.0)
+    while True:
+        try:
+            return await _read_selector(connection, settings)
+        except ApiError as error:
+            if 400 <= error.status < 429:
+                log.warning("no other pingers: this pod's DaemonSet cannot be read", error=error)
+                return ""
+        await asyncio.sleep(backoff.next())
+
+
+async def _read_selector(connection: Connection, settings: argparse.Namespace) -> str:
     if not settings.pod_name:
         return ""
-    try:
-        pod = orjson.loads(await connection.request("GET", POD.path(settings.pod_namespace, settings.pod_name)))
-        owners = pod["metadata"].get("ownerReferences", ())
-        owner = next((o["name"] for o in owners if o["kind"] == DAEMON_SET.kind), "")
-        if not owner:
-            return ""
-        found = orjson.loads(await connection.request("GET", DAEMON_SET.path(settings.pod_namespace, owner)))
-    except ApiError as error:
-        log.warning("no other pingers: this pod's DaemonSet cannot be read", error=error)
+    pod = orjson.loads(await connection.request("GET", POD.path(settings.pod_namespace, settings.pod_name)))
+    owners = pod["metadata"].get("ownerReferences", ())
+    owner = next((o["name"] for o in owners if o["kind"] == DAEMON_SET.kind), "")
+    if not owner:
         return ""
+    found = orjson.loads(await connection.request("GET", DAEMON_SET.path(settings.pod_namespace, owner)))
     return ",".join(f"{key}={value}" for key, value in found["spec"]["selector"].get("matchLabels", {}).items())
 
 

@@ -6,10 +6,12 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.kube.metrics import _watch_states
 from ovnbridge.kube.reflector import Sink, SteppedSink
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.collectors import expose
@@ -91,6 +93,7 @@ class Shared:
         if self._cache is None:
             self._cache = Cache(connection=connection, sink=self.objects, on_malformed=_malformed)
             self._reading = asyncio.create_task(self._cache.run(), name="informer cache")
+            self.health.before_scrape(expose(self.health.metrics, partial(_watch_states, self._cache)))
         return self._cache
 
     async def close(self) -> None:

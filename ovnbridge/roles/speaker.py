@@ -13,9 +13,11 @@ from typing import Final
 from ovnbridge.bgp.announce import FEATURE, Announcements, Speaker
 from ovnbridge.bgp.configuration import Bfd, Settings
 from ovnbridge.bgp.frr import PROGRAMS, Engine, VtyError
-from ovnbridge.bgp.metrics import publish
+from ovnbridge.bgp.metrics import _peers, publish
 from ovnbridge.bgp.next_hop import NextHops
 from ovnbridge.model.address import host_family
+from ovnbridge.observe._refresh import without_blocking
+from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.reactor import KubeSource
 from ovnbridge.roles.serving import SERVING_FLAGS, problems, serve
@@ -117,6 +119,16 @@ def bgp_settings(settings: argparse.Namespace) -> Settings:
     )
 
 
+async def _lost_sessions(engine: Engine) -> list[Observation]:
+    """Return the neighbours without a session, for `status` and `doctor`."""
+    states = {address: peer.get("bgpState") for address, peer in (await _peers(engine)).items()}
+    return [
+        Observation("bgp", f"the BGP session with {address} is {state or 'unknown: bgpd does not answer'}")
+        for address, state in states.items()
+        if state != "Established"
+    ]
+
+
 class _Role:
     name = "speaker"
     flags = FLAGS
@@ -151,7 +163,8 @@ class _Role:
         engine = Engine(bgp_settings(settings), directory, settings.frr_dir)
         shared.health.ready("speaker", lambda: None if engine.up else "bgpd is not set up yet")
         node = settings.node_name or settings.gateway_name
-        shared.health.before_scrape(lambda: publish(shared.health.metrics, engine, node))
+        shared.health.before_scrape(without_blocking(lambda: publish(shared.health.metrics, engine, node)))
+        shared.health.observer(lambda: _lost_sessions(engine))
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port)
         await cache.synced()

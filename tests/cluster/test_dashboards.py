@@ -195,10 +195,10 @@ async def watch(lab: Lab, directory: Path) -> None:
         assert await prometheus.firing() == set()
         await lab.node_exec("node2", "ip", "link", "set", "eth0", "down")
 
-        async def told() -> set[tuple[str, str]]:
-            return await prometheus.firing()
+        async def unreachable() -> set[str]:
+            return {node for alert, node in await prometheus.firing() if alert == "OvnbridgeNodeUnreachable"}
 
-        assert await until(told, timeout=60) == {("OvnbridgeNodeUnreachable", "node2")}
+        assert await until(unreachable, timeout=60) == {"node2"}
 
 
 def test_every_alert_has_its_section() -> None:

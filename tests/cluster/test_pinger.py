@@ -7,6 +7,9 @@ import sys
 
 import pytest
 
+from ovnbridge.kube.connection import ApiError
+from ovnbridge.observe.metrics import Metrics
+from ovnbridge.probe.rounds import Here, Plan, Prober
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
@@ -38,6 +41,16 @@ def test_a_thousand_nodes_are_asked_a_few_at_a_time() -> None:
     """With a hundred files at most."""
     done = subprocess.run([sys.executable, "-c", THOUSAND], capture_output=True, text=True)
     assert done.stdout == "[] 1000\n", done.stderr[-2000:]
+
+
+@pytest.mark.parametrize("status", [0, 401, 429, 503], ids=["refused", "unauthorized", "throttled", "unavailable"])
+async def test_every_failure_of_the_api_server_is_reported(status) -> None:
+    async def ask():
+        raise ApiError(status, "Failure", "no version")
+
+    metrics = Metrics()
+    assert await Prober(Here(node="here"), metrics, ask).round(Plan()) == ["the API server does not answer"]
+    assert b'pinger_apiserver_unhealthy{nodeName="here"} 1' in metrics.page()[0]
 
 
 @pytest.mark.slow

@@ -19,8 +19,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from ovnbridge_lab.processes import SLOWDOWN
-
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec, SubnetStatus
 from ovnbridge.model.kube import Node, NodeAddress, NodeStatus, Pod, PodSpec
@@ -59,7 +57,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 def run(*command: str) -> str:
     """Run a command, return what it printed."""
-    done = subprocess.run(command, capture_output=True, text=True, timeout=30 * SLOWDOWN)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=30)
     if done.returncode:
         raise AssertionError(f"{' '.join(command)}: {done.stderr.strip() or done.stdout.strip()}")
     return done.stdout
@@ -130,7 +128,7 @@ class Switch:
 
     def vsctl(self, *arguments: str) -> str:
         """ovs-vsctl."""
-        return run("ovs-vsctl", f"--db={self.remote}", f"--timeout={10 * SLOWDOWN:.0f}", *arguments)
+        return run("ovs-vsctl", f"--db={self.remote}", "--timeout=10", *arguments)
 
     def _start(self, *command: str) -> None:
         environment = {**os.environ, "OVS_RUNDIR": str(self.directory)}
@@ -153,7 +151,7 @@ class Switch:
 
 def until(condition: Callable[[], Any], *, timeout: float = 10.0) -> None:
     """Wait, blocking, until a condition holds (set-up only)."""
-    deadline = time.monotonic() + timeout * SLOWDOWN
+    deadline = time.monotonic() + timeout
     while not condition():
         assert time.monotonic() < deadline, "not in time"
         time.sleep(0.01)
@@ -365,7 +363,7 @@ class Rig:
         self.cluster.replace(SUBNET, {"ovn-default": subnet_object()})
         self.cluster.replace(SERVICE, {})
         self._tasks = [asyncio.create_task(work) for work in (self.database.run(), self.agent.run())]
-        await eventually(lambda: self.local.bridge("br-int") is not None, what="br-int", timeout=20 * SLOWDOWN)
+        await eventually(lambda: self.local.bridge("br-int") is not None, what="br-int")
         self.switch.connect_gateway()
         await self.reached(self.agent.ready.wait())
         return self
@@ -373,7 +371,7 @@ class Rig:
     async def reached(self, work: Awaitable[Any], timeout: float = 15.0) -> Any:
         """The result of `work`; fails early when the agent ended."""
         task = asyncio.ensure_future(work)
-        await asyncio.wait((task, *self._tasks), timeout=timeout * SLOWDOWN, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait((task, *self._tasks), timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         for own in self._tasks:
             if own.done():
                 own.result()

@@ -95,9 +95,9 @@ def test_bindings_name_roles_and_accounts_that_are_there() -> None:
 
 def test_what_serves_metrics_is_scraped() -> None:
     """The operator finds Services by their labels (kube-ovn#6339); the speaker's is there with a speaker only."""
-    monitor = yaml.safe_load((MANIFESTS / "monitoring" / "service-monitor.yaml").read_text())["spec"]
-    (selected,) = monitor["selector"]["matchExpressions"]
-    services = [found for found in documents() if found["kind"] == "Service"]
+    monitor, of_webhook = yaml.safe_load_all((MANIFESTS / "monitoring" / "service-monitor.yaml").read_text())
+    (selected,) = monitor["spec"]["selector"]["matchExpressions"]
+    services = [of_webhook, *(found for found in documents() if found["kind"] == "Service")]
     serving = [s for s in services if any(port.get("name") == "metrics" for port in s["spec"]["ports"])]
     assert {service["metadata"]["labels"]["app"] for service in serving} == {*selected["values"]} - {"kube-ovn-speaker"}
     pods = [found["spec"]["template"] for found in documents() if found["kind"] in ("DaemonSet", "Deployment")]

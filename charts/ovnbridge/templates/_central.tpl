@@ -32,6 +32,7 @@ volumeMounts:
     {{- include "environment" . | nindent 4 }}
     {{- include "extraEnv" (list . "monitor") | indent 4 }}
   resources: {{ include "resources" (list . "kube-ovn-monitor") }}
+  {{- include "liveness" (list . (include "port" (list . "monitor" 10661))) | nindent 2 }}
   volumeMounts:
     - {name: run, mountPath: /run/ovn}
     - {name: tmp, mountPath: /tmp}

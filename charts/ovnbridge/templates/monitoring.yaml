@@ -1,15 +1,38 @@
 {{- /* Optional objects for the Prometheus operator and for Grafana's dashboard sidecar, from manifests/monitoring. */ -}}
 {{- include "values" . -}}
 {{- $secure := eq (include "scheme" .) "HTTPS" }}
-{{- range $section, $app := dict "controller" "kube-ovn-controller" "agent" "kube-ovn-cni" "monitor" "kube-ovn-monitor" "pinger" "kube-ovn-pinger" }}
-{{- if eq (toString ((get $.Values $section | default dict).serviceMonitor).enabled) "true" }}
+{{- $rule := .Values.prometheusRule | default dict }}
+{{- $alerts := eq (toString $rule.enabled) "true" }}
+{{- $apps := dict "controller" "kube-ovn-controller" "agent" "kube-ovn-cni" }}
+{{- if eq (toString .Values.ovnbridge.monitor) "true" }}{{ $_ := set $apps "monitor" "kube-ovn-monitor" }}{{ end }}
+{{- if eq (toString .Values.ovnbridge.pinger) "true" }}{{ $_ := set $apps "pinger" "kube-ovn-pinger" }}{{ end }}
+{{- if eq (toString .Values.ovnbridge.webhook) "true" }}{{ $_ := set $apps "validatingWebhook" "kube-ovn-webhook" }}{{ end }}
+{{- if .Values.ovnbridge.speaker }}{{ $_ := set $apps "bgpSpeaker" "kube-ovn-speaker" }}{{ end }}
+{{- range $section, $app := $apps }}
+{{- $values := get $.Values $section | default dict }}
+{{- $enabled := toString ($values.serviceMonitor).enabled }}
+{{- /* The alerts read every role, so they turn on each ServiceMonitor that is not turned off. */}}
+{{- if or (eq $enabled "true") (and $alerts (ne $enabled "false")) }}
+{{- if eq $section "validatingWebhook" }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: kube-ovn-webhook-metrics
+  namespace: {{ $.Release.Namespace }}
+  {{- include "metadata" (list $ $section $app) | nindent 2 }}
+spec:
+  selector: {app: kube-ovn-webhook}
+  ports: [{name: metrics, port: 10663}]
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $app }}
   namespace: {{ $.Release.Namespace }}
-  {{- include "metadata" (list $ $section $app) | nindent 2 }}
+  {{- $labels := merge (dict) ($values.labels | default dict) (include "selected" (list $ "serviceMonitorSelector") | fromJson) }}
+  {{- include "metadata.fields" (list $labels $values.annotations $app) | nindent 2 }}
 spec:
   jobLabel: app
   selector: {matchLabels: {app: {{ $app }}}}
@@ -23,15 +46,15 @@ spec:
       {{- end }}
 {{- end }}
 {{- end }}
-{{- $rule := .Values.prometheusRule | default dict }}
-{{- if eq (toString $rule.enabled) "true" }}
+{{- if $alerts }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: ovnbridge
   namespace: {{ $rule.namespace | default .Release.Namespace }}
-  {{- include "metadata" (list . "prometheusRule") | nindent 2 }}
+  {{- $labels := merge (dict) ($rule.labels | default dict) (include "selected" (list . "ruleSelector") | fromJson) }}
+  {{- include "metadata.fields" (list $labels $rule.annotations "") | nindent 2 }}
 spec:
   groups:
     {{- concat (.Files.Get "files/monitoring/alerts.yaml" | fromYaml).groups ($rule.additionalGroups | default list) | toYaml | nindent 4 }}

@@ -11,6 +11,9 @@ from ovnbridge_lab.kubelet.environment import NodeEnvironment
 from ovnbridge_lab.kubelet.pod import PodWorker
 from ovnbridge_lab.tasks import Tasks
 
+_RUN_ELSEWHERE = "lab.ovnbridge.io/run-by-test"
+"""The annotation of a pod whose process and status a test maintains."""
+
 
 class Kubelet:
     """Runs the pods of one node."""
@@ -45,6 +48,8 @@ class Kubelet:
             if worker is not None:
                 worker.gone()
         if new is None or new["spec"].get("nodeName") != self._environment.name:
+            return
+        if _RUN_ELSEWHERE in (new["metadata"].get("annotations") or {}):
             return
         uid = new["metadata"]["uid"]
         worker = self._workers.get(uid)

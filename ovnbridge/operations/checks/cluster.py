@@ -116,10 +116,30 @@ def chassis_and_nodes(facts: Facts) -> Iterator[Finding]:
                 yield found
             elif not has_neutron(facts):  # Otherwise the chassis is probably one of OpenStack's compute hosts.
                 yield msgspec.structs.replace(found, action=action)
-    for node in sorted(set(facts.all("Node")) - set(known.values())):
+    sharing = {node for nodes in _shared_chassis(facts).values() for node in nodes}
+    for node in sorted(set(facts.all("Node")) - set(known.values()) - sharing):
         message = "ovn-controller of this node has not registered"
         action = "run `ovnbridge doctor --node` there"
         yield Finding("node-without-chassis", "error", (f"Node {node}",), message, action)
+
+
+def _shared_chassis(facts: Facts) -> dict[str, list[str]]:
+    """Return the nodes of each chassis ID that several nodes report."""
+    nodes: dict[str, list[str]] = defaultdict(list)
+    for name, node in sorted(facts.all("Node").items()):
+        nodes[node.metadata.annotation(annotation("chassis"))].append(name)
+    return {chassis: names for chassis, names in nodes.items() if chassis and len(names) > 1}
+
+
+def _duplicate_chassis(facts: Facts) -> Iterator[Finding]:
+    """Report nodes with one chassis ID, as after a machine was cloned or renamed."""
+    for chassis, nodes in _shared_chassis(facts).items():
+        message = f"these nodes have the same chassis ID {chassis} (system-id), so the pods of only one have a network"
+        action = (
+            "if a machine was renamed, delete its former Node; on a clone, delete system-id.conf in OPENVSWITCH_DIR "
+            "(/etc/origin/openvswitch), and then its pods ovs-ovn and ovn-controller"
+        )
+        yield Finding("duplicate-chassis", "error", tuple(f"Node {name}" for name in nodes), message, action)
 
 
 def version_mismatches(facts: Facts) -> Iterator[Finding]:
@@ -299,6 +319,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     pods_without_network,
     ports_without_pod,
     nodes_without_join,
+    _duplicate_chassis,
     chassis_and_nodes,
     version_mismatches,
     doctor_observed.observations,
@@ -341,4 +362,5 @@ def examine(facts: Facts) -> list[Finding]:
 def examine_objects(facts: Facts) -> list[Finding]:
     """Run the checks that need only Kubernetes objects and no database."""
     checks = (double_addresses, subnets_nearly_full, doctor_limits.unsupported_settings, failing_conditions, refusals)
-    return [finding for check in (*checks, gateways_not_ready, stuck_deletions, conflicts) for finding in check(facts)]
+    more = (gateways_not_ready, stuck_deletions, conflicts, _duplicate_chassis)
+    return [finding for check in (*checks, *more) for finding in check(facts)]

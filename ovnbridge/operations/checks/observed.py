@@ -15,6 +15,8 @@ _SUBJECTS: Final[Mapping[str, tuple[Check, Severity, str]]] = {
     "ovn-controller": ("ovn-controller-disconnected", "error", f"read its log, `kubectl ko log ovs`; {_WAITS}"),
     "ovs": ("ovs-down", "error", "read its log, `kubectl ko log ovs`"),
     "agent": ("agent-not-ready", "error", "read the log of the node's pod kube-ovn-cni"),
+    "uplink": ("uplink-down", "error", "check its cable and its switch port, or exclude the node from the network"),
+    "bgp": ("bgp-session-down", "error", "check the router, and read the log of the node's pod kube-ovn-speaker"),
     "cluster": ("probe-failed", "warning", "`kubectl ko diagnose node {node}` probes again"),
     "other": ("probe-failed", "note", "the cause may be outside the pod network"),
 }
@@ -49,9 +51,9 @@ def observations(facts: Facts) -> Iterator[Finding]:
             check, severity, action = _SUBJECTS[subject]
             texts = [one.text for one in observer.observations if one.subject == subject]
             yield Finding(check, severity, node, abridged(texts), action.format(node=observer.node))
-    for role in ("agent", "pinger"):
+    for role in ("agent", "pinger", "speaker"):
         mine = (one for one in facts.observers if one.role == role)
-        if silent := [one for one in mine if one.unknown or (one.refused and role == "pinger")]:
+        if silent := [one for one in mine if one.unknown or (one.refused and role != "agent")]:
             message = f"their {role}s cannot be queried ({silent[0].address}: {silent[0].unknown or 'refused'})"
             action = "run the command where this port is reachable; until then a dead daemon there goes unnoticed"
             yield Finding("not-observed", "note", tuple(f"Node {one.node}" for one in silent), message, action)

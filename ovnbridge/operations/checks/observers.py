@@ -1,4 +1,4 @@
-"""Collects the current observations of node agents and pingers, and the events of pods that do not start.
+"""Collects the current observations of node agents, pingers and speakers, and the events of pods that do not start.
 
 `observed.py` turns them into findings.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import errno
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import aiohttp
 import msgspec
@@ -27,14 +27,18 @@ _SECONDS: Final = 8.0
 """Longer than an agent waits for its daemons."""
 _CONNECT_SECONDS: Final = 2.0
 _AT_ONCE: Final = 256
-_PINGER_PORT: Final = 8080
+_ROLES: Final[Mapping[str, tuple[Literal["pinger", "speaker"], int]]] = {
+    "kube-ovn-pinger": ("pinger", 8080),
+    "kube-ovn-speaker": ("speaker", 10667),
+}
+"""The role and the default port of the optional observers, by their label `app`."""
 _REASONS: Final = ("PodNetworkWaiting", "PodNetworkConfigureFailed", "FailedCreatePodSandBox")
 """Reasons of the events in which the agent and the kubelet report a failed network set-up."""
 
 
 async def observed(facts: Facts, connection: Connection, namespace: str, agent_port: int) -> Facts:
     """Add `observers` and `pod_warnings` to a snapshot. `agent_port` 0 skips all nodes. Raises InputError."""
-    selector = {"labelSelector": "app in (kube-ovn-cni,kube-ovn-pinger)"}
+    selector = {"labelSelector": "app in (kube-ovn-cni,kube-ovn-pinger,kube-ovn-speaker)"}
     try:
         pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector))["items"]
     except ApiError as error:
@@ -59,7 +63,8 @@ def _observers(facts: Facts, pods: list[Mapping[str, Any]], agent_port: int) -> 
         if pod["metadata"]["labels"]["app"] == "kube-ovn-cni":
             ports[node] = _port(pod) or agent_port
         elif status.get("phase") == "Running" and status.get("podIP") and not pod["metadata"].get("deletionTimestamp"):
-            yield Observer("pinger", node, host_port(status["podIP"], _port(pod) or _PINGER_PORT))
+            role, usual_port = _ROLES[pod["metadata"]["labels"]["app"]]
+            yield Observer(role, node, host_port(status["podIP"], _port(pod) or usual_port))
     for name, node in sorted(facts.all("Node").items()):
         own = (one.address for one in node.status.addresses or () if one.type == "InternalIP")
         host = next(filter(host_family, own), "")

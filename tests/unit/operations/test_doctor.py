@@ -483,6 +483,17 @@ def test_a_chassis_is_known_by_the_nodes_annotation_too() -> None:
     assert checks_found == {"chassis-without-node", "node-without-chassis", "port-on-wrong-chassis"}
 
 
+def test_nodes_with_one_chassis_are_named_with_the_remedy() -> None:
+    at = Plant()
+    for name in ("n-1", "n-2"):
+        at.edit("Node", name, {"metadata": {"annotations": {"ovn.kubernetes.io/chassis": "c-1"}}})
+    first, *others = examine(at.facts())
+    assert (first.check, first.objects) == ("duplicate-chassis", ("Node n-1", "Node n-2"))
+    assert "c-1" in first.message
+    assert "system-id.conf" in first.action
+    assert "node-without-chassis" not in {finding.check for finding in others}
+
+
 def test_a_virtual_machines_lease_bears_its_name() -> None:
     at = Plant()
     launcher = merged(
