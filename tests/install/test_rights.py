@@ -297,7 +297,7 @@ async def test_metrics_are_for_whom_the_api_server_lets_read_them(
 
 
 async def test_a_database_member_may_only_set_leader_labels(installed: Installed) -> None:
-    connection = await Connection.open(kubeconfig=await installed.account("ovn-central", "n1"))
+    connection = await Connection.open(kubeconfig=str(await installed.account("ovn-central", "n1")))
     await installed.token("ovn", "n1")
     await installed.plane.kubectl("-n", SPACE, "label", "pod", "ovn-central-n1", "app=ovn-central")
     leads = {"metadata": {"labels": {"ovn-nb-leader": "true"}}}
