@@ -3,7 +3,7 @@
 `beginning` returns what users have written, without the controller's writes and with an empty database. By design,
 these depend on history and are carried over:
 
-- allocated addresses: IP objects, Vips, and the address annotations of pods;
+- allocated addresses: IP objects, Vips, and the address annotations of pods with the list of requested ones;
 - the active gateway while it is ready: `status.activateGateway`;
 - the order in which a namespace lists its subnets (docs/reference/differences.md): the annotation `logical_switch`;
 - whether VPCs are isolated by default, which depends on the version that created the default Vpc;
@@ -73,7 +73,7 @@ def beginning(cluster: Cluster, given: Mapping[tuple[str, str], Json]) -> dict[t
 
 def _stands(kind: str, name: str) -> bool:
     if kind == "Pod":
-        return name.endswith(_ALLOCATION)
+        return name.endswith((*_ALLOCATION, ".ovnbridge.io/requested"))
     return (kind, name) in (("Namespace", _LISTED), ("Vpc", DEFAULT_ISOLATION))
 
 
