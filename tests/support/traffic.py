@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
+import signal
 
 import pytest
 from ovnbridge_lab import Network
@@ -122,12 +124,14 @@ async def prefix_of(lab, place):
 async def background(lab, place, *command):
     """Run a command in a place while the block lasts, with pipes to its input and output."""
     pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(*await prefix_of(lab, place), *command, stdin=pipe, stdout=pipe)
+    prefix = await prefix_of(lab, place)
+    process = await asyncio.create_subprocess_exec(*prefix, *command, stdin=pipe, stdout=pipe, start_new_session=True)
     try:
         yield process
     finally:
         with contextlib.suppress(ProcessLookupError):
-            process.terminate()
+            # nsenter forks and passes no signal on, and `wait` lasts while its child holds the pipes.
+            os.killpg(process.pid, signal.SIGTERM)
         await process.wait()
 
 
