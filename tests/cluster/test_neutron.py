@@ -89,11 +89,18 @@ async def test_neutron_manages_the_gateway_and_the_interfaces_of_a_router_with_a
 
 
 async def test_the_doctor_names_the_setting_that_the_maintenance_worker_changes(lab, neutron, tenant):
+    async def has_started():
+        return await has_run() or "require a database lock" in neutron.log("maintenance")
+
     async def has_run():
         options = await lab.nbctl("get", "NB_Global", ".", "options")
         return "ignore_lsp_down" in options and "bfd-mult" in options
 
     await neutron.start_maintenance()
+    await until(has_started, "the maintenance worker", PATIENCE)
+    # The worker requests its lock in one thread and reads the reply in another, which can drop an early reply.
+    # It requests the lock again on a new connection.
+    await lab.component("nb").restart()
     await until(has_run, "Neutron's options in NB_Global", PATIENCE)
     await settle(lab)
     actions = [finding["action"] for finding in await findings(lab) if finding["check"] == "neutron-setting"]

@@ -350,6 +350,10 @@ class _Packet:
         if isinstance(rule, Dnat) and cluster.all(Fip, eip=rule.eip):
             # With Kube-OVN, a floating IP takes all ports of its address.
             certain = False
+        routed = [subnet for subnet in cluster.all(Subnet, vpc=cluster.vpc_of(holder)) if subnet.u2o]
+        if any(source.network_address in subnet.block for source in route.sources for subnet in routed):
+            # The VPC reaches such a client without the gateway, so the server sees the EIP.
+            route = replace(route, sources=_only(self.address))
         return route.then(Hop.NAT_GATEWAY, receiver=server.name, certain=certain, state=(holder.replicas, rule))
 
     def _at_address(self, kind):

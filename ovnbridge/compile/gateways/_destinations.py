@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.gateways.nat_setup import Setup
 from ovnbridge.compile.options import options
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
@@ -69,6 +70,10 @@ def reached_directly(reader: Reader, setup: Setup, lan: tuple[str, ...]) -> tupl
         networks += _routed(vpc, except_via=lan)
     if setup.outer.vpc == name and setup.outer.is_ovn and setup.outer.needs_router:
         networks += address.networks(setup.outer.cidr_block)
+    for subnet in reader.query(subnets_of_vpc, name):  # Hosts and pods of a U2O subnet use the physical gateway.
+        view = reader.query(subnet_view, subnet)
+        if view is not None and view.vlan and view.needs_router:
+            networks += address.networks(view.cidr_block)
     by_family = ([net for net in networks if net.version == version] for version in (4, 6))
     return tuple(str(net) for own in by_family for net in ipaddress.collapse_addresses(own))
 
