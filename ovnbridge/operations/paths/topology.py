@@ -182,6 +182,13 @@ class Topology:
         vpc = self.vpc(switch)
         return next((port for port in self._gateways.get(switch, ()) if port.router == vpc), None)
 
+    def _default_hop(self, entry: Port) -> RouterPort | None:
+        """Return the router port to which a sender's default route leads, or None for a physical gateway."""
+        subnet = self.subnet(entry.switch)
+        if entry.kind == "pod" and subnet is not None and not subnet.needs_router:
+            return None  # The VPC's router may have an external port on this switch.
+        return self.gateway(entry.switch)
+
     def neighbour(self, switch: str, host: str) -> Port | RouterPort | None:
         """Return the switch port or router port that has an address on a switch."""
         found = next((port for port in self.holders(host) if port.switch == switch), None)

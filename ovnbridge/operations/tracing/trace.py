@@ -74,7 +74,7 @@ class Tracer:
         topology = self.topology
         hop = topology.neighbour(entry.switch, flow.target)
         if hop is None and not (entry.switch in topology.localnets and topology.on_link(entry.switch, flow.target)):
-            hop = topology.gateway(entry.switch)
+            hop = topology._default_hop(entry)
         found = BROADCAST if flow.protocol == "arp" else hop.mac if hop is not None else _EXTERNAL_MAC
         if (translated := self._nat.entry(flow)) is not None and translated[0] == entry:
             found = translated[1]
