@@ -231,6 +231,7 @@ ANNOTATIONS: Final = (
     *_of(
         "Secret",
         ("ovnbridge.io/made", _RECORD, "When the controller issued the certificate", _OURS),
+        ("ovnbridge.io/ca-trusted-since", _RECORD, "When the controller added its own CA to `cacert`", _OURS),
     ),
     *_of(
         "ConfigMap",

@@ -96,8 +96,15 @@ async def test_a_pod_with_its_neighbours_address(secure: Cluster) -> None:
     assert (await secure.get("pod", "thief", "-n", "bad"))["status"].get("podIP") is None
     await controller.start()
     await leading(secure)
-    await until(lambda: said(secure, "thief", "bad", "AcquireAddressFailed"), timeout=60, what="the refusal")
-    assert (await secure.get("pod", "thief", "-n", "bad"))["status"].get("podIP") is None
+
+    async def address_of_thief():
+        return (await secure.get("pod", "thief", "-n", "bad"))["status"].get("podIP")
+
+    # Such annotations are also those of a pod that was restored from a backup, so the pod starts as a new one.
+    own = await until(address_of_thief, timeout=120, what="an address of its own")
+    assert own not in notes["ovn.kubernetes.io/ip_address"].split(",")
+    mac = (await secure.get("pod", "thief", "-n", "bad"))["metadata"]["annotations"]["ovn.kubernetes.io/mac_address"]
+    assert mac != notes["ovn.kubernetes.io/mac_address"]
 
 
 @pytest.mark.slow

@@ -262,7 +262,7 @@ async def test_a_local_node_port_keeps_the_address_of_another_node(out: Cluster,
 
 
 REJECT = "policy accept; ct state established,related accept; reject with icmpx admin-prohibited;"
-POLICY = "iptables{0} -P FORWARD {1} && ip6tables{0} -P FORWARD {1}"
+POLICY = "iptables{0} --wait -P FORWARD {1} && ip6tables{0} --wait -P FORWARD {1}"
 FIREWALLS = {
     "docker": (POLICY.format("", "DROP"), POLICY.format("", "ACCEPT")),
     "docker with the old back end": (POLICY.format("-legacy", "DROP"), POLICY.format("-legacy", "ACCEPT")),

@@ -238,7 +238,7 @@ def _net(reader: Reader, me: _Pod, net: Net, items: list[Item], annotations: dic
         items += _port(reader, me, what, lease, place.view)
     if "kubernetes.io/config.mirror" in current:
         items.append(Annotations("IP", owner, {_STATIC_POD: "true"}))
-    if me.pod_type and serves and _has_short_name(net):
+    if me.pod_type and serves and _records_interface(me, net):
         items.append(Annotations("IP", owner, {LEASE_INTERFACE: net.interface}))
     annotations.update(_annotations(me, what, lease, place))
 
@@ -247,6 +247,17 @@ def _used_by_predecessor(reader: Reader, me: _Pod, net: Net) -> bool:
     """Return whether another launcher of the pod's virtual machine still has its addresses in a network."""
     others = (pod for pod in launchers(reader, me.machine) if pod.metadata.key != me.key) if me.machine else ()
     return any(is_allocated(pod, net.provider) for pod in others)
+
+
+def _records_interface(me: _Pod, net: Net) -> bool:
+    """Return whether to record which interface has a network's short name.
+
+    A takeover leaves running pods unchanged, except launchers, to which KubeVirt can add an interface at any time.
+    """
+    if not _has_short_name(net):
+        return False
+    is_recorded = me.pod.metadata.annotation(_own_annotation(_INTERFACE, net.provider))
+    return bool(me.machine or is_recorded) or not is_allocated(me.pod, net.provider)
 
 
 def _has_short_name(net: Net) -> bool:
@@ -429,7 +440,7 @@ def _annotations(me: _Pod, what: Asked, lease: IP, place: _Place) -> dict[str, s
         values[annotation("virtualmachine", provider)] = me.own
     if me.pod.spec.node_name:
         values[annotation("routed", provider)] = "true"
-    if _has_short_name(net):
+    if _records_interface(me, net):
         values[_own_annotation(_INTERFACE, provider)] = net.interface
     values.update(_restored.requests(me.pod, provider))
     values.update(previous_cidr.outgrown(current, provider, place.view.cidr_block))

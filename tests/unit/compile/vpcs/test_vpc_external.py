@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.cluster import Cluster, Json, merged, node, pod, subnet, vpc
+from tests.support.memory import publish_release
 from tests.support.scenarios.vpcs import HOP, N1, ROUTE, VENDOR, keys, ready, status, warnings
 
 # -- external switches
@@ -192,6 +193,8 @@ def gateways(cluster: Cluster) -> list[str]:
 
 def test_the_bfd_interval_between_gateway_nodes_is_left_to_neutron():
     cluster = ready(G1, G2, EXTERNAL, eip("v1-external"), vpc("v1", enableExternal=True))
+    publish_release(cluster.database, "26.09.0")  # creates NB_Global
+    cluster.run()
     assert cluster.row("NB_Global", ())["options"]["bfd-min-rx"] == "400"
     cluster.memory.put("Port_Group", name="neutron_pg_drop")
     cluster.run()
