@@ -239,14 +239,14 @@ def _addresses(ip: IP) -> tuple[str, str]:
     return split(spec.ip_address) if spec.ip_address else ("", "")
 
 
-def _amendment(lease: Lease) -> str:
-    """Return the value of the annotation `_AMENDED` for a lease."""
+def _lease_text(lease: Lease) -> str:
+    """Return `MAC v4 v6`, which is the value of the annotation `_AMENDED` and the address of a switch port."""
     return " ".join(filter(None, (lease.mac, lease.v4, lease.v6)))
 
 
 def address_columns(lease: Lease) -> frozenset[str]:
     """Return the `addresses` column of a lease's switch port: the single element `MAC v4 v6`."""
-    return frozenset((" ".join(filter(None, (lease.mac, lease.v4, lease.v6))),))
+    return frozenset((_lease_text(lease),))
 
 
 def ip_body(

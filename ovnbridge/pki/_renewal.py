@@ -7,7 +7,7 @@ another CA. That takes two steps, which leave time to refresh the copies:
 1. At half of the certificate's life, ovnbridge's CA is added to `cacert`.
 2. At half of the time that then remains, the certificate is replaced.
 
-A CA stays in `cacert` until it expires, because nobody knows which other certificates it has signed.
+A CA stays in `cacert` until it expires, because it may have signed the certificates of other clients.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from ovnbridge.compile.lease import (
     POOL_USAGE,
     RESERVATION,
     STICKY,
-    _amendment,
+    _lease_text,
     addressed,
     by_hand,
     claimable,
@@ -126,7 +126,7 @@ class Allocator:
         if not isinstance(known, IP) or known.metadata.uid != ip.metadata.uid or not addressed(known):
             known = None
         # A replica that does not lead has no grants. The annotation shows it that the leader made the change.
-        amended = ip.metadata.annotation(_AMENDED) == _amendment(lease_value(ip))
+        amended = ip.metadata.annotation(_AMENDED) == _lease_text(lease_value(ip))
         if known is None or self._world.get(GRANT, owner) == lease_value(ip):
             self._world.put(EDITED, owner, None)
             return ip

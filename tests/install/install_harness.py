@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import json
 import platform
@@ -12,6 +13,7 @@ from typing import Any
 
 from ovnbridge_lab import Lab, _webhook
 
+from tests.support.chart import CHART, HELM
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
@@ -19,6 +21,7 @@ ROOT = Path(__file__).parents[2]
 PROCESSOR = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), "")
 IMAGE = ROOT / "build" / "image" / f"ovnbridge-{PROCESSOR}.tar"
 NODES = ("node1", "node2")
+SERVICES = "10.96.0.0/12"  # of the lab's API server, in place of the distribution's
 
 
 @asynccontextmanager
@@ -30,6 +33,19 @@ async def bare_nodes(name: str, nodes: int = 2) -> AsyncIterator[Lab]:
         await lab.load_images(IMAGE)
         await lab.kubectl("label", "node", "node1", "kube-ovn/role-")
         yield lab
+
+
+async def helm(lab: Lab, command: str, example: str, *arguments: str) -> str:
+    """Install or upgrade the release with an example file, and return helm's output."""
+    process = await asyncio.create_subprocess_exec(
+        *(HELM, command, "ovnbridge", CHART, "-n", "kube-system", "--kubeconfig", lab.kubeconfig),
+        *("-f", CHART / "examples" / f"{example}.yaml", "-f", CHART / "examples" / "no-kernel-module.yaml"),
+        *(f"--set=ipv4.SVC_CIDR={SERVICES}", "--wait", "--timeout=300s", *arguments),
+        stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
+    )  # fmt: skip
+    output = (await process.communicate())[0].decode()
+    assert process.returncode == 0, output + await lab.kubectl("get", "pods", "-A", "-o", "wide")
+    return output
 
 
 async def get(lab: Lab, *words: str) -> Any:

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
-from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other, rolled_out, webhook_is_called
+from install_harness import IMAGE, NODES, bare_nodes, get, helm, pods_reach_each_other, rolled_out, webhook_is_called
 from ovnbridge_lab import Lab
-
-from tests.support.chart import CHART, HELM
 
 pytestmark = [
     pytest.mark.real_nodes,
@@ -18,22 +14,8 @@ pytestmark = [
     pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
 ]
 ROLE = "node-role.kubernetes.io"
-SERVICES = "10.96.0.0/12"  # of the lab's API server, in place of the distribution's
 # Talos mounts /etc read-only and keeps /etc/cni writable. In a lab node, /etc/cni/net.d is a mount of its own.
 READ_ONLY_ETC = "mount -n --rbind /etc /etc && mount -n -o remount,bind,ro /etc && ! mkdir /etc/origin"
-
-
-async def helm(lab: Lab, command: str, example: str, *arguments: str) -> str:
-    """Install or upgrade the release with an example file, and return helm's output."""
-    process = await asyncio.create_subprocess_exec(
-        *(HELM, command, "ovnbridge", CHART, "-n", "kube-system", "--kubeconfig", lab.kubeconfig),
-        *("-f", CHART / "examples" / f"{example}.yaml", "-f", CHART / "examples" / "no-kernel-module.yaml"),
-        *(f"--set=ipv4.SVC_CIDR={SERVICES}", "--wait", "--timeout=300s", *arguments),
-        stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
-    )  # fmt: skip
-    output = (await process.communicate())[0].decode()
-    assert process.returncode == 0, output + await lab.kubectl("get", "pods", "-A", "-o", "wide")
-    return output
 
 
 async def controllers(lab: Lab) -> list[str]:

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 
 import pytest
-from install_harness import IMAGE, bare_nodes, get, rolled_out
+from install_harness import IMAGE, bare_nodes, get, helm, rolled_out
 from ovnbridge_lab import _neutron
 
 from tests.support import neutron as openstack
-from tests.support.chart import CHART, HELM
 from tests.support.commands import only_network
 from tests.support.waiting import until
 
@@ -23,17 +21,6 @@ pytestmark = [
 ]
 FILES = {"private_key": "key", "certificate": "cert", "ca_cert": "cacert"}
 """The key of the Secret `kube-ovn-tls` for each of Neutron's options."""
-
-
-async def install(lab):
-    values = ("--set=ipv4.SVC_CIDR=10.96.0.0/12", "--set=func.ENABLE_EXTERNAL_VPC=true")
-    examples = (f"--values={CHART}/examples/{name}.yaml" for name in ("kubeadm", "no-kernel-module"))
-    release = ("ovnbridge", CHART, "--namespace=kube-system", f"--kubeconfig={lab.kubeconfig}")
-    helm = await asyncio.create_subprocess_exec(
-        HELM, "install", *release, *examples, *values, "--wait", "--timeout=10m"
-    )
-    assert await helm.wait() == 0
-    await rolled_out(lab)
 
 
 async def service_address(lab, name):
@@ -54,7 +41,8 @@ async def database_options(lab, directory):
 
 async def test_neutron_creates_a_network_and_a_pod_reaches_its_port(tmp_path):
     async with bare_nodes("neutron") as lab:
-        await install(lab)
+        await helm(lab, "install", "kubeadm", "--set=func.ENABLE_EXTERNAL_VPC=true", "--timeout=10m")
+        await rolled_out(lab)
         await lab.kubectl("create", "namespace", "openstack")
         await until(lambda: lab.kubectl("get", "-n", "openstack", "serviceaccounts", "-o", "name"), timeout=120)
         placement = '--overrides={"spec": {"nodeName": "node2"}}'

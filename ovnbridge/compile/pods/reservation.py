@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from ovnbridge.compile.addresses import holders
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
-from ovnbridge.compile.lease import _AMENDED, EDITED, GRANT, RESERVATION, _amendment, ip_object, of_pod
+from ovnbridge.compile.lease import _AMENDED, EDITED, GRANT, RESERVATION, _lease_text, ip_object, of_pod
 from ovnbridge.compile.pods.request import mac_problem, skipped
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.workloads.sticky import STATEFUL_SET, VIRTUAL_MACHINE
@@ -98,7 +98,7 @@ def _amended(reader: Reader, owner: str) -> Iterator[Item]:
         return
     if granted is not None:
         yield Spec("IP", owner, _fields(granted))
-        yield Annotations("IP", owner, {_AMENDED: _amendment(granted)})
+        yield Annotations("IP", owner, {_AMENDED: _lease_text(granted)})
 
 
 def _fields(lease: Lease) -> dict[str, str]:

@@ -146,9 +146,7 @@ def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ..
     The result omits a network in which another workload has the name of the pod's port.
     """
     nets, faults = _requested_nets(reader, pod)
-    if any(name_conflict(reader, pod, net.provider) for net in nets):
-        nets = tuple(net for net in nets if not name_conflict(reader, pod, net.provider))
-    return nets, faults
+    return tuple(net for net in nets if not name_conflict(reader, pod, net.provider)), faults
 
 
 def _requested_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ...]]:

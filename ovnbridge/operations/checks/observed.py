@@ -8,7 +8,7 @@ from typing import Final
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import abridged, node_port_name
 from ovnbridge.operations.checks.pods import connected, lease_name
-from ovnbridge.operations.findings import Check, Facts, Finding, Severity
+from ovnbridge.operations.findings import Check, Facts, Finding, Observer, Severity
 
 _WAITS: Final = "pods that run there keep their flows, but new pods and changes of Services and policies wait"
 _SUBJECTS: Final[Mapping[str, tuple[Check, Severity, str]]] = {
@@ -52,11 +52,16 @@ def observations(facts: Facts) -> Iterator[Finding]:
             texts = [one.text for one in observer.observations if one.subject == subject]
             yield Finding(check, severity, node, abridged(texts), action.format(node=observer.node))
     for role in ("agent", "pinger", "speaker"):
-        mine = (one for one in facts.observers if one.role == role)
-        if silent := [one for one in mine if one.unknown or (one.refused and role != "agent")]:
+        silent = [observer for observer in facts.observers if observer.role == role and _is_silent(observer)]
+        if silent:
             message = f"their {role}s cannot be queried ({silent[0].address}: {silent[0].unknown or 'refused'})"
             action = "run the command where this port is reachable; until then a dead daemon there goes unnoticed"
             yield Finding("not-observed", "note", tuple(f"Node {one.node}" for one in silent), message, action)
+
+
+def _is_silent(observer: Observer) -> bool:
+    """Return whether an observer cannot be queried. An agent that refuses the connection has a finding of its own."""
+    return bool(observer.unknown) or (observer.refused and observer.role != "agent")
 
 
 def node_ports_down(facts: Facts) -> Iterator[Finding]:

@@ -28,8 +28,14 @@ parts:
     items:
       <<: *exactly-one
       properties:
-        portNumber: {type: object, required: [port], properties: {protocol: *protocol, port: *number}}
-        portRange: {type: object, required: [start, end], properties: {protocol: *protocol, start: *number, end: *number}}
+        portNumber:
+          type: object
+          required: [port]
+          properties: {protocol: *protocol, port: *number}
+        portRange:
+          type: object
+          required: [start, end]
+          properties: {protocol: *protocol, start: *number, end: *number}
         namedPort: *string
   - &admin-rule {name: *string, action: {type: string, enum: [Allow, Deny, Pass]}, ports: *ports}
   - &baseline-rule {name: *string, action: {type: string, enum: [Allow, Deny]}, ports: *ports}
@@ -63,8 +69,18 @@ kinds:
         properties:
           priority: *priority
           subject: *subject
-          ingress: {type: array, items: {type: object, required: [action, from], properties: {<<: *admin-rule, from: *sources}}}
-          egress: {type: array, items: {type: object, required: [action, to], properties: {<<: *admin-rule, to: *targets}}}
+          ingress:
+            type: array
+            items:
+              type: object
+              required: [action, from]
+              properties: {<<: *admin-rule, from: *sources}
+          egress:
+            type: array
+            items:
+              type: object
+              required: [action, to]
+              properties: {<<: *admin-rule, to: *targets}
   policy.networking.k8s.io/v1alpha1 BaselineAdminNetworkPolicy:
     type: object
     required: [spec]
@@ -74,8 +90,18 @@ kinds:
         required: [subject]
         properties:
           subject: *subject
-          ingress: {type: array, items: {type: object, required: [action, from], properties: {<<: *baseline-rule, from: *sources}}}
-          egress: {type: array, items: {type: object, required: [action, to], properties: {<<: *baseline-rule, to: *targets}}}
+          ingress:
+            type: array
+            items:
+              type: object
+              required: [action, from]
+              properties: {<<: *baseline-rule, from: *sources}
+          egress:
+            type: array
+            items:
+              type: object
+              required: [action, to]
+              properties: {<<: *baseline-rule, to: *targets}
   policy.networking.k8s.io/v1alpha2 ClusterNetworkPolicy: &cluster-policy
     type: object
     required: [spec]
@@ -87,6 +113,16 @@ kinds:
           tier: {type: string, enum: [Admin, Baseline]}
           priority: *priority
           subject: *subject
-          ingress: {type: array, items: {type: object, required: [action, from], properties: {<<: *cluster-rule, from: *sources}}}
-          egress: {type: array, items: {type: object, required: [action, to], properties: {<<: *cluster-rule, to: *targets}}}
+          ingress:
+            type: array
+            items:
+              type: object
+              required: [action, from]
+              properties: {<<: *cluster-rule, from: *sources}
+          egress:
+            type: array
+            items:
+              type: object
+              required: [action, to]
+              properties: {<<: *cluster-rule, to: *targets}
   policy.networking.k8s.io/v1beta1 ClusterNetworkPolicy: *cluster-policy
