@@ -43,6 +43,7 @@ CLEANER: Final = "ovnbridge-uninstall"
 _DEADLINE: Final = 120.0
 _WRITERS: Final = (
     (DEPLOYMENT, "kube-ovn-controller"),
+    (DEPLOYMENT, "ovn-ic-controller"),
     (DEPLOYMENT, "kube-ovn-webhook"),
     (DEPLOYMENT, "kube-ovn-monitor"),
     (DEPLOYMENT, "ovnbridge-console"),
@@ -91,7 +92,27 @@ _ACCOUNTS: Final = (
 _OTHER_ROLES: Final = ("ovn-leases", "ovn-leader-labels", "kube-ovn-cni-config")
 _OWN: Final = ((SERVICE_ACCOUNT, CLEANER), (_CLUSTER_BINDING, CLEANER))
 """The identity under which manifests/uninstall.yaml runs this command."""
+_SERVICE_MONITOR: Final = Resource("monitoring.coreos.com", "v1", "servicemonitors", "ServiceMonitor", True)
+_ALERT_RULES: Final = Resource("monitoring.coreos.com", "v1", "prometheusrules", "PrometheusRule", True)
+_SCRAPED: Final = ("controller", "cni", "monitor", "pinger", "webhook", "speaker")
+_MONITORING: Final = (
+    (_ALERT_RULES, "ovnbridge"),
+    (_SERVICE_MONITOR, "ovnbridge"),
+    *((_SERVICE_MONITOR, f"kube-ovn-{role}") for role in _SCRAPED),
+    (SERVICE, "kube-ovn-webhook-metrics"),
+    (SERVICE, "kube-ovn-speaker"),
+    (CONFIG_MAP, "ovnbridge-dashboard"),
+)
+_BESIDE_KUBE_OVN: Final = (
+    *((kind, f"ovnbridge-{name}") for name in ("ovn", "kube-ovn-cni") for kind in (_CLUSTER_BINDING, _CLUSTER_ROLE)),
+    *((kind, f"ovnbridge-{name}") for name in ("ovn-leases", "kube-ovn-cni-config") for kind in (_BINDING, _ROLE)),
+)
+"""The objects of manifests/rbac-beside-kube-ovn.yaml."""
 _REST: Final = (
+    *_MONITORING,
+    *_BESIDE_KUBE_OVN,
+    (CONFIG_MAP, "ovn-vpc-nat-config"),
+    (CONFIG_MAP, "ovn-vpc-nat-gw-config"),
     *((SERVICE, name) for name in ("ovn-nb", "ovn-sb", "ovn-northd", "kube-ovn-webhook", "kube-ovn-monitor")),
     *((SERVICE, name) for name in ("kube-ovn-controller", "kube-ovn-cni", "kube-ovn-pinger", "ovnbridge-console")),
     (SERVICE, "ovn-central"),
