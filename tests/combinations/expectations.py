@@ -129,6 +129,9 @@ def may_appear_outside(cluster, source, destination):
             continue
         if any(Hop.UNTRANSLATED in way.hops for way in forwarding.ways_out(cluster, pod, source.version)):
             return True
+        is_on_external_network = destination in addresses.PHYSICAL_NETWORKS["external"]
+        if is_on_external_network and forwarding.is_routed(cluster, cluster.vpc_of(pod)):
+            return True
         own_subnets = cluster.all(Subnet, vpc=cluster.vpc_of(pod))
         if any(subnet.underlay and destination in subnet.block for subnet in own_subnets):
             return True

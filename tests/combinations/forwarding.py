@@ -99,10 +99,16 @@ def ways_out(cluster, pod, family):
     if ways:
         return ways
     if subnet.vpc != DEFAULT_VPC:
-        return [untranslated] if attachment else []
+        return [untranslated] if is_routed(cluster, subnet.vpc) else []
     if not subnet.nat_outgoing:
         return [untranslated]
     return [Route((Hop.NAT_OUTGOING,), _only(node_address(subnet.gateway_node or pod.node, family)))]
+
+
+def is_routed(cluster, vpc):
+    """Return whether a VPC has an external port and no NAT in OVN. Only such a port carries internal addresses."""
+    attachment = cluster.first(Attachment, vpc=vpc)
+    return attachment is not None and not cluster.rules_of(attachment)
 
 
 def floating_ip_of(cluster, holder, pod_name):
@@ -224,6 +230,11 @@ class _Packet:
         if eip and not subnet.underlay and cluster.vpc_of(eip) == subnet.vpc:
             return self._hairpin(start, eip, pod)
         ways = [way for way in ways_out(cluster, pod, self.family) if way.sources]
+        if self._is_on_attached_network(subnet) and _nat_gateway_of(cluster, pod):
+            # The route to the router's own network is more specific than the one to the gateway.
+            ways = [replace(way, certain=False) for way in ways]
+            if is_routed(cluster, subnet.vpc):
+                ways.append(start.then(Hop.UNTRANSLATED, certain=False))
         if self._is_on_own_underlay(subnet):
             ways = [replace(way, certain=False) for way in ways]
             ways.append(start.then(Hop.UNTRANSLATED, certain=False))
@@ -242,9 +253,8 @@ class _Packet:
     def through_router_port(self, route, attachment):
         """Return the ways of a packet that a neighbour sends to a VPC's router port, for an internal address."""
         pod = pod_at(self.cluster, self.cluster.routed_subnets(attachment.vpc), self.address)
-        if pod is None or self.cluster.rules_of(attachment):
+        if pod is None or not is_routed(self.cluster, attachment.vpc):
             return []
-        # A VPC without NAT rules may be a routed one.
         return [route.then(Hop.UNTRANSLATED, receiver=pod.name, certain=False)]
 
     def on_physical_network(self, route):
@@ -274,6 +284,10 @@ class _Packet:
         if node and subnet.vpc == DEFAULT_VPC and not subnet.underlay:
             return [start.then(Hop.JOIN, receiver=node)]
         return []
+
+    def _is_on_attached_network(self, subnet):
+        is_attached = self.cluster.first(Attachment, vpc=subnet.vpc) is not None
+        return is_attached and self.address in addresses.PHYSICAL_NETWORKS["external"]
 
     def _is_on_own_underlay(self, subnet):
         """Return whether an overlay pod sends to an underlay network that its own VPC has, which needs no NAT."""

@@ -166,10 +166,10 @@ def test_a_host_cannot_route_through_the_port_of_a_vpc_with_nat():
     assert not expected[probe].routes
 
 
-def test_only_a_pod_without_a_rule_may_show_its_address_outside():
-    cluster = cluster_with(*ATTACHED, FIP)
-    assert may_appear_outside(cluster, ip_address("10.41.0.22"), ip_address(OUTSIDE))
-    assert not may_appear_outside(cluster, ip_address("10.41.0.20"), ip_address(OUTSIDE))
+def test_only_a_vpc_without_nat_may_show_its_addresses_outside():
+    pod_without_rule = ip_address("10.41.0.22")
+    assert may_appear_outside(cluster_with(*ATTACHED), pod_without_rule, ip_address(OUTSIDE))
+    assert not may_appear_outside(cluster_with(*ATTACHED, FIP), pod_without_rule, ip_address(OUTSIDE))
 
 
 def test_the_newer_floating_ip_of_a_pod_takes_over_when_the_older_one_goes():

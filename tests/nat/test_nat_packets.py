@@ -37,12 +37,13 @@ import select, socket, sys
 host, port, padding, size, patience = sys.argv[1:]
 udp = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM)
 udp.sendto(size.encode().ljust(int(padding)), (host, int(port)))
-print(len(udp.recv(65535)) if select.select([udp], [], [], float(patience))[0] else 0)
+answer, sender = udp.recvfrom(65535) if select.select([udp], [], [], float(patience))[0] else (b"", ())
+print(len(answer) if sender[:2] == (host, int(port)) else 0)
 """
 
 
 async def udp_answer_size(lab, place, host, port, *, request, answer):
-    """Send a datagram of one size that asks for one of another size. Return the size that arrives."""
+    """Send a datagram of one size that asks for one of another size. Return the size that this host and port send."""
     arguments = map(str, (host, port, request, answer, SILENCE))
     return int(await output(lab, place, "/usr/bin/python3", "-c", ASK_FOR_SIZE, *arguments))
 

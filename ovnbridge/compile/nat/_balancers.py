@@ -28,11 +28,22 @@ _LONGEST_ANNOTATION: Final = 32 * 1024
 class _RouterBalancer(NamedTuple):
     vpc: str
     backends: frozenset[str]
+    is_udp: bool
 
 
 _BACKENDS: Final = Catalogue(
     "router-backends", "RouterBalancer", lambda balancer: [(f"{balancer.vpc} {host}", "") for host in balancer.backends]
 )
+_UDP_BACKENDS: Final = Catalogue(
+    "router-udp-backends",
+    _BACKENDS.table,
+    lambda balancer: [(balancer.vpc, host) for host in balancer.backends if balancer.is_udp],
+)
+
+
+def udp_backends(reader: Reader, vpc: str) -> list[str]:
+    """Return the addresses of the backends of the UDP load balancers on a VPC's router."""
+    return reader.by(_UDP_BACKENDS.name, vpc)
 
 
 def is_router_backend(reader: Reader, vpc: str, host: str) -> bool:
@@ -83,7 +94,8 @@ def _router_balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str,
     if not vpc:
         return str(key), None
     endpoints = ",".join(row["vips"].values()).split(",")
-    return str(key), _RouterBalancer(vpc, frozenset(map(_host, filter(None, endpoints))))
+    backends = frozenset(map(_host, filter(None, endpoints)))
+    return str(key), _RouterBalancer(vpc, backends, is_udp=row.get("protocol") == "udp")
 
 
 def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
@@ -91,5 +103,5 @@ def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, f
 
 
 UNIT: Final = Unit("eips-for-nodes", "Options", _eips_for_nodes)
-INDEXES: Final = (_BACKENDS,)
+INDEXES: Final = (_BACKENDS, _UDP_BACKENDS)
 FACTS: Final = (Fact("Load_Balancer", _BACKENDS.table, _router_balancer), Fact("Load_Balancer", _VIPS, _vip_addresses))

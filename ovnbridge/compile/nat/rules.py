@@ -13,7 +13,7 @@ import msgspec
 
 from ovnbridge.compile import ecmp
 from ovnbridge.compile.lease import eip_addresses
-from ovnbridge.compile.nat import _balancers, _sources, contention, takeover, translations, uplinks
+from ovnbridge.compile.nat import _balancers, _fragments, _sources, contention, takeover, translations, uplinks
 from ovnbridge.compile.nat.contention import APPLIED, Rule, user_of
 from ovnbridge.compile.nat.eip import address_labels, eip_type, is_announced
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
@@ -353,7 +353,7 @@ def _incomplete_input(reader: Reader, _: str) -> Iterator[Item]:
 
 _OWNS: Final = {
     "NAT": ours,
-    "Load_Balancer": marked_with(DNAT_MARK),
+    "Load_Balancer": marked_with(DNAT_MARK, _fragments.MARK),
     "Logical_Router_Policy": marked_with(uplinks.MARK),
 }
 
@@ -367,6 +367,7 @@ FEATURE: Final = Feature(
         Unit("ovn-nat-input", "Options", _incomplete_input),
         takeover.UNIT,
         _balancers.UNIT,
+        _fragments.UNIT,
     ),
     indexes=(*contention.INDEXES, *translations.INDEXES, *_sources.INDEXES, *_balancers.INDEXES),
     facts=(*takeover.FACTS, *_balancers.FACTS),

@@ -1,8 +1,11 @@
-"""Keeps the hosts of a physical network from routing into a VPC.
+"""Keeps the hosts of a physical network from routing into a VPC, and a VPC's own addresses off that network.
 
 Two kinds of router port are on such a network: the external port of a VPC, and the port of a `u2oInterconnection`
 subnet. A host that names one as its next hop would reach every pod of the VPC. ACLs on the switch drop those packets.
-They see a packet before the router translates it, and need no connection tracking.
+They see a packet with its external addresses, and need no connection tracking.
+
+OVN sends a packet that no rule matches, or that its connection tracker finds invalid, with its internal source. The
+same ACLs drop those packets too.
 """
 
 from __future__ import annotations
@@ -115,12 +118,12 @@ def _destinations(subnet: str, version: int) -> str:
 
 
 def routed_address(subnet: str, eip: str) -> Member:
-    """Return the item that admits packets to an EIP which is not in the external subnet's own CIDR."""
+    """Return the item that admits the packets of an EIP which is not in the external subnet's own CIDR."""
     return Member("Address_Set", _destinations(subnet, address.family(eip) or 4), "addresses", eip)
 
 
 def _external_port(reader: Reader, vpc: str, subnet: str) -> Iterator[Item]:
-    """Yield the rows that admit only packets to external addresses. All isolated ports of a switch share them."""
+    """Yield the rows that limit a port to external addresses. All isolated ports of a switch share them."""
     networks = reader.query(external.port_networks, vpc, subnet)
     if not networks:
         return
@@ -131,11 +134,14 @@ def _external_port(reader: Reader, vpc: str, subnet: str) -> Iterator[Item]:
     for network in networks:
         yield routed_address(subnet, address.normalise(network))
     to_router = f"outport == @{group.key}"
+    from_router = f"inport == @{group.key}"
     for version in (4, 6):
-        destinations = _destinations(subnet, version)
-        yield rows.address_set(destinations, {_MARK: subnet})
-        yield _admit(reader, group, "to-lport", f"{to_router} && ip{version}.dst == ${destinations}")
+        externals = _destinations(subnet, version)
+        yield rows.address_set(externals, {_MARK: subnet})
+        yield _admit(reader, group, "to-lport", f"{to_router} && ip{version}.dst == ${externals}")
+        yield _admit(reader, group, "from-lport", f"{from_router} && ip{version}.src == ${externals}")
     yield _drop(reader, group, "to-lport", f"{to_router} && ip && !eth.mcast")
+    yield _drop(reader, group, "from-lport", f"{from_router} && ip && !eth.mcast")
 
 
 def _admit(reader: Reader, parent: Ref, direction: str, match: str) -> Row:

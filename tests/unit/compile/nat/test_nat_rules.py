@@ -176,8 +176,16 @@ def test_protocols_and_kinds_share_an_eip():
     cluster = tenant(eip("e", 20), dnat("tcp", "e"), dnat("udp", "e", protocol="udp"), snat("s", "e"))
     assert [cluster.row("Load_Balancer", name)["protocol"] for name in ("tcp", "udp")] == ["tcp", "udp"]
     cluster.delete("OvnDnatRule", "tcp").run()
-    assert cluster.row("Logical_Router", "blue")["load_balancer"] == {("Load_Balancer", "udp")}
+    balancers = {("Load_Balancer", "udp"), ("Load_Balancer", "fragments_blue")}
+    assert cluster.row("Logical_Router", "blue")["load_balancer"] == balancers
     assert rows(cluster, "NAT", "blue") == {("snat", "172.16.0.20", "10.70.0.0/24")}
+
+
+def test_only_udp_backends_have_a_vip_without_a_port():
+    cluster = tenant(eip("e", 20), dnat("tcp", "e"), dnat("udp", "e", protocol="udp"))
+    assert vips(cluster, "fragments_blue") == {"0.0.0.1": "10.70.0.11"}
+    cluster.delete("OvnDnatRule", "udp").run()
+    assert cluster.row("Logical_Router", "blue")["load_balancer"] == {("Load_Balancer", "tcp")}
 
 
 def test_dnat_does_not_need_the_load_balancers_of_services():

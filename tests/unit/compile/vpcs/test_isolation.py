@@ -16,6 +16,7 @@ from tests.support.trace import needs_ovn, northd
 
 ISOLATION, DEFAULT = "ovnbridge.io/isolation", "ovnbridge.io/default-isolation"
 NAT = (eip("a", 100), snat("all", "a"))
+RULE_OF_ANOTHER_POD = (eip("a", 100), fip("web", "a", target="web.app"))
 BLUE = vpc("blue", enableExternal=True)
 U2O = {"vlan": "w", "cidrBlock": "172.17.0.0/24", "u2oInterconnection": True, "u2oInterconnectionIP": "172.17.0.2"}
 PLANT = (*underlay("w", 20), subnet("plant", vpc="blue", **U2O))
@@ -61,6 +62,22 @@ def from_the_wire(ovn, switch, destination, source="172.16.0.77"):
 def test_a_host_of_the_external_network(ovn, objects, is_reachable):
     started(ovn, *objects)
     assert from_the_wire(ovn, "external", "10.70.0.11") == is_reachable
+
+
+@needs_ovn
+@pytest.mark.parametrize(
+    ("objects", "leaves"),
+    [
+        pytest.param([], True, id="without NAT"),
+        pytest.param(NAT, True, id="with a rule"),
+        pytest.param(RULE_OF_ANOTHER_POD, False, id="without a rule"),
+        pytest.param([*RULE_OF_ANOTHER_POD, noted(BLUE, {ISOLATION: "false"})], True, id="routed"),
+    ],
+)
+def test_a_pod_sends_to_the_external_network(ovn, objects, leaves):
+    started(ovn, *objects)
+    ovn.learn("blue", "blue-external", "172.16.0.77", "0a:00:00:00:00:77")
+    assert ("localnet.external" in ovn.trace("db.app", "172.16.0.77").ports) == leaves
 
 
 @needs_ovn
