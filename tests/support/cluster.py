@@ -335,6 +335,7 @@ class Cluster:
             self.touched.objects.clear()
             for key in keys:
                 self.write(*key)
+            self.state.reactor.settle()  # Some units read the rows that were just written.
             if not (self.touched.rows or self.touched.objects or self.api.events):
                 return changes
         raise AssertionError(f"does not settle: {list(self.touched.objects)[:5]} {self.written[-5:]}")
