@@ -1,0 +1,164 @@
+"""Measures what an upgrade costs pod traffic on the kernel datapath.
+
+A lab with two nodes starts with the product of an earlier commit. Its components then restart with this tree's
+product, as their pods would. The lab has no kubelet between the end of a container and the start of the next one.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import compileall
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from ovnbridge_lab import Lab
+from ovnbridge_lab.emulation import kernel_datapath
+from ovnbridge_lab.processes import SLOWDOWN
+
+import ovnbridge
+
+_ROOT: Final = Path(__file__).resolve().parents[1]
+_WORK: Final = _ROOT / "build" / "upgrade"
+_PRODUCT: Final = _WORK / "product"
+"""A symbolic link to the tree from which a starting process imports ovnbridge."""
+_TRAFFIC: Final = Path(__file__).with_name("upgrade_traffic.py")
+_PATIENCE: Final = 60 * SLOWDOWN
+
+
+def _unpack(commit: str) -> None:
+    """Let `_PRODUCT` lead to the files of a commit."""
+    earlier = _WORK / commit
+    if not earlier.exists():
+        earlier.mkdir(parents=True)
+        archive = subprocess.run(["git", "-C", _ROOT, "archive", commit], stdout=subprocess.PIPE, check=True).stdout
+        subprocess.run(["tar", "-x", "-C", earlier, "--exclude=lab", "--exclude=bench"], input=archive, check=True)
+        plug_in = f"OUT={earlier}/build/cni-shim"
+        subprocess.run(["make", "-s", "-C", earlier / "cni-shim", "all", plug_in], check=True)
+    compileall.compile_dir(earlier / "ovnbridge", quiet=1)
+    _use(earlier)
+
+
+def _use(tree: Path) -> None:
+    _PRODUCT.unlink(missing_ok=True)
+    _PRODUCT.symlink_to(tree)
+
+
+class _Client:
+    """A process of `upgrade_traffic.py` in a pod."""
+
+    def __init__(self, process: asyncio.subprocess.Process) -> None:
+        self._process = process
+
+    async def ask(self, request: str) -> dict[str, float]:
+        assert self._process.stdin is not None
+        assert self._process.stdout is not None
+        self._process.stdin.write(f"{request}\n".encode())
+        return dict(json.loads(await self._process.stdout.readline()))
+
+
+@contextlib.asynccontextmanager
+async def _traffic(lab: Lab, pod: str, *arguments: str) -> AsyncIterator[_Client]:
+    command = (*await lab.pod_prefix(pod, "default"), "/usr/bin/python3", "-c", _TRAFFIC.read_text(), *arguments)
+    pipe = asyncio.subprocess.PIPE
+    process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe)
+    assert process.stdin is not None
+    try:
+        yield _Client(process)
+    finally:
+        process.stdin.close()
+        await process.wait()
+
+
+async def _start_pod(lab: Lab, name: str, node: str) -> None:
+    """Create a pod and wait until it is ready, which takes every component."""
+    overrides = json.dumps({"spec": {"nodeName": node}})
+    await lab.kubectl("run", name, "--image=x", f"--overrides={overrides}")
+    await lab.wait_pods(timeout=_PATIENCE)
+
+
+async def _create_pods(lab: Lab) -> tuple[str, str]:
+    """Return the addresses of the busy server and of the idle one."""
+    for name, node in (("client", "node1"), ("busy", "node2"), ("idle", "node2")):
+        await _start_pod(lab, name, node)
+    busy, idle = (await lab.kubectl("get", "pod", "busy", "idle", "-o", "jsonpath={..status.podIP}")).split()
+    return busy, idle
+
+
+async def _restart(lab: Lab, *names: str) -> None:
+    await asyncio.gather(*(lab.component(name).restart() for name in names))
+
+
+async def _restart_switch(lab: Lab, client: _Client, node: str) -> None:
+    """Restart both containers of an `ovs-ovn` pod, and connect to the idle server while they are down."""
+    containers = [lab.component(f"{daemon}-{node}") for daemon in ("vswitchd", "ovsdb")]
+    await asyncio.gather(*(container.stop() for container in containers))
+    await asyncio.gather(client.ask("first"), *(container.start() for container in containers))
+
+
+async def measure() -> dict[str, dict[str, float]]:
+    """Return the longest waits and the broken connections of each step."""
+    figures = {}
+    async with Lab(nodes=2, datapath="kernel", chart_defaults=True, webhook=False) as lab:
+        busy, idle = await _create_pods(lab)
+        async with (
+            _traffic(lab, "busy", "server") as busy_server,
+            _traffic(lab, "idle", "server") as idle_server,
+        ):
+            await asyncio.gather(busy_server.ask("ready"), idle_server.ask("ready"))
+            async with _traffic(lab, "client", "client", busy, idle) as client:
+                steps: dict[str, Callable[[], Awaitable[object]]] = {
+                    "no restart": partial(client.ask, "first"),
+                    "ovs-ovn of the client": partial(_restart_switch, lab, client, "node1"),
+                    "ovs-ovn of the server": partial(_restart_switch, lab, client, "node2"),
+                    "ovn-central": partial(_restart, lab, "nb", "sb", "northd"),
+                    "ovn-controller": partial(_restart, lab, "ovn-controller-node1", "ovn-controller-node2"),
+                    "controller and agents": partial(_restart, lab, "controller", "cni-node1", "cni-node2"),
+                }
+                await client.ask("figures")
+                _use(_ROOT)
+                for number, (name, step) in enumerate(steps.items()):
+                    await step()
+                    await _start_pod(lab, f"after-{number}", f"node{number % 2 + 1}")
+                    figures[name] = await client.ask("figures")
+                    print(name, figures[name], flush=True)
+    return figures
+
+
+def _supervisor_start_seconds() -> float:
+    """Return how long Python takes to import the supervisor of ovs-vswitchd, as a measure of this processor."""
+    began = time.monotonic()
+    subprocess.run([sys.executable, "-c", "import ovnbridge.ovn.node"], check=True, cwd=_ROOT)
+    return round(time.monotonic() - began, 2)
+
+
+def main() -> None:
+    """Print the figures of each step. Use an emulated host if this one lacks the module openvswitch."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--commit", default="e32779c2", help="the release to start with")
+    parser.add_argument("--unpacked", action="store_true", help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    import_seconds = min(_supervisor_start_seconds() for _ in range(2))
+    if arguments.unpacked:
+        assert Path(ovnbridge.__file__).is_relative_to(_PRODUCT), "the lab would start this tree's product"
+        print(f"importing the supervisor takes {import_seconds} s on the lab's host", flush=True)
+        asyncio.run(measure())
+        return
+    print(f"importing the supervisor takes {import_seconds} s here", flush=True)
+    _unpack(arguments.commit)
+    host = [] if kernel_datapath() else [os.fspath(_ROOT / "tools" / "emulated")]
+    # -P keeps the current directory off the import path, so the link decides which ovnbridge the lab starts.
+    command = ["env", f"PYTHONPATH={_PRODUCT}", sys.executable, "-P", __file__, "--unpacked"]
+    sys.exit(subprocess.run([*host, *command], check=False).returncode)
+
+
+if __name__ == "__main__":
+    main()
