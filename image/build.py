@@ -11,6 +11,7 @@ ovnbridge has its own layer above its dependencies, so a new version builds quic
 from __future__ import annotations
 
 import argparse
+import hashlib
 import json
 import os
 import re
@@ -37,6 +38,8 @@ PLUGINS_MODULE: Final = SOURCE / "kubernetes" / "cni-plugins"
 PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
 PACKAGES: Final = SOURCE / "image" / "packages"
 CHOOSE_PACKAGES: Final = SOURCE / "image" / "choose-packages"
+SWITCH_MODULES: Final = ("node.py", "flows.py", "reboot.py", "supervise.py")
+"""The modules that configure and supervise the daemons of the DaemonSet ovs-ovn."""
 
 
 class Processor(NamedTuple):
@@ -78,6 +81,7 @@ def main() -> None:
     size = sum(layer.size for layer in layers)
     progress(f"{archive}: {archive.stat().st_size >> 20} MB, {size >> 20} MB unpacked, {values.name}")
     progress(f"the image has OVN {ovn_version(work)}")
+    (values.directory / "values.yaml").write_text(f"ovnbridge:\n  switchBuild: {switch_build(work)}\n")
 
 
 def version() -> str:
@@ -199,8 +203,19 @@ def download(processor: Processor, apt: Path) -> list[Path]:
 
 def ovn_version(work: Path) -> str:
     """Return the Debian version of the OVN that `download` took."""
-    (archive,) = (work / "apt" / "cache" / "archives").glob("ovn-central_*.deb")
+    return package_version(work, "ovn-central")
+
+
+def package_version(work: Path, package: str) -> str:
+    """Return the Debian version of a package that `download` took."""
+    (archive,) = (work / "apt" / "cache" / "archives").glob(f"{package}_*.deb")
     return archive.name.split("_")[1]
+
+
+def switch_build(work: Path) -> str:
+    """Return the chart's `switchBuild`: this release, Open vSwitch's version, and a digest of the code that runs it."""
+    code = b"".join((SOURCE / "ovnbridge" / "ovn" / name).read_bytes() for name in SWITCH_MODULES)
+    return f"{version()}/{package_version(work, 'openvswitch-switch')}/{hashlib.sha256(code).hexdigest()[:12]}"
 
 
 def mirror(archive: str) -> str:

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b199e366407bbe7c) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (4e2affef09167f32) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

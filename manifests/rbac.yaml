@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b199e366407bbe7c) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (4e2affef09167f32) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -96,6 +96,9 @@ OVN_IPSEC_KEY_DIR: /etc/origin/ovs_ipsec_keys  # The nodes' directory for IPsec 
 
 ovnbridge:
   image: ""  # A complete image reference. It overrides the image keys under `global`.
+  # Identifies the image's Open vSwitch, so that an upgrade restarts it only after a change. `make image` writes the
+  # value to build/image/values.yaml. See docs/install/upgrade.md
+  switchBuild: ""
   tolerations: []  # Additional tolerations of the Deployments. The DaemonSets tolerate all taints.
   # Controller replicas, of which one leads. Each needs a node with MASTER_NODES_LABEL. 0 means one for each such node
   # when Helm runs, at most 3. `helm template` then renders 1.

@@ -1,4 +1,4 @@
-"""What the chart derives from the nodes that Helm finds in a real API server."""
+"""What the chart derives from the objects that Helm finds in a real API server."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from ovnbridge_lab.kubernetes import RealControlPlane
 
-from tests.support.chart import Chart, Rendered
+from tests.support.chart import CHART, Chart, Rendered
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 
@@ -66,3 +67,34 @@ async def test_only_nodes_with_the_label_count(tmp_path: Path) -> None:
         upgrade = await render()
         assert upgrade.find("ovn-nb", "Service")["spec"]["selector"] == {"app": "ovn-central"}
         assert "Run helm upgrade again" in upgrade.warnings[0]
+
+
+@pytest.mark.real_kubernetes
+async def test_open_vswitch_keeps_its_image_until_it_changes(tmp_path: Path) -> None:
+    chart = Chart(tmp_path)
+    release = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+    old, new = "registry.example/ovnbridge:1", "registry.example/ovnbridge:2"
+    async with RealControlPlane(directory=tmp_path / "plane", scheduler=False, controller_manager=False) as plane:
+
+        async def switch(image, build=f"{release}/4.0.0-1/a", **values):
+            values["ovnbridge"] = {"image": image, "switchBuild": build}
+            # Helm refuses to render over objects that another owner created.
+            arguments = ("--dry-run=server", "--take-ownership", "--kubeconfig", plane.kubeconfig_path)
+            return (await asyncio.to_thread(chart.render, values, *arguments)).find("ovs-ovn")
+
+        async def install(daemon_set):
+            await plane.kubectl("apply", "-f", "-", stdin=json.dumps(daemon_set))
+
+        def images(daemon_set):
+            return {container["image"] for container in daemon_set["spec"]["template"]["spec"]["containers"]}
+
+        installed = await switch(old)
+        await install(installed)
+        assert (await switch(new))["spec"]["template"] == installed["spec"]["template"]
+        assert images(await switch(new, f"{release}/4.0.1-1/a")) == {new}
+        assert images(await switch(new, networking={"TUNNEL_TYPE": "vxlan"})) == {new}
+        assert images(await switch(new, "0.0.1/4.0.0-1/a")) == {new}
+        assert images(await switch(new, "")) == {new}
+
+        await install(await switch("localhost/ovnbridge:1", f"{release}/4.0.1-1/a"))
+        assert images(await switch(new, f"{release}/4.0.1-1/a")) == {new}
