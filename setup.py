@@ -1,7 +1,7 @@
 """What pyproject.toml cannot say: the package also holds the CNI plug-in, compiled here, and the CRDs of manifests/.
 
 `node/cni/install.py` and the lab look for them in the package when there is no source tree around it.
-The lab is included if the folder lab/ exists. The container image is built from a copy without that folder.
+The lab and its examples are included if the folder lab/ exists. The container image is built from a copy without that folder.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ class BuildPackage(build_py):
         shutil.copytree(ROOT / "manifests" / "crds", package / "manifests" / "crds", dirs_exist_ok=True)
         if "ovnbridge_lab" in PRESENT:  # the lab registers the webhook with the chart's rules
             shutil.copy(ROOT / "manifests" / "webhook.yaml", package / "manifests")
+            shutil.copytree(ROOT / "examples", package / "examples", dirs_exist_ok=True)
         if LINUX:
             built = Path(self.build_lib).resolve().parent / "cni-shim-for-wheel"
             environment = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL"}}

@@ -98,7 +98,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
 
     run = commands.add_parser("run", help="start a lab, apply manifests, check their connectivity, and stop the lab")
     _add_options(run)
-    run.add_argument("files", nargs="+", metavar="FILE", help="manifests, as for `kubectl apply -f`")
+    run.add_argument("files", nargs="+", metavar="FILE", help="manifests, or `examples/NAME` for one of the package")
     run.add_argument("--timeout", type=float, default=180.0, help="seconds to wait for the workloads (180)")
     run.add_argument("--keep", action="store_true", help="keep the lab running")
     run.set_defaults(run=_sync(_run))
@@ -407,13 +407,15 @@ def _become(prefix: tuple[str, ...], command: list[str]) -> int:
 
 
 async def _run(values: argparse.Namespace) -> int:
+    from ovnbridge_lab._examples import locate
     from ovnbridge_lab.show import run_manifests
 
+    files = [locate(file) for file in values.files]
     _emulate_if_needed(values, shell=values.keep)
     lab = _make(values)
     await _start(lab)
     try:
-        good = await run_manifests(lab, values.files, values.timeout)
+        good = await run_manifests(lab, files, values.timeout)
         if values.keep:
             _leave_up(lab)
     finally:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib.util
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -101,6 +100,15 @@ def test_old_import_path_of_the_lab_gives_the_same_modules() -> None:
     assert b"start a lab" in usage.stdout
 
 
+@pytest.mark.parametrize(("file", "hint"), [("absent.yaml", ""), ("examples/absent.yaml", "first-light.yaml")])
+def test_a_missing_manifest_starts_no_lab(tmp_path: Path, file: str, hint: str) -> None:
+    command = [sys.executable, "-m", "ovnbridge", "lab", "run", file]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert f"there is no file {file}" in done.stderr
+    assert hint in done.stderr
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_lab_runs_an_example_after_pip_install_from_git() -> None:
@@ -108,7 +116,7 @@ def test_lab_runs_an_example_after_pip_install_from_git() -> None:
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with tempfile.TemporaryDirectory(dir="/var/tmp") as work:
         os.chmod(work, 0o755)
-        example = shutil.copy(ROOT / "examples" / "first-light.yaml", work)
+        example = "examples/first-light.yaml"  # The directory has no such file.
         for command in (
             [sys.executable, "-m", "venv", "venv"],
             ["venv/bin/pip", "install", "--quiet", f"git+{ROOT.as_uri()}"],
