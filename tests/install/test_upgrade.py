@@ -18,8 +18,8 @@ import yaml
 from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other, rolled_out
 from ovnbridge_lab.processes import run
 
-from tests.support import earlier_release
 from tests.support.chart import CHART, HELM
+from tests.support.earlier_release import RELEASES
 from tests.support.parity import RECORDINGS
 from tests.support.waiting import until
 
@@ -32,7 +32,7 @@ pytestmark = [
 ]
 RECORDED = RECORDINGS / "03-services"
 SYSTEM = ("-n", "kube-system")
-EARLIER_IMAGE = "docker.io/ovnbridge/ovnbridge:0.1.0"
+FIRST_RELEASE = RELEASES["0.1.0"]
 SERVER = ["python3", "-m", "http.server", "8080"]
 AS_KUBE_OVN = "--set=networking.ENABLE_SSL=false,ovnbridge.tenancy=open,ovnbridge.portSecurity=false"
 
@@ -43,8 +43,8 @@ async def helm(lab, command, chart, *arguments):
     return await run(*words, *arguments, timeout=700)
 
 
-def server(name, node, **metadata):
-    container = {"name": "server", "image": EARLIER_IMAGE, "command": SERVER}
+def server(release, name, node, **metadata):
+    container = {"name": "server", "image": release.image_name, "command": SERVER}
     spec = {"nodeName": node, "containers": [container], "terminationGracePeriodSeconds": 0}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, **metadata}, "spec": spec}
 
@@ -90,7 +90,7 @@ async def pinging(lab, what, namespace, source, address):
 
 
 async def ovn_versions(lab):
-    """The releases of northd and of each ovn-controller, as the running daemons report them."""
+    """The series of northd and of each ovn-controller, as the running daemons report them."""
     found = set()
     for app, container, control in (
         ("ovn-central", "northd", "/run/ovn/ovn-northd.ctl"),
@@ -100,13 +100,12 @@ async def ovn_versions(lab):
             answer = await lab.kubectl(
                 *SYSTEM, "exec", pod, "-c", container, "--", "ovs-appctl", "-t", control, "version"
             )
-            found.add(answer.split()[1])
+            found.add(answer.split()[1].rpartition(".")[0])
     return found
 
 
 async def on_the_new_version(lab):
-    (version,) = await ovn_versions(lab)
-    assert version.startswith("26.03.")
+    assert await ovn_versions(lab) == {"26.03"}
 
     async def no_mismatch():
         return "ovnbridge.io/ovn-version-mismatch" not in json.dumps(await get(lab, "nodes"))
@@ -114,18 +113,20 @@ async def on_the_new_version(lab):
     await until(no_mismatch, "no Node reports a version mismatch", 60)
 
 
-async def test_helm_upgrade_from_the_previous_release():
-    earlier = await asyncio.to_thread(earlier_release.image)
+@pytest.mark.parametrize("release", RELEASES.values(), ids=RELEASES)
+async def test_helm_upgrade_from_an_earlier_release(release):
+    earlier = await asyncio.to_thread(release.image)
     async with bare_nodes("upgrade") as lab:
         await lab.load_images(earlier)
-        await helm(lab, "install", earlier_release.CHART)
+        image = () if release is FIRST_RELEASE else (f"--set=ovnbridge.image={release.image_name}",)
+        await helm(lab, "install", release.chart, *image)
         await lab.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=300s", timeout=310)
         for workload in ("deploy/kube-ovn-webhook", "ds/kube-ovn-cni"):
             await lab.kubectl(*SYSTEM, "rollout", "status", workload, "--timeout=200s", timeout=210)
-        await create(lab, *(server(f"old-{node}", node) for node in NODES))
+        await create(lab, *(server(release, f"old-{node}", node) for node in NODES))
         await lab.wait_pods("default", timeout=200)
         before = await addresses(lab, "default")
-        assert await ovn_versions(lab) == {earlier_release.OVN}
+        assert await ovn_versions(lab) == {release.ovn}
 
         async with pinging(lab, "helm upgrade", "default", "old-node1", before["old-node2"][0]):
             await helm(lab, "upgrade", CHART, "--wait", "--timeout=600s")
@@ -148,7 +149,7 @@ KEPT = {"name", "namespace", "labels", "annotations", "finalizers"}
 
 
 async def start_as_kube_ovn_left_it(lab):
-    """Run OVN 25.03 and the node agents of the previous release on Kube-OVN's recorded NB, with no controller."""
+    """Run OVN 25.03 and the node agents of release 0.1.0 on Kube-OVN's recorded NB, with no controller."""
     objects = json.loads((RECORDED / "k8s.json").read_text())
     (lab.directory / "nb.db").write_bytes((RECORDED / "nb.db").read_bytes())
     await lab.node_exec("node1", "install", "-D", str(lab.directory / "nb.db"), "/etc/origin/ovn/ovnnb_db.db")
@@ -157,7 +158,7 @@ async def start_as_kube_ovn_left_it(lab):
         await lab.kubectl("annotate", "node", name, *(f"{key}={value}" for key, value in annotations.items()))
         identity = f"mkdir -p /etc/origin/openvswitch && echo chassis-{name} > /etc/origin/openvswitch/system-id.conf"
         await lab.node_exec(name, "sh", "-c", identity)
-    manifest = yaml.safe_load_all(await helm(lab, "template", earlier_release.CHART, AS_KUBE_OVN))
+    manifest = yaml.safe_load_all(await helm(lab, "template", FIRST_RELEASE.chart, AS_KUBE_OVN))
     left_out = ("Deployment", "ValidatingWebhookConfiguration")
     await create(lab, *(one for one in manifest if one and one["kind"] not in left_out))
     await lab.kubectl("wait", "--for=condition=Established", "crd", "--all")
@@ -171,7 +172,7 @@ async def start_as_kube_ovn_left_it(lab):
     )
     await until(lambda: lab.kubectl("-n", "sv", "get", "serviceaccounts", "-o", "name"), "the default account")
     pods = recorded(objects, "pods", "Pod", "v1", "s1", "s2")
-    await create(lab, *(server(node=pod["spec"]["nodeName"], **pod["metadata"]) for pod in pods))
+    await create(lab, *(server(FIRST_RELEASE, node=pod["spec"]["nodeName"], **pod["metadata"]) for pod in pods))
     await lab.wait_pods("sv", timeout=300)
 
 
@@ -181,13 +182,13 @@ async def service_answers(lab):
 
 
 async def test_takeover_of_a_database_that_kube_ovn_wrote():
-    earlier = await asyncio.to_thread(earlier_release.image)
+    earlier = await asyncio.to_thread(FIRST_RELEASE.image)
     async with bare_nodes("takeover") as lab:
         await lab.load_images(earlier)
         await start_as_kube_ovn_left_it(lab)
         before = await addresses(lab, "sv")
         assert before == {"s1": ("10.50.0.11", 0), "s2": ("10.50.0.12", 0)}
-        assert await ovn_versions(lab) == {earlier_release.OVN}
+        assert await ovn_versions(lab) == {FIRST_RELEASE.ovn}
         assert await service_answers(lab)
 
         async with pinging(lab, "takeover", "sv", "s1", "10.50.0.12"):

@@ -1,25 +1,43 @@
-"""The image and the chart of the previous release, built from this repository's history."""
+"""The images and the charts of earlier releases, built from this repository's history."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
 from pathlib import Path
+from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
-COMMIT = "13d37ee"
-SOURCE = ROOT / "build" / f"release-{COMMIT}"
-CHART = SOURCE / "charts" / "ovnbridge"
-OVN = "25.03.0"
-"""The version in that image: Debian 13's."""
 
 
-def image() -> Path:
-    """Build the image once, and return its archive."""
-    if not (found := list(SOURCE.glob("build/image/ovnbridge-*.tar"))):
-        SOURCE.mkdir(parents=True, exist_ok=True)
-        files = subprocess.run(["git", "archive", COMMIT], cwd=ROOT, check=True, stdout=subprocess.PIPE).stdout
-        subprocess.run(["tar", "-x", "-C", SOURCE], input=files, check=True)
-        subprocess.run([sys.executable, SOURCE / "image" / "build.py"], check=True)
-        found = list(SOURCE.glob("build/image/ovnbridge-*.tar"))
-    return found[0]
+class Release(NamedTuple):
+    commit: str
+    ovn: str
+    """The series of OVN in its image."""
+    image_name: str
+
+    @property
+    def source(self) -> Path:
+        return ROOT / "build" / f"release-{self.commit}"
+
+    @property
+    def chart(self) -> Path:
+        return self.source / "charts" / "ovnbridge"
+
+    def image(self) -> Path:
+        """Build the image once, and return its archive."""
+        pattern = "build/image/ovnbridge-*.tar"
+        if not any(self.source.glob(pattern)):
+            self.source.mkdir(parents=True, exist_ok=True)
+            files = subprocess.run(["git", "archive", self.commit], cwd=ROOT, check=True, stdout=subprocess.PIPE).stdout
+            subprocess.run(["tar", "-x", "-C", self.source], input=files, check=True)
+            build = [sys.executable, self.source / "image" / "build.py", f"--name={self.image_name}"]
+            subprocess.run(build, check=True)
+        return next(self.source.glob(pattern))
+
+
+RELEASES = {
+    "0.1.0": Release("13d37ee", "25.03", "docker.io/ovnbridge/ovnbridge:0.1.0"),
+    # Until the next release, this tree's image has the default name of 0.2.0.
+    "0.2.0": Release("e32779c2", "26.03", "localhost/ovnbridge/ovnbridge:released"),
+}
