@@ -96,7 +96,11 @@ def server(place, node, subnet="", addresses=(), **annotations):
     container = {
         "image": "python",
         "command": ["/usr/bin/python3", "-c", SERVER, name],
-        "readinessProbe": {"exec": {"command": ["bash", "-c", "echo > /dev/tcp/127.0.0.1/80"]}, "periodSeconds": 1},
+        "readinessProbe": {
+            "exec": {"command": ["bash", "-c", "echo > /dev/tcp/127.0.0.1/80"]},
+            "periodSeconds": 1 if SLOWDOWN == 1 else PATIENCE // 10,
+            "timeoutSeconds": round(SLOWDOWN),
+        },
     }
     return manifests.pod(
         name,

@@ -7,6 +7,11 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
+from ovnbridge_lab.processes import SLOWDOWN
+
+_PAUSE_SECONDS = 0.01 if SLOWDOWN == 1 else 0.3 * SLOWDOWN
+"""On an emulated host, a condition that starts a process would otherwise take a whole core."""
+
 
 async def until(condition: Callable[[], Any], what: str = "", timeout: float = 20.0) -> Any:
     """Poll a condition, which may be a coroutine function, and return its first true result.
@@ -23,4 +28,4 @@ async def until(condition: Callable[[], Any], what: str = "", timeout: float = 2
             return answer
         if loop.time() > end:
             raise TimeoutError(f"not within {timeout:g} s: {what or condition}; last answer {answer!r}")
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(_PAUSE_SECONDS)
