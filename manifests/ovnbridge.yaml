@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (4e2affef09167f32) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (341477fc8152d026) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6315,6 +6315,9 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch, list]
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    verbs: [get]
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (4e2affef09167f32) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (341477fc8152d026) by `make manifests`; do not edit.
 # The permissions of the controller and the node agent, for Kube-OVN's ServiceAccounts in kube-system. The names differ
 # from those of Kube-OVN's roles, which an operator would restore. See docs/install/kube-ovn-manifests.md.
 ---
@@ -62,6 +62,9 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch, list]
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    verbs: [get]
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]

@@ -52,7 +52,9 @@ REVIEWS: Final[list[tuple[list[str], list[str], tuple[str, ...]]]] = [
     (["authorization.k8s.io"], ["subjectaccessreviews"], ("create",)),
 ]
 """Permissions to authenticate and authorize clients of /metrics (`--secure-serving`)."""
-MORE: Final = [([""], ["events"], ("create", "patch", "list")), *REVIEWS]
+SELECTORS: Final = (["apps"], ["daemonsets"], ("get",))
+"""`policy suggest` reads the selectors of workloads. The features already read the other kinds."""
+MORE: Final = [([""], ["events"], ("create", "patch", "list")), SELECTORS, *REVIEWS]
 """The controller writes events and does not watch them. `ovnbridge status` lists them with its service account."""
 
 
@@ -119,7 +121,7 @@ def console() -> str:
     verbs: dict[tuple[str, str], tuple[str, ...]] = {
         (kind.resource.group, kind.resource.plural): READ for kind in FEATURES.kinds
     }
-    return rules(verbs, [([""], ["events"], ("list",)), *REVIEWS])
+    return rules(verbs, [([""], ["events"], ("list",)), SELECTORS, *REVIEWS])
 
 
 def guarded() -> set[Resource]:

@@ -120,6 +120,13 @@ ovnbridge:
   # `all` records each new connection and each drop, and `policies` only those that a policy decides. `none` records
   # nothing. See docs/guide/flow-records.md
   flowRecords: none
+  flowExport:
+    stdout: false  # The agents write their flow records to standard output. See docs/guide/flow-export.md
+    directory: ""  # A directory of each node, to which its agent writes flow records.
+    fileMiB: 100  # The size at which an agent rotates its file.
+    files: 10  # The number of files that an agent keeps.
+    otlp: ""  # The URL of an OTLP/HTTP receiver, to which the agents send flow records.
+    traffic: application  # `all` also exports kubelet probes and ovnbridge's own checks.
   # A ClusterIssuer of cert-manager that signs the IPsec certificates. See docs/operations/encrypted-tunnels.md
   ipsecIssuer: ""
   # `large` writes rows that cost OVN less from a few thousand pods on. `standard` writes Kube-OVN's rows. See

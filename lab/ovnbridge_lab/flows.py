@@ -1,4 +1,4 @@
-"""Flow records in a lab: the objects that the chart would create for readers, and the output of `lab run`."""
+"""Flow records in a lab: the accounts that the chart would create, and the output of `lab run`."""
 
 from __future__ import annotations
 
@@ -7,26 +7,27 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from ovnbridge.model.flows.wire import ACCOUNT, RESOURCE
+from ovnbridge.model.flows import _naming, wire
 from ovnbridge_lab.processes import complete
 
 FLAG = "--flow-records"
-ACCESS = f"""\
+_ACCOUNT = """\
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{name: {ACCOUNT}, namespace: kube-system}}
+metadata: {{name: {account}, namespace: kube-system}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {{name: "system:{ACCOUNT}"}}
-rules: [{{apiGroups: [{RESOURCE["group"]}], resources: [{RESOURCE["resource"]}], verbs: [get]}}]
+metadata: {{name: "system:{account}"}}
+rules: [{{apiGroups: [{group}], resources: [{resource}], verbs: [get]}}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
-metadata: {{name: {ACCOUNT}}}
-roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:{ACCOUNT}"}}
-subjects: [{{kind: ServiceAccount, name: {ACCOUNT}, namespace: kube-system}}]
+metadata: {{name: {account}}}
+roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:{account}"}}
+subjects: [{{kind: ServiceAccount, name: {account}, namespace: kube-system}}]
 """
+ACCESS = "---\n".join(_ACCOUNT.format(account=server.ACCOUNT, **server.RESOURCE) for server in (wire, _naming))
 _EXPORT_SECONDS = 1.5
 """Longer than ovs-vswitchd keeps a record in its cache."""
 

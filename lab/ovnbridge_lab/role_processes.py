@@ -11,6 +11,7 @@ from pathlib import Path
 
 import aiohttp
 
+from ovnbridge.model.address import host_port
 from ovnbridge_lab import _chart_flags
 from ovnbridge_lab.bgp import CLUSTER_AS, ROUTER_AS
 from ovnbridge_lab.machine import Holder
@@ -93,11 +94,18 @@ def node_agent(options: LabOptions, paths: LabPaths, name: str, number: int, hol
         f"--service-cluster-ip-range={options.network.services}",
         f"--kube-proxy-replacement={str(options.kube_proxy == 'none').lower()}",
         *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
+        *_flow_export_flags(options),
         *options.cni_args,
     )
     environment = _environment(f"kube-ovn-cni-{name}", name, options.node_addresses(number))
     environment["ENABLE_BIND_LOCAL_IP"] = "true"
     return _role("cni", f"cni-{name}", arguments, environment, paths, holder)
+
+
+def _flow_export_flags(options: LabOptions) -> list[str]:
+    """The lab's controller is no pod, so an agent that exports flow records cannot find it."""
+    exports = any(argument.startswith("--flow-export-") for argument in options.cni_args)
+    return [f"--flow-export-controller=http://{host_port(options.central_addresses[0], 10660)}"] if exports else []
 
 
 def speaker(options: LabOptions, paths: LabPaths, name: str, number: int, holder: Holder) -> Component:

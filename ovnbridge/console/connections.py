@@ -3,30 +3,57 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Final, TypeAlias
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from ovnbridge.console.viewer import Viewer
-from ovnbridge.operations.flows.flow import EVERY_FLOW, Endpoint, Flow, FlowFilter, FlowReader, NodeRecords, Verdict
+from ovnbridge.model.flows._flow import port_label
+from ovnbridge.model.flows.wire import _Ring
+from ovnbridge.operations.flows._coverage import Covered, covered, note_left_out, ring_of, shortened
+from ovnbridge.operations.flows._tally import Tally
+from ovnbridge.operations.flows.flow import (
+    EVERY_FLOW,
+    Endpoint,
+    Flow,
+    FlowFilter,
+    FlowReader,
+    NodeRecords,
+    Policy,
+    Verdict,
+)
 
 MOST_KEPT: Final = 20_000
-"""The rows in memory. A new row replaces the one that was seen least recently."""
+"""The rows of allowed connections in memory, and those of drops. Probes and checks have a tenth of that."""
 MOST_ROWS: Final = 300
 MOST_EDGES: Final = 150
+_MOST_MAPPED_ADDRESSES: Final = 6
+_OTHER_ADDRESSES: Final = "other addresses"
+_WHOLE_POLL: Final = 1_000_000
+_EVICT_EVERY: Final = 10_000
 _SAME_ATTEMPT: Final = timedelta(seconds=3)
 _ORDER: Final = {"dropped": 0, "would-drop": 1, "allowed": 2}
-_Key: TypeAlias = tuple[str, str, str, str, int, str, str]
+
+
+class _Key(NamedTuple):
+    connection: tuple[object, ...]
+    direction: str
+    verdict: str
 
 
 class Row(msgspec.Struct, frozen=True):
-    """The latest flow of a connection. Its `packets` is the sum since `first`, over all source ports."""
+    """The latest flow of a connection. Its `packets` is the sum since `first`, over all source ports.
+
+    `egress` has the policies that let the connection leave its source, if the flow is that at its destination.
+    """
 
     flow: Flow
     first: datetime
+    egress: tuple[Policy, ...] = ()
 
 
 class Edge(msgspec.Struct, frozen=True):
@@ -40,7 +67,10 @@ class Edge(msgspec.Struct, frozen=True):
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer of `/api/flows`, drops first. `counts` has all rows by verdict, also those beyond the limit."""
+    """The answer of `/api/flows`, drops first. `counts` has all rows by verdict, also those beyond the limit.
+
+    `omitted` counts the records that precede the period in `covered`, and that the console has not read.
+    """
 
     rows: tuple[Row, ...]
     edges: tuple[Edge, ...]
@@ -48,6 +78,8 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     counts: dict[str, int]
     nodes: tuple[NodeRecords, ...]
     omitted: int
+    covered: Covered = Covered()
+    warnings: tuple[str, ...] = ()
 
 
 class Connections:
@@ -55,65 +87,136 @@ class Connections:
 
     def __init__(self, reader: FlowReader) -> None:
         self._reader = reader
-        self._rows: dict[_Key, Row] = {}
+        self._rows: dict[_Ring, dict[_Key, Row]] = {"allowed": {}, "dropped": {}, "other": {}}
+        self._evicted: dict[_Ring, datetime] = {}
+        self._tally = Tally()
+        """The same flows by workload, for suggestions. It keeps a connection after its row is evicted."""
         self._nodes: tuple[NodeRecords, ...] = ()
+        self._warnings: tuple[str, ...] = ()
+        """What limits the exported files, if the flows come from such files."""
+        self._from_export = False
         self._cursor = self._omitted = 0
         self._lock = asyncio.Lock()
 
     async def recent(self, viewer: Viewer) -> list[Row]:
         """Return the rows that a viewer may see, as they may see them."""
-        async with self._lock:
-            page = await self._reader.read(self._cursor, EVERY_FLOW, MOST_KEPT)
-            self._cursor, self._nodes = page.cursor, page.nodes
-            self._omitted += page.omitted
-            for flow in page.flows:
-                self._add(flow)
-        return list(self._visible(viewer))
+        await self._poll()
+        return list(self._visible(viewer, EVERY_FLOW))
 
     async def table(self, viewer: Viewer, wanted: FlowFilter) -> Table:
         """Return the table and the map. The filter sees only what the viewer sees, so it reveals no hidden name."""
-        rows = [row for row in await self.recent(viewer) if wanted.matches(row.flow)]
-        rows.sort(key=lambda row: (_ORDER[row.flow.verdict], -row.first.timestamp()))
+        await self._poll()
+        rows = sorted(self._visible(viewer, wanted), key=lambda row: (_ORDER[row.flow.verdict], -row.first.timestamp()))
         edges = _edges(rows)
+        nodes = tuple(node for node in self._nodes_of_rows(viewer) if wanted.node in ("", node.node))
         return Table(
             rows=tuple(rows[:MOST_ROWS]),
             edges=tuple(edges[:MOST_EDGES]),
             more_edges=max(0, len(edges) - MOST_EDGES),
             counts={verdict: sum(row.flow.verdict == verdict for row in rows) for verdict in _ORDER},
-            nodes=tuple(map(_anonymous, self._nodes)) if viewer.is_tenant else self._nodes,
+            nodes=nodes,
             omitted=self._omitted,
+            covered=covered(nodes, wanted),
+            warnings=() if viewer.is_tenant else self._warnings,
         )
 
+    async def _poll(self) -> None:
+        async with self._lock:
+            page = await self._reader.read(self._cursor, EVERY_FLOW, _WHOLE_POLL)
+            self._cursor, self._nodes = page.cursor, page.nodes
+            self._omitted += page.omitted
+            self._take(page.flows)
+
+    def _nodes_of_tally(self, viewer: Viewer) -> tuple[NodeRecords, ...]:
+        return tuple(map(_anonymous, self._nodes)) if viewer.is_tenant else self._nodes
+
+    def _nodes_of_rows(self, viewer: Viewer) -> tuple[NodeRecords, ...]:
+        return tuple(shortened(node, self._evicted) for node in self._nodes_of_tally(viewer))
+
+    def _take(self, flows: Iterable[Flow]) -> None:
+        """Add flows in any order."""
+        for count, flow in enumerate(flows, 1):
+            self._tally.add(flow)
+            self._add(flow)
+            if not count % _EVICT_EVERY:
+                self._evict()
+        self._evict()
+
     def _add(self, flow: Flow) -> None:
-        key = _key(flow, flow.direction, flow.verdict)
-        known = self._rows.pop(key, None)
-        # An address may pass to a pod of another tenant, who must not inherit the count.
-        if known is None or _owners(known.flow) != _owners(flow):
-            self._rows[key] = Row(flow, flow.time)
-        else:
-            self._rows[key] = Row(replace(flow, packets=known.flow.packets + flow.packets), known.first)
-        if len(self._rows) > MOST_KEPT:
-            del self._rows[next(iter(self._rows))]
+        rows, key = self._rows[ring_of(flow)], _Key(_connection(flow), flow.direction, flow.verdict)
+        known = rows.pop(key, None)
+        if known is None:
+            rows[key] = Row(_compact(flow), flow.time)
+            return
+        is_same = (flow.explanation, flow.handshake) == (known.flow.explanation, known.flow.handshake)
+        latest = known.flow if is_same or flow.time < known.flow.time else _compact(flow)
+        merged = replace(latest, time=max(flow.time, known.flow.time), packets=known.flow.packets + flow.packets)
+        rows[key] = Row(merged, min(known.first, flow.time))
 
-    def _visible(self, viewer: Viewer) -> Iterator[Row]:
-        for row in self._rows.values():
-            ends = row.flow.source.namespace, row.flow.destination.namespace
-            if any(map(viewer.sees, ends)) and not self._is_decided_later(row.flow):
-                yield Row(for_tenant(row.flow, viewer), row.first) if viewer.is_tenant else row
+    def _evict(self) -> None:
+        """Remove the rows that were seen least recently."""
+        for ring, rows in self._rows.items():
+            excess = len(rows) - (MOST_KEPT // 10 if ring == "other" else MOST_KEPT)
+            if excess > 0:
+                oldest = sorted(rows.items(), key=lambda entry: entry[1].flow.time)[:excess]
+                note_left_out(self._evicted, [rows.pop(key).flow for key, _ in oldest])
 
-    def _is_decided_later(self, flow: Flow) -> bool:
-        """Return whether a flow only says that packets left a pod, and another has their verdict at the destination."""
-        if flow.direction != "egress" or flow.verdict != "allowed":
-            return False
-        later = (self._rows.get(_key(flow, "ingress", verdict)) for verdict in _ORDER)
-        return any(row is not None and row.flow.time >= flow.time - _SAME_ATTEMPT for row in later)
+    def _visible(self, viewer: Viewer, wanted: FlowFilter) -> Iterator[Row]:
+        """Yield one row for a connection between two pods: that of its destination, which has the final verdict.
+
+        A filter that selects by where the packets were recorded can ask for the row of the source.
+        """
+        asks_for_source = bool(wanted.direction or wanted.node or wanted.policy)
+        for rows in self._rows.values():
+            for key, row in rows.items():
+                shown = self._shown(row, viewer, wanted)
+                if shown is None:
+                    continue
+                if key.direction == "ingress":
+                    yield Row(shown.flow, shown.first, self._egress_policies(key, viewer))
+                    continue
+                arrivals = list(self._arrivals(key, row))
+                if asks_for_source:
+                    arrivals = [arrival for arrival in arrivals if self._shown(arrival, viewer, wanted)]
+                if not arrivals:
+                    yield shown
+
+    def _shown(self, row: Row, viewer: Viewer, wanted: FlowFilter) -> Row | None:
+        """Return a row as the viewer sees it, or None if they may not see it or the filter does not select it."""
+        flow = row.flow
+        if not (viewer.sees(flow.source.namespace) or viewer.sees(flow.destination.namespace)):
+            return None
+        if viewer.is_tenant:
+            flow = for_tenant(flow, viewer)
+        # A row stands for the time from its first flow to its last.
+        spans_end = wanted.until is not None and row.first <= wanted.until < flow.time
+        compared = replace(flow, time=wanted.until) if spans_end and wanted.until is not None else flow
+        return Row(flow, row.first) if wanted.matches(compared) else None
+
+    def _arrivals(self, key: _Key, row: Row) -> Iterator[Row]:
+        """Yield the rows that have the destination's verdict on the packets that an egress row let pass."""
+        for verdict in _ORDER if key.verdict == "allowed" else ():
+            arrival = self._find(_Key(key.connection, "ingress", verdict))
+            if arrival is not None and arrival.flow.time >= row.flow.time - _SAME_ATTEMPT:
+                yield arrival
+
+    def _egress_policies(self, key: _Key, viewer: Viewer) -> tuple[Policy, ...]:
+        departure = self._find(_Key(key.connection, "egress", "allowed"))
+        policies = departure.flow.policies if departure is not None else ()
+        return tuple(policy for policy in policies if viewer.sees(policy.namespace))
+
+    def _find(self, key: _Key) -> Row | None:
+        return self._rows["allowed" if key.verdict == "allowed" else "dropped"].get(key) or self._rows["other"].get(key)
 
 
 def for_tenant(flow: Flow, viewer: Viewer) -> Flow:
-    """Return a flow with other pods as plain addresses, and without the names of other policies and of the node."""
+    """Return a flow with other pods as plain addresses, and without the names of other objects and of the node."""
 
-    def end(one: Endpoint) -> Endpoint:
-        return one if viewer.sees(one.namespace) else Endpoint(address=one.address, port=one.port)
+    def end(given: Endpoint) -> Endpoint:
+        services = tuple(filter(viewer.sees_key, given.services))
+        if viewer.sees(given.namespace):
+            return replace(given, services=services, eip="")
+        return Endpoint(address=given.address, port=given.port, services=services)
 
     own = tuple(policy for policy in flow.policies if viewer.sees(policy.namespace))
     deciding = flow.source if flow.direction == "egress" else flow.destination
@@ -131,7 +234,7 @@ def for_tenant(flow: Flow, viewer: Viewer) -> Flow:
 
 def port_text(flow: Flow) -> str:
     """Format the destination port as the commands take it, such as `tcp/80`."""
-    return f"{flow.protocol}/{flow.destination.port}" if flow.destination.port else flow.protocol
+    return port_label(flow.protocol, flow.destination.port)
 
 
 def workload_text(end: Endpoint) -> str:
@@ -140,26 +243,58 @@ def workload_text(end: Endpoint) -> str:
     return f"{end.namespace}/{name}" if end.namespace else name or end.address
 
 
-def _key(flow: Flow, direction: str, verdict: str) -> _Key:
+def _connection(flow: Flow) -> tuple[object, ...]:
+    """An address can pass to another pod, whose flows then get rows of their own."""
     source, target = flow.source, flow.destination
     # The two records of a connection between peered VPCs name different VPCs, but the same subnets.
     place = f"{source.subnet} {target.subnet}" if source.subnet and target.subnet else flow.vpc
-    return place, source.address, target.address, flow.protocol, target.port, direction, verdict
+    pods = f"{source.namespace}/{source.pod} {target.namespace}/{target.pod}"
+    return f"{place} {pods} {source.address} {target.address} {flow.protocol}", target.port, flow.traffic
 
 
-def _owners(flow: Flow) -> tuple[str, str, str, str]:
-    return flow.source.namespace, flow.source.pod, flow.destination.namespace, flow.destination.pod
+def _compact(flow: Flow) -> Flow:
+    """Return a flow that shares its larger parts with earlier ones. A flow from a file has its own copy of each."""
+    source = _shared(replace(flow.source, port=0))
+    destination = replace(_shared(replace(flow.destination, port=0)), port=flow.destination.port)
+    policies, explanation = _shared((flow.policies, flow.explanation))
+    return replace(
+        flow,
+        source=replace(source, port=flow.source.port),
+        destination=destination,
+        policies=policies,
+        explanation=explanation,
+    )
+
+
+@lru_cache(maxsize=4096)
+def _shared(value: Any) -> Any:
+    return value
 
 
 def _anonymous(records: NodeRecords) -> NodeRecords:
     return replace(records, node="", reason="")
 
 
-def _edges(rows: Iterable[Row]) -> list[Edge]:
+def _edges(rows: Sequence[Row]) -> list[Edge]:
+    """Many addresses without a name would fill the map, so they then share one box."""
+    ends = (end for row in rows for end in (row.flow.source, row.flow.destination))
+    are_many = len({end.address for end in ends if _map_name(end) == end.address}) > _MOST_MAPPED_ADDRESSES
+
+    def name(end: Endpoint) -> str:
+        return _OTHER_ADDRESSES if are_many and _map_name(end) == end.address else _map_name(end)
+
     groups: dict[tuple[str, str, Verdict], list[Flow]] = {}
     for flow in (row.flow for row in rows):
-        groups.setdefault((workload_text(flow.source), workload_text(flow.destination), flow.verdict), []).append(flow)
+        groups.setdefault((name(flow.source), name(flow.destination), flow.verdict), []).append(flow)
     return [
         Edge(*ends, tuple(sorted({port_text(flow) for flow in flows})[:10]), sum(flow.packets for flow in flows))
         for ends, flows in groups.items()
     ]
+
+
+def _map_name(end: Endpoint) -> str:
+    if end.workload or end.pod:
+        return workload_text(end)
+    if end.services:
+        return f"Service {end.services[0]}"
+    return f"EIP {end.eip}" if end.eip else end.address

@@ -12,19 +12,24 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from ovnbridge.compile.policies.matches import INGRESS
+from ovnbridge.compile.policies.network_policy import directions
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.vpcs.external import attached_subnets
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.flows.workload import workload_of
-from ovnbridge.model.kube import Pod
+from ovnbridge.model.kube import LabelSelector, Pod
 from ovnbridge.model.names import node_port_name
+from ovnbridge.model.service import cluster_addresses, outer_addresses
 from ovnbridge.operations.findings import Facts, Finding
 from ovnbridge.operations.paths.topology import Topology
+from ovnbridge.operations.policy._selectors import Selector
 from ovnbridge.operations.translations import RULES, of_object
 
 _OTHER_NETWORKS: Final = "Networks outside OVN"
 _IPTABLES_RULES: Final = ("IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
+_CLUSTER_POLICIES: Final = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy", "SecurityGroup")
 _MOST_RULES: Final = 20
 
 
@@ -48,6 +53,8 @@ class Item(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     details: tuple[tuple[str, str], ...] = ()
     pods: tuple[Replica, ...] = ()
     findings: tuple[int, ...] = ()
+    selects: tuple[str, ...] = ()
+    """The ids of the workloads that a Service or a NetworkPolicy selects."""
 
 
 class Link(msgspec.Struct, frozen=True):
@@ -59,11 +66,13 @@ class Link(msgspec.Struct, frozen=True):
 
 
 class Graph(msgspec.Struct, frozen=True):
-    """The topology. A parent precedes its children."""
+    """The topology. A parent precedes its children. `others` are the Services and policies, which are not drawn."""
 
     items: tuple[Item, ...]
     links: tuple[Link, ...]
     findings: tuple[Finding, ...]
+    others: tuple[Item, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 def graph(topology: Topology, facts: Facts, findings: Sequence[Finding]) -> Graph:
@@ -85,7 +94,7 @@ def graph(topology: Topology, facts: Facts, findings: Sequence[Finding]) -> Grap
     items = [replace(item, parent="") if item.parent and item.parent not in known else item for item in items]
     links = (link for link in _links(topology, facts, subnets, roots) if link.source != link.target)
     drawn = tuple(dict.fromkeys(link for link in links if link.source in known and link.target in known))
-    return _with_findings(items, drawn, findings)
+    return _with_findings(items, drawn, findings, list(_services_and_policies(facts, items)))
 
 
 def visible(whole: Graph, viewer: Viewer) -> Graph:
@@ -104,7 +113,10 @@ def visible(whole: Graph, viewer: Viewer) -> Graph:
     items += [replace(item, findings=()) for item in own]
     known = {item.id for item in items}
     links = tuple(link for link in whole.links if link.source in known and link.target in known)
-    return _with_findings(items, links, [finding for finding in whole.findings if concerns_only(finding, viewer)])
+    others = [replace(item, findings=()) for item in whole.others if viewer.sees(item.namespace)]
+    return _with_findings(
+        items, links, [finding for finding in whole.findings if concerns_only(finding, viewer)], others
+    )
 
 
 def concerns_only(finding: Finding, viewer: Viewer) -> bool:
@@ -113,7 +125,9 @@ def concerns_only(finding: Finding, viewer: Viewer) -> bool:
     return not viewer.is_tenant or (bool(keys) and all(map(viewer.sees_key, keys)))
 
 
-def _with_findings(items: Sequence[Item], links: tuple[Link, ...], findings: Sequence[Finding]) -> Graph:
+def _with_findings(
+    items: Sequence[Item], links: tuple[Link, ...], findings: Sequence[Finding], others: Sequence[Item]
+) -> Graph:
     """Attach each finding to the items that it names. A pod's findings go to its workload."""
     about: dict[str, list[int]] = {}
     for number, finding in enumerate(findings):
@@ -125,7 +139,7 @@ def _with_findings(items: Sequence[Item], links: tuple[Link, ...], findings: Seq
         numbers = {number for name in names for number in about.get(name, ())}
         return replace(item, findings=tuple(sorted(numbers))) if numbers else item
 
-    return Graph(tuple(map(marked, items)), links, tuple(findings))
+    return Graph(tuple(map(marked, items)), links, tuple(findings), tuple(map(marked, others)))
 
 
 def _key(item: Item) -> str:
@@ -237,6 +251,31 @@ def _workloads(topology: Topology, facts: Facts) -> Iterator[Item]:
     for (key, kind, subnet), replicas in sorted(pods.items()):
         item = _item(kind, key, parent=f"Subnet {subnet}", pods=tuple(sorted(replicas, key=lambda pod: pod.name)))
         yield replace(item, id=f"{item.id} in {subnet}")
+
+
+def _services_and_policies(facts: Facts, items: Sequence[Item]) -> Iterator[Item]:
+    workloads: dict[str, list[tuple[str, dict[str, str]]]] = {}
+    for item in items:
+        if item.pods:
+            pod = facts.all("Pod")[f"{item.namespace}/{item.pods[0].name}"]
+            workloads.setdefault(item.namespace, []).append((item.id, dict(pod.metadata.all_labels())))
+
+    def selected(namespace: str, selector: LabelSelector) -> tuple[str, ...]:
+        matches = Selector.of(selector).matches
+        return tuple(name for name, labels in workloads.get(namespace, ()) if matches(labels))
+
+    for key, service in sorted(facts.all("Service").items()):
+        spec, selector = service.spec, LabelSelector(match_labels=service.spec.selector)
+        ports = _joined(*(f"{port.protocol.lower()}/{port.port}" for port in spec.ports or ()))
+        addresses = _joined(*cluster_addresses(service), *outer_addresses(service))
+        selects = selected(service.metadata.namespace, selector) if spec.selector else ()
+        yield _item("Service", key, ("Type", spec.type), ("Ports", ports), summary=addresses, selects=selects)
+    for key, policy in sorted(facts.all("NetworkPolicy").items()):
+        isolates = _joined(*("ingress" if way is INGRESS else "egress" for way, _ in directions(policy)))
+        selects = selected(policy.metadata.namespace, policy.spec.pod_selector or LabelSelector())
+        yield _item("NetworkPolicy", key, ("Isolates", isolates), selects=selects)
+    for kind in _CLUSTER_POLICIES:
+        yield from (_item(kind, name) for name in sorted(facts.all(kind)))
 
 
 def _links(

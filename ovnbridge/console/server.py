@@ -9,15 +9,19 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 from aiohttp import hdrs, web
+from msgspec.structs import replace
 
-from ovnbridge.console import tracing, what_if
+from ovnbridge.console import _completion, _suggest, tracing, what_if
 from ovnbridge.console.access import Access, Rejected, Sessions
 from ovnbridge.console.connections import Connections, port_text
 from ovnbridge.console.graph import visible
 from ovnbridge.console.overview import overview
 from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.operations.flows._coverage import covered
+from ovnbridge.operations.flows._filters import parse_filter
 from ovnbridge.operations.flows.flow import Flow, FlowFilter
+from ovnbridge.operations.policy._suggestion import Suggestion
 from ovnbridge.operations.sources.files import InputError
 
 T = TypeVar("T")
@@ -36,6 +40,7 @@ _LOOPBACK: Final = ("127.0.0.1", "localhost", "::1")
 _LARGEST_REQUEST: Final = 4 * what_if.MOST_BYTES
 """JSON escapes make a request longer than its manifest."""
 _COMPRESSED_FROM: Final = 16 << 10
+_APPLICATION: Final = FlowFilter(traffic="application")
 
 
 class _SignIn(msgspec.Struct):
@@ -63,6 +68,8 @@ class Console:
         app.router.add_get("/api/overview", self._overview)
         app.router.add_get("/api/topology", self._topology)
         app.router.add_get("/api/flows", self._flows)
+        app.router.add_get("/api/flow-choices", self._flow_choices)
+        app.router.add_post("/api/suggest", self._suggest)
         app.router.add_post("/api/trace", self._trace)
         app.router.add_post("/api/what-if", self._what_if)
         return app
@@ -102,7 +109,8 @@ class Console:
 
     def _about(self, viewer: Viewer) -> web.Response:
         namespaces = sorted(viewer.namespaces) if viewer.namespaces is not None else None
-        return _json({"user": viewer.name, "namespaces": namespaces, "live": self._snapshots.live})
+        live, exported = self._snapshots.live, self._connections._from_export
+        return _json({"user": viewer.name, "namespaces": namespaces, "live": live, "exported": exported})
 
     async def _session(self, request: web.Request) -> web.Response:
         return self._about(await self._viewer(request))
@@ -135,10 +143,32 @@ class Console:
     async def _flows(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
         try:
-            wanted = msgspec.convert({k: v for k, v in request.query.items() if v}, FlowFilter, strict=False)
-        except msgspec.ValidationError as error:
-            raise Rejected(400, f"The filter is invalid: {error}") from error
+            wanted = parse_filter(request.query)
+        except InputError as error:
+            raise Rejected(400, f"Invalid filter: {error}.") from error
+        if wanted.node and viewer.is_tenant:
+            raise Rejected(400, "Your flows have no node names: remove that filter.")
         return _json(await self._connections.table(viewer, wanted))
+
+    async def _flow_choices(self, request: web.Request) -> web.Response:
+        viewer = await self._viewer(request)
+        return _json(_completion.choices(await self._connections.recent(viewer)))
+
+    async def _suggest(self, request: web.Request) -> web.Response:
+        viewer = await self._viewer(request)
+        question = await _body(request, _suggest.Question)
+        if not question.namespace:
+            raise InputError("give the namespace to write policies for")
+        if not viewer.sees(question.namespace):
+            raise Rejected(403, f"{question.namespace} is not one of your namespaces.")
+        await self._connections._poll()
+        tally, nodes = self._connections._tally, self._connections._nodes_of_tally(viewer)
+        suggestion = Suggestion(tally, question.namespace, viewer.sees)
+        values = self._snapshots._values
+        work = functools.partial(_suggest.suggest, question=question, suggestion=suggestion, values=values)
+        suggested = await self._snapshots.compute(viewer, work)
+        warnings = (*tally.warnings(), *suggested.warnings)
+        return _json(replace(suggested, warnings=warnings, covered=covered(nodes, _APPLICATION), nodes=nodes))
 
     async def _trace(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
@@ -152,12 +182,16 @@ class Console:
         question = await _body(request, what_if.Question)
         recent = [row.flow for row in await self._connections.recent(viewer)]
         work = functools.partial(what_if.what_if, question=question, viewer=viewer, recent=recent)
-        return _json(await self._snapshots.compute(viewer, work))
+        nodes = self._connections._nodes_of_rows(viewer)
+        outcome = await self._snapshots.compute(viewer, work)
+        return _json(replace(outcome, covered=covered(nodes, _APPLICATION), nodes=nodes))
 
 
 def _repeats(question: tracing.Question, flow: Flow) -> bool:
     target = f"{flow.destination.namespace}/{flow.destination.pod}"
-    return question == tracing.Question(flow.source.address, target, port_text(flow), flow.vpc)
+    asked = question.source, question.target, question.port, question.vpc
+    is_its_workload = question.target_workload in ("", flow.destination.workload)
+    return is_its_workload and asked == (flow.source.address, target, port_text(flow), flow.vpc)
 
 
 def _is_cross_site(request: web.Request) -> bool:

@@ -17,11 +17,14 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, TypeVar
 
+import msgspec
+
 from ovnbridge.console.access import Rejected
 from ovnbridge.console.graph import Graph, graph
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.controller import ControllerState
 from ovnbridge.operations import doctor, loading, status
+from ovnbridge.operations.findings import Finding
 from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.sources.files import Notes
 from ovnbridge.operations.sources.live import open_connection
@@ -31,6 +34,8 @@ from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_fi
 T = TypeVar("T")
 _MOST_WAITING: Final = 8
 _PER_VIEWER: Final = 2
+_WITHOUT_NB: Final = "OVN NB does not answer, so this shows only Kubernetes objects."
+_CHECK_DATABASE: Final = "Check the pods of ovn-central, and run `kubectl ko nb status`."
 
 
 @dataclass(frozen=True)
@@ -74,6 +79,8 @@ async def take(values: argparse.Namespace) -> Snapshot:
 
     facts, notes, findings = await doctor.look(values, read_state)
     state, _, settings = read[0]
+    if notes.nb_problem and not any(finding.check == "database-unreachable" for finding in findings):
+        findings.append(Finding("database-unreachable", "error", (), notes.nb_problem, _CHECK_DATABASE))
     findings.sort(key=lambda finding: ("error", "warning", "note").index(finding.severity))
     daemons: list[status.Daemon] = []
     warnings: list[status.Happened] = []
@@ -85,16 +92,18 @@ async def take(values: argparse.Namespace) -> Snapshot:
         finally:
             await connection.close()
         has_nb = bool(northbound_remotes(values.nb or settings.ovn_nb_addr))
-        if has_nb and state.southbound is not None and shutil.which("ovn-trace"):
+        if has_nb and not notes.nb_problem and state.southbound is not None and shutil.which("ovn-trace"):
             remotes = southbound_remotes(values.sb or settings.ovn_sb_addr)
             run = functools.partial(ovn_trace.run, remotes, tls_files(settings))
     limits = [] if has_nb else ["OVN NB was not read, so only Kubernetes objects are examined. Give --nb."]
+    warnings_of_graph = (_WITHOUT_NB,) if notes.nb_problem else ()
+    limits += warnings_of_graph
     limits += [f"OVN SB was not read, so ports and chassis are not examined: {notes.unseen}."] if notes.unseen else []
     return Snapshot(
         taken=datetime.now(UTC),
         state=state,
         status=status.summary(facts, daemons, warnings, findings),
-        graph=graph(Topology(state), facts, findings),
+        graph=msgspec.structs.replace(graph(Topology(state), facts, findings), warnings=warnings_of_graph),
         limits=tuple(limits),
         cluster_policies=settings.enable_anp,
         ovn_trace=run,
@@ -127,9 +136,9 @@ class Snapshots:
         return found
 
     async def compute(self, viewer: Viewer, work: Callable[[Snapshot], T]) -> T:
-        """Run a trace or a what-if, after those that already wait. Raises Rejected if too many do, and InputError."""
+        """Run a trace, a what-if or a suggestion, in turn. Raises Rejected if too many wait, and InputError."""
         if len(self._waiting) >= _MOST_WAITING or self._waiting.count(viewer.name) >= _PER_VIEWER:
-            raise Rejected(429, "The console is busy with other traces and what-ifs. Try again in a moment.")
+            raise Rejected(429, "The console is busy with other questions. Try again in a moment.")
         self._waiting.append(viewer.name)
         try:
             snapshot = await self.get(FOR_QUESTIONS)

@@ -6,6 +6,7 @@ import argparse
 import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Final
 
 from aiohttp import web
 
@@ -16,13 +17,18 @@ from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.resource import DEPLOYMENT
 from ovnbridge.operations import loading
+from ovnbridge.operations.flows import _files
+from ovnbridge.operations.flows._coverage import with_absent
 from ovnbridge.operations.flows.command import opened
-from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowPage, FlowReader, NodeRecords
+from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowPage, NodeRecords
 from ovnbridge.operations.flows.reader import Scope
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.output import remark
 from ovnbridge.roles.controller_flags import flags_of
+
+_SCOPE: Final = Scope(shared_backlog=200_000, keep=40_000, per_ring=True)
+"""With up to ten nodes, a new console reads the whole rings of the default size."""
 
 
 @asynccontextmanager
@@ -38,20 +44,38 @@ async def started(
             values.rest = [*await _running_flags(values), *values.rest]
         values.rest = [f"--pod-namespace={values.namespace}", *values.rest]
     async with AsyncExitStack() as stack:
-        reader: FlowReader
-        try:
-            reader = await stack.enter_async_context(opened(values, Scope()))
-        except InputError as error:
-            if values.from_dir is None:
-                raise
-            reader = _NoFlows(str(error))
         snapshots = Snapshots(values)
         stack.callback(snapshots.close)
-        console = Console(access, snapshots, Connections(reader), local=local)
+        connections = await (_of_export(values, snapshots) if _files.given(values) else _of_source(values, stack))
+        console = Console(access, snapshots, connections, local=local)
         runner = web.AppRunner(console.application(), access_log=None, shutdown_timeout=1)
         await runner.setup()
         stack.push_async_callback(runner.cleanup)
         yield runner, snapshots
+
+
+async def _of_source(values: argparse.Namespace, stack: AsyncExitStack) -> Connections:
+    """Open the flows of the agents, or of a sysdump. Raises InputError."""
+    try:
+        return Connections(await stack.enter_async_context(opened(values, _SCOPE)))
+    except InputError as error:
+        if values.from_dir is None:
+            raise
+        reader = _OnlyNodes()
+        reader.nodes = (NodeRecords(node="the files", state="off", reason=str(error)),)
+        return Connections(reader)
+
+
+async def _of_export(values: argparse.Namespace, snapshots: Snapshots) -> Connections:
+    """Read exported files once. Raises InputError."""
+    files, reader = _files.ExportedFiles(_files.given(values)), _OnlyNodes()
+    world = (await snapshots.get()).state.world
+    connections = Connections(reader)
+    remark("reading the exported flows")
+    connections._take(files.flows())
+    connections._from_export, connections._warnings = True, tuple(files.warnings())
+    reader.nodes = with_absent(files.nodes(), world)
+    return connections
 
 
 async def _running_flags(values: argparse.Namespace) -> list[str]:
@@ -70,11 +94,11 @@ async def _running_flags(values: argparse.Namespace) -> list[str]:
     return [flag for one in containers for flag in flags_of([*one.get("command", ()), *one.get("args", ())])]
 
 
-class _NoFlows:
-    """The reader of files that have no flow records."""
+class _OnlyNodes:
+    """A `FlowReader` that has the state of some nodes, and no flows."""
 
-    def __init__(self, reason: str) -> None:
-        self._page = FlowPage(flows=(), cursor=0, nodes=(NodeRecords(node="the files", state="off", reason=reason),))
+    def __init__(self) -> None:
+        self.nodes: tuple[NodeRecords, ...] = ()
 
     async def read(self, after: int = 0, wanted: FlowFilter = EVERY_FLOW, limit: int = 1000) -> FlowPage:
-        return self._page
+        return FlowPage(flows=(), cursor=0, nodes=self.nodes)

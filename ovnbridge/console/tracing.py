@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -18,6 +18,8 @@ from ovnbridge.console.graph import visible
 from ovnbridge.console.snapshot import Snapshot
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.model.address import host_family
+from ovnbridge.model.flows.workload import workload_of
+from ovnbridge.model.kube import Pod
 from ovnbridge.operations.paths.evaluate import Unreadable
 from ovnbridge.operations.paths.path import Path, Place, Verdict
 from ovnbridge.operations.paths.reachability import End
@@ -36,12 +38,18 @@ _SIMULATED: Final = "This trace evaluates the rows that the controller wants in 
 
 
 class Question(msgspec.Struct, frozen=True):
-    """A connection as `policy check` takes it. `vpc` tells apart pods that have the same source address."""
+    """A connection as `policy check` takes it. `vpc` tells apart pods that have the same source address.
+
+    `family` is 4 or 6, or 0 for the first that both ends have. If a pod is gone, one of its workload takes its place.
+    """
 
     source: str
     target: str
     port: str
     vpc: str = ""
+    family: Literal[0, 4, 6] = 0
+    source_workload: str = ""
+    target_workload: str = ""
 
 
 class Trace(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,8 +79,10 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
     topology = tracer.topology if tracer is not None else Topology(snapshot.state)
     walker = Walker(topology, tracer, tracer.eip_entry) if tracer else Walker(topology, WantedNetwork(topology))
     ends = Ends(snapshot.state, topology.reach, "", topology)
+    asked, question = question, _with_present_pods(topology, question)
+    replaced = [f"{gone} is gone, so {pod} takes its place." for gone, pod in _replacements(asked, question)]
     try:
-        source = _source(topology, ends, question)
+        source = _in_family(_source(topology, ends, question), question.family)
         paths = [
             (path, one)
             for one in ends.targets(question.target, question.port, source)
@@ -90,7 +100,9 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
     notes = [*path.limits, *(tracer.limits if tracer else [_SIMULATED])]
     if len(paths) > 1:
         notes.insert(0, f"{sum(one.arrives for one, _ in paths)} of {len(paths)} backends can be reached.")
-    words = ["trace", source.name, question.target, *port] if tracer and source.port else []
+    # The command traces IPv4 between dual-stack pods, unless it gets an address.
+    destination = target.end.address(6) if question.family == 6 else question.target
+    words = ["trace", source.name, destination, *port] if tracer and source.port else []
     found = Trace(
         source=source.name,
         target=target.end.name,
@@ -103,7 +115,35 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
         notes=tuple(notes),
         command=shlex.join(["kubectl", "ko", *(words or ["policy", "check", *msgspec.structs.astuple(question)[:3]])]),
     )
-    return _for_tenant(found, path, question, snapshot, viewer) if viewer.is_tenant else found
+    if viewer.is_tenant:
+        found = _for_tenant(found, path, question, snapshot, viewer)
+    return replace(found, notes=(*replaced, *found.notes))
+
+
+def _with_present_pods(topology: Topology, question: Question) -> Question:
+    def present(key: str, workload: str) -> str:
+        if key in topology.pods or not workload:
+            return key
+        namespace = key.partition("/")[0]
+        pods = (topology.reader.get(Pod, name) for name in sorted(topology.pods) if name.startswith(f"{namespace}/"))
+        return next((pod.metadata.key for pod in pods if pod is not None and workload_of(pod)[1] == workload), key)
+
+    source = present(question.source, question.source_workload)
+    return replace(question, source=source, target=present(question.target, question.target_workload))
+
+
+def _replacements(asked: Question, traced: Question) -> list[tuple[str, str]]:
+    pairs = (asked.source, traced.source), (asked.target, traced.target)
+    return [(gone, pod) for gone, pod in pairs if gone != pod]
+
+
+def _in_family(source: End, family: int) -> End:
+    """Raises InputError."""
+    if not family:
+        return source
+    if not source.address(family):
+        raise InputError(f"{source.name} has no IPv{family} address")
+    return replace(source, addresses=(source.address(family),))
 
 
 def _source(topology: Topology, ends: Ends, question: Question) -> End:

@@ -24,11 +24,14 @@ from ovnbridge.engine.feature import Kind
 from ovnbridge.engine.items import Event
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.flows._traffic import APPLICATION
 from ovnbridge.model.flows.workload import workload_of
 from ovnbridge.model.kube import Pod
+from ovnbridge.operations.flows._coverage import Covered
 from ovnbridge.operations.flows.connections import Seen
-from ovnbridge.operations.flows.flow import Flow
+from ovnbridge.operations.flows.flow import Flow, NodeRecords
 from ovnbridge.operations.paths.reachability import End, Reach
+from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
 from ovnbridge.operations.policy.recent import Replay
@@ -42,6 +45,10 @@ MOST_CHECKS: Final = 20_000
 MOST_SHOWN: Final = 500
 SECONDS: Final = 5.0
 """The time for checking connections with the new policies. Checking the same ones without them takes about as long."""
+_HIDDEN_PODS: Final = (
+    "Not checked: {} recent flows with pods outside your namespaces. "
+    "The policy selects by their labels or port names, which you may not see."
+)
 _CLUSTER_KINDS: Final = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
 _KINDS: Final = {
     kind.resource.kind: kind
@@ -69,13 +76,18 @@ class Change(msgspec.Struct, frozen=True):
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer of `/api/what-if`. `complete` is false if a limit ended the checks or shortened a list."""
+    """The answer of `/api/what-if`. `complete` is false if a limit ended the checks or shortened a list.
+
+    `covered` and `nodes` describe the records from which the recent flows come.
+    """
 
     flows: tuple[Change, ...]
     pairs: tuple[Change, ...]
     checked: int
     complete: bool
     warnings: tuple[str, ...]
+    covered: Covered = Covered()
+    nodes: tuple[NodeRecords, ...] = ()
 
 
 class _Policy(msgspec.Struct, frozen=True):
@@ -98,10 +110,15 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
     keys = {one.key for one in policies}
     subjects = _subjects(state, keys)
     with _applied(state, policies, delete=question.delete):
-        replay, warnings = Replay(state), tuple(_warnings(state, policies))
+        replay, warnings = Replay(state), list(_warnings(state, policies))
         subjects |= _subjects(state, keys)
         spaces = {key.partition("/")[0] for key, end in replay.checker.topology.pods.items() if end.port in subjects}
-        near = (flow for flow in recent if flow.source.namespace in spaces or flow.destination.namespace in spaces)
+        near = [flow for flow in recent if not spaces.isdisjoint((flow.source.namespace, flow.destination.namespace))]
+        near = [flow for flow in near if flow.traffic == APPLICATION and flow.handshake != "midstream"]
+        if viewer.is_tenant and not question.delete and any(map(_reads_other_pods, policies)):
+            own = [flow for flow in near if not _has_hidden_pod(flow, replay.checker.topology)]
+            warnings += [_HIDDEN_PODS.format(len(near) - len(own))] if len(own) < len(near) else []
+            near = own
         checks = itertools.chain(_of_flows(near), _of_pairs(replay.checker, viewer, subjects))
         deadline, after = time.monotonic() + SECONDS, []
         for check in itertools.islice(checks, MOST_CHECKS):
@@ -109,6 +126,8 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
             if time.monotonic() > deadline:
                 break
         complete = next(checks, None) is None
+    if unknown := sum(allowed is None for _, allowed in after):
+        warnings.append(f"Not checked: {unknown} recent flows of workloads that are gone, or of other protocols.")
     replay = Replay(state)
     changes: dict[tuple[bool, str, str, str, bool], int] = {}
     for check, allowed in after:
@@ -123,7 +142,7 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
         pairs=tuple(pairs[:MOST_SHOWN]),
         checked=len(after),
         complete=complete and max(len(flows), len(pairs)) <= MOST_SHOWN,
-        warnings=warnings,
+        warnings=tuple(warnings),
     )
 
 
@@ -210,6 +229,23 @@ def _subjects(state: ControllerState, keys: Set[str]) -> set[str]:
             row = desired.row(table, key)
             groups |= {str(row.parent.key)} if row is not None and row.parent is not None else set()
     return {port for group in groups for port in reach.ports(group)}
+
+
+def _reads_other_pods(policy: _Policy) -> bool:
+    """Return whether a NetworkPolicy's verdict can depend on the labels or port names in another namespace."""
+    spec = policy.value.spec
+    peers = (peer for rule in (*(spec.ingress or ()), *(spec.egress or ())) for peer in rule.peers or ())
+    across = (peer for peer in peers if peer.namespace_selector is not None)
+    selectors = (selector for peer in across for selector in (peer.namespace_selector, peer.pod_selector) if selector)
+    ports = (port.port for rule in spec.egress or () for port in rule.ports or ())
+    has_terms = any(selector.match_labels or selector.match_expressions for selector in selectors)
+    return has_terms or any(isinstance(port, str) for port in ports)
+
+
+def _has_hidden_pod(flow: Flow, topology: Topology) -> bool:
+    """Return whether an end that a tenant sees as a plain address belongs to a pod."""
+    addresses = (end.address for end in (flow.source, flow.destination) if not end.pod)
+    return any(port.kind == "pod" for address in addresses for port in topology.holders(address))
 
 
 def _of_flows(recent: Iterable[Flow]) -> Iterator[_Check]:

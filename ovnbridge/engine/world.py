@@ -65,9 +65,18 @@ class World:
         """The indexes of each table, with the `Cell.space` of each."""
         self._key_sets: dict[str, Cell] = {}
         self._changes: dict[Cell, None] = {}
+        self._add_indexes(indexes)
+
+    def _add_indexes(self, indexes: Iterable[Index | Catalogue]) -> None:
+        """Maintain more indexes from now on. They also list the present values. A known index is skipped."""
         for index in indexes:
-            self._by_table.setdefault(index.table, []).append((index, f"index:{index.name}"))
-            self._indexes.setdefault(index.name, {})
+            space, entries = f"index:{index.name}", self._indexes.setdefault(index.name, {})
+            known = self._by_table.setdefault(index.table, [])
+            if (index, space) in known:
+                continue
+            known.append((index, space))
+            for key, value in self._tables.get(index.table, {}).items():
+                self._enter(entries, space, index.entries(key, value))
 
     def put(self, table: str, key: str, value: Any | None) -> bool:
         """Set one value, or remove it with None. Return whether anything changed."""

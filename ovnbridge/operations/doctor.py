@@ -112,7 +112,7 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
         finally:
             await connection.close()
     has_nb = values.nb or (values.from_dir is None and northbound_remotes(settings.ovn_nb_addr))
-    found = examine(facts) if has_nb else examine_objects(facts)
+    found = examine(facts) if has_nb and not notes.nb_problem else examine_objects(facts)
     return facts, notes, [_unreadable(problem) for problem in notes.problems] + found
 
 

@@ -102,6 +102,8 @@ async def read_state(
             tls_files(settings),
             nb_needed=nb_needed,
         )
+    if notes.nb_problem:
+        remark(f"not examined: {notes.nb_problem}")
     for warning in notes.warnings:
         remark(f"ignored: {warning}")
     for problem in notes.problems:

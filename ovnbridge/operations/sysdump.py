@@ -28,6 +28,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.model.flows.wire import MOST_RECORDS
 from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import EVENT, POD
 from ovnbridge.operations.flows.reader import Scope, cluster_flows
@@ -43,6 +44,8 @@ _SECONDS: Final = 120.0
 """Timeout for one program or request."""
 _LOG_BYTES: Final = 20_000_000
 _FLOWS_OF_NODE: Final = 10_000
+_FLOWS_OF_RING: Final = 20_000
+"""The limit of allowed connections, of drops, and of other traffic."""
 
 
 class Packed(msgspec.Struct, frozen=True):
@@ -209,9 +212,12 @@ class _Collector:
 
     async def _flows(self, connection: Connection) -> None:
         """Write the recent flows with their names, which the objects in the archive may no longer have."""
-        scope, namespace = Scope(backlog=_FLOWS_OF_NODE), self._sources.options.namespace
+        scope, namespace = (
+            Scope(backlog=_FLOWS_OF_NODE, keep=_FLOWS_OF_RING, per_ring=True),
+            self._sources.options.namespace,
+        )
         async with cluster_flows(connection, self._sources.options, namespace=namespace, scope=scope) as reader:
-            page = await reader.read(limit=scope.keep)
+            page = await reader.read(limit=MOST_RECORDS)
         self._write(FLOWS, msgspec.json.encode(page))
         if failed := [node for node in page.nodes if node.state in ("unreachable", "forbidden")]:
             raise InputError(f"{abridged([node.node for node in failed])}: {failed[0].reason}")

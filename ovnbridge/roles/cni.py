@@ -38,6 +38,7 @@ from ovnbridge.observe.log import logger
 from ovnbridge.observe.ovsdb import exchange_observer
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.probe.answers import keep_answering
+from ovnbridge.roles import _flow_export
 from ovnbridge.roles.cni_flags import FLAGS
 from ovnbridge.roles.requirements import check_kernel, check_kubernetes
 from ovnbridge.roles.serving import local_addresses, problems, serve
@@ -61,6 +62,7 @@ class CniRole:
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
         """Validate the flags that do not depend on the node."""
         yield from problems(settings)
+        yield from _flow_export.problems(settings)
         if not 1 <= settings.flow_ring_size <= wire.MOST_RECORDS // 2:
             yield f"--flow-ring-size {settings.flow_ring_size} must be 1 to {wire.MOST_RECORDS // 2}"
         if settings.flow_sample_limit < 1:
@@ -110,6 +112,10 @@ class CniRole:
             tasks.create_task(check_kubernetes(connection), name="kubernetes version")
             tasks.create_task(database.run(), name="local open vswitch")
             tasks.create_task(agent.run(), name="node agent")
+            if _flow_export.is_on(settings):
+                from ovnbridge.node.flows._export.start import export  # an agent without an export does not load it
+
+                tasks.create_task(export(settings, agent.flows, cluster, connection, shared.health), name="flow export")
             if settings.enable_verbose_conn_check:
                 for address in local_addresses(options.pod_ips) or _wildcards(options.pod_ips):
                     tasks.create_task(_answer_checks(address, settings), name=f"connection checks on {address}")
@@ -217,7 +223,9 @@ def agent_options(settings: argparse.Namespace) -> AgentOptions:
         certificate_seconds=settings.ovn_ipsec_cert_duration,
         cluster_issuer=settings.cert_manager_issuer_name if settings.cert_manager_ipsec_cert else "",
         learn_pod_macs=settings.mac_learning_fallback,
-        flows=FlowLimits(ring=settings.flow_ring_size, samples=settings.flow_sample_limit),
+        flows=FlowLimits(
+            ring=settings.flow_ring_size, samples=settings.flow_sample_limit, namespace=settings.pod_namespace
+        ),
         service_cidrs=tuple(comma_list(settings.service_cluster_ip_range)),
     )
 

@@ -20,6 +20,7 @@ from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import tunnel_keys
 from ovnbridge.compile.workloads.networks import pod_annotation
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples
+from ovnbridge.controller._flow_names.serving import serve_names
 from ovnbridge.controller._health_metrics import publish_health
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.metrics import publish
@@ -165,6 +166,7 @@ class Controller:
             tasks.create_task(follow_members(self._databases()), name="members of the databases")
             await asyncio.gather(cache.synced(), self.database.synced.wait())
             await self.state.start(compile_options(settings))
+            serve_names(shared.health, self.state.world, self.state.engine, connection, settings.cluster_router)
             settle_garbage_collector()
             tasks.create_task(self.state.reactor.run(), name="reactor")
             tasks.create_task(self.state.overdue.run(), name="overdue pods")

@@ -379,8 +379,8 @@ async def test_a_tenants_trace_names_only_their_pods_and_policies(ask, source, t
 async def test_an_address_that_passes_to_another_pod_starts_a_new_count():
     first = flow("shop/web", "shop/db", "dropped")
     later = replace(first, source=replace(first.source, namespace=SECRET))
-    for flows, packets in (([first, first], 2), ([first, later], 1)):
-        assert [row.flow.packets for row in await Connections(Recorded(flows)).recent(Viewer(""))] == [packets]
+    for flows, packets in (([first, first], [2]), ([first, later], [1, 1])):
+        assert [row.flow.packets for row in await Connections(Recorded(flows)).recent(Viewer(""))] == packets
 
 
 async def test_the_topology_shows_gateways_underlays_and_one_sided_peerings(tmp_path):

@@ -2,6 +2,7 @@
 {{- $port := include "port" (list . "agent" 10665) -}}
 {{- $ipsec := eq (toString .Values.func.ENABLE_OVN_IPSEC) "true" -}}
 {{- $stack := include "stack" . | fromJson -}}
+{{- $export := .Values.ovnbridge.flowExport -}}
 {{- if and .Values.ovnbridge.cniChaining (eq .Values.ovnbridge.datapath "netdev") -}}
 {{- fail "ovnbridge.cniChaining needs ovnbridge.datapath: system, since the userspace datapath bypasses Cilium's egress policies" -}}
 {{- end -}}
@@ -68,6 +69,20 @@ spec:
             {{- with .Values.ovnbridge.cniChaining }}
             - --cni-chaining={{ . }}
             {{- end }}
+            {{- if $export.stdout }}
+            - --flow-export-stdout
+            {{- end }}
+            {{- if $export.directory }}
+            - --flow-export-dir=/var/log/flows
+            - --flow-export-file-mib={{ int $export.fileMiB }}
+            - --flow-export-files={{ int $export.files }}
+            {{- end }}
+            {{- with $export.otlp }}
+            - {{ printf "--flow-export-otlp=%s" . | quote }}
+            {{- end }}
+            {{- if ne $export.traffic "application" }}
+            - --flow-export-traffic={{ $export.traffic }}
+            {{- end }}
             {{- include "flags" (list . "cni") | nindent 12 }}
           securityContext: {privileged: true}  # other pods' network namespaces, the kernel's settings
           env:
@@ -83,6 +98,9 @@ spec:
             {{- if $ipsec }}
             - {name: keys, mountPath: /etc/ovs_ipsec_keys}
             {{- end }}
+            {{- if $export.directory }}
+            - {name: flows, mountPath: /var/log/flows}
+            {{- end }}
           readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
           livenessProbe:
             httpGet: {path: /livez, port: {{ $port }}, scheme: {{ include "scheme" $ }}}
@@ -96,6 +114,9 @@ spec:
         - {name: plug-ins, hostPath: {path: {{ .Values.cni_conf.CNI_BIN_DIR }}, type: DirectoryOrCreate}}
         - {name: configuration, hostPath: {path: {{ .Values.cni_conf.CNI_CONF_DIR }}, type: DirectoryOrCreate}}
         - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
+        {{- with $export.directory }}
+        - {name: flows, hostPath: {path: {{ quote . }}, type: DirectoryOrCreate}}
+        {{- end }}
         {{- if $ipsec }}
         - {name: keys, hostPath: {path: {{ .Values.OVN_IPSEC_KEY_DIR }}, type: DirectoryOrCreate}}
         {{- end }}

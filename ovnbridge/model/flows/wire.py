@@ -6,9 +6,12 @@ Times are seconds since the epoch, by the node's clock.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
+
+from ovnbridge.model.flows._traffic import APPLICATION, Handshake, Traffic
+from ovnbridge.model.flows.sampling import verdict_of
 
 PATH: Final = "flows"
 ACCOUNT: Final = "kube-ovn-flows"
@@ -34,6 +37,18 @@ class Record(msgspec.Struct, frozen=True, gc=False, array_like=True):
     source_port: int
     destination_port: int
     packets: int
+    traffic: Traffic = APPLICATION
+    handshake: Handshake = "new"
+
+
+_Ring: TypeAlias = Literal["allowed", "dropped", "other"]
+
+
+def _ring_of(record: Record) -> _Ring:
+    """Return the ring that keeps a record. `dropped` also has the drops of dry runs."""
+    if record.traffic != APPLICATION:
+        return "other"
+    return "allowed" if verdict_of(record.rule) == "allowed" else "dropped"
 
 
 class Holder(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -54,8 +69,10 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """Asks for the newest `limit` records after a serial number, and for the holders after a number of changes.
 
     `after` and `changes` count only if `run` is the agent's. The token is in the body, because the API server's proxy
-    removes the header `Authorization`. The last four fields select records, and their defaults select all. One end must
-    have one of the `addresses`.
+    removes the header `Authorization`. With `per_ring`, the limit applies to each ring separately.
+
+    The fields from `verdict` on select records, and their defaults select all. One end must have one of the
+    `addresses`, and one end must be in `cidr`.
     """
 
     token: str = ""
@@ -63,21 +80,30 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     after: int = 0
     changes: int = 0
     limit: Annotated[int, msgspec.Meta(ge=0, le=MOST_RECORDS)] = 1000
+    per_ring: bool = False
     verdict: str = ""
     port: int = 0
     subnets: frozenset[str] | None = None
     addresses: frozenset[str] | None = None
+    traffic: str = ""
+    direction: str = ""
+    protocol: str = ""
+    cidr: str = ""
+    until: float = 0
 
 
 class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The records and the changed holders after the requested serial number.
 
     - `run` changes when the agent starts to record. `serial` and `changes` are the numbers for the next request.
-    - `since`: the rings have all records from this time on. It is None while the agent does not collect.
+    - `since`: the rings have all application traffic from this time on. It is None while the agent does not collect.
     - `lost`: the datagrams and records that the agent could not take since it started.
     - `omitted`: the selected records beyond `limit`.
-    - `overwritten`: the records after the requested number that the rings no longer have.
+    - `overwritten`: the records after the requested number that the rings no longer have. It is 0 if only probes and
+      checks are among them.
     - `gaps`: the start and end of the last pauses. The end is None for a current pause.
+    - `started`: when the agent began to record.
+    - `incomplete`: each ring of which the answer lacks a requested record, with the time of the last such record.
     """
 
     run: str
@@ -90,3 +116,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     omitted: int
     overwritten: int
     gaps: list[tuple[float, float | None]]
+    started: float | None = None
+    incomplete: dict[_Ring, float] = {}

@@ -15,6 +15,7 @@ CHANGING_LABELS: Final = frozenset(
     {
         "pod-template-hash",
         "pod-template-generation",
+        "rollouts-pod-template-hash",
         "controller-revision-hash",
         "statefulset.kubernetes.io/pod-name",
         "apps.kubernetes.io/pod-index",

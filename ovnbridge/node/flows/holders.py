@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping
 from datetime import datetime
+from itertools import takewhile
 from typing import Final
 
 from msgspec.structs import replace
@@ -70,6 +71,11 @@ class Holders:
     def after(self, change: int) -> list[Holder]:
         """Return the holders that changed after the change with this number."""
         return [holder for number, holder in (*self._departed, *self._present.values()) if number > change]
+
+    def _since(self, time: float) -> list[Holder]:
+        """Return the holders that existed at some moment since a time, the present ones last."""
+        departed = takewhile(lambda entry: (entry[1].until or time) >= time, reversed(self._departed))
+        return [holder for _, holder in (*departed, *self._present.values())]
 
 
 def _runs_machine(pod: Pod) -> bool:

@@ -41,15 +41,17 @@ _ELEMENTS: Final[dict[int, tuple[int, dict[int, str]]]] = {
     11: (5, {2: "H"}),  # destinationTransportPort
     2: (6, _NUMBERS),  # packetDeltaCount
     158: (7, _NUMBERS),  # flowStartDeltaMicroseconds
+    218: (10, _NUMBERS),  # tcpSynTotalCount
+    222: (11, _NUMBERS),  # tcpAckTotalCount
 }
 """For each information element (RFC 7012), its place in `Sample` and its formats by length."""
-_ABSENT: Final = (0, b"", b"", 0, 0, 0, 1, 0)
 
 
 class Sample(NamedTuple):
     """One data record. The addresses are empty for a packet that is not IP.
 
-    Its first packet came `age` microseconds before `exported`, which is in seconds since the epoch.
+    Its first packet came `age` microseconds before `exported`, which is in seconds since the epoch. `syns` and
+    `acks` count the TCP packets with these flags among all samples of the exporter.
     """
 
     point: int
@@ -62,6 +64,8 @@ class Sample(NamedTuple):
     age: int
     domain: int
     exported: int
+    syns: int = 0
+    acks: int = 0
 
 
 class _Malformed(Exception):
@@ -85,14 +89,15 @@ class _Layout:
             else:
                 runs[-1] += f"{length}x"
         self._runs = [struct.Struct(run) for run in runs]
-        self._pick = itemgetter(*(len(_ABSENT) + places.index(n) if n in places else n for n in range(len(_ABSENT))))
+        count = len(Sample._fields)
+        self._pick = itemgetter(*(count + places.index(n) if n in places else n for n in range(count)))
         self.shortest = sum(run.size for run in self._runs) + len(runs) - 1
 
-    def records(self, body: bytes) -> Iterator[tuple[Any, ...]]:
-        """Yield the records of a set. Anything shorter than a record at its end is padding."""
+    def records(self, body: bytes, defaults: tuple[Any, ...]) -> Iterator[tuple[Any, ...]]:
+        """Yield the records of a set, with `defaults` for absent fields. A shorter rest is padding."""
         at, end = 0, len(body)
         while end - at >= self.shortest:
-            values: tuple[Any, ...] = _ABSENT
+            values = defaults
             for number, run in enumerate(self._runs):
                 if number:
                     at += 1 + body[at] if body[at] < 255 else 3 + int.from_bytes(body[at + 1 : at + 3])
@@ -145,7 +150,8 @@ class Decoder:
                 # Open vSwitch sends its own statistics in domain 0, and never a template for them there.
                 self.without_template += bool(domain)
             elif (layout := self._templates[key]) is not None:
-                samples += [Sample._make((*values, domain, exported)) for values in layout.records(body)]
+                defaults = (0, b"", b"", 0, 0, 0, 1, 0, domain, exported, 0, 0)
+                samples += map(Sample._make, layout.records(body, defaults))
         return samples
 
     def _learn(self, domain: int, body: bytes, *, options: bool) -> None:

@@ -18,9 +18,11 @@ import msgspec
 
 from ovnbridge.model.flows.sampling import APPLICATION, is_rule_number, sampling_of, verdict_of
 from ovnbridge.model.flows.wire import Record
-from ovnbridge.node.cluster import PODS, SUBNETS, ClusterView
+from ovnbridge.node.cluster import NODES, PODS, SUBNETS, ClusterView
 from ovnbridge.node.compile.flow_export import TARGET
 from ovnbridge.node.dataplane.machine import Machine
+from ovnbridge.node.flows._classifier import Classifier
+from ovnbridge.node.flows._handshakes import Handshakes
 from ovnbridge.node.flows.holders import Holders
 from ovnbridge.node.flows.ipfix import LONGEST_MESSAGE, Decoder, Sample
 from ovnbridge.node.flows.overload import Overload
@@ -46,10 +48,14 @@ _GAPS: Final = 20
 
 
 class FlowLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """The size of each ring, and the samples per second above which records pause."""
+    """The size of each ring, and the samples per second above which records pause.
+
+    `namespace` is where ovnbridge is installed. Its pinger's traffic goes into the small ring.
+    """
 
     ring: int = 20000
     samples: int = 5000
+    namespace: str = "kube-system"
 
 
 class Recorder:
@@ -67,6 +73,10 @@ class Recorder:
         """The time at which the recording began, or None while no Subnet has flow records."""
         self._cluster, self._switch, self._machine, self._limits = cluster, switch, machine, limits
         self._decoder = Decoder()
+        self._classifier = Classifier(limits.namespace)
+        self._handshakes = Handshakes()
+        self._for_export: list[Record] | None = None
+        """The records that the exporter has not taken yet, or None without an export."""
         self._overload = Overload(limits.samples)
         self._lost: Counter[str] = Counter()
         self._subnets: dict[int, str] = {}
@@ -90,12 +100,13 @@ class Recorder:
         return {"overflow": self._lost["overflow"], "malformed": malformed, "no_template": decoder.without_template}
 
     def _cluster_changed(self, plural: str, _key: str) -> None:
-        self._pods_changed |= plural == PODS
+        self._pods_changed |= plural in (PODS, NODES)
         if plural == SUBNETS:
             subnets = self._cluster.subnets
             found = {name: one for name in subnets if (one := sampling_of(subnets[name].metadata)) and one.tunnel_key}
             self._subnets = {one.tunnel_key: name for name, one in found.items()}
             self._drop_one_in = min((one.drop_one_in for one in found.values()), default=1)
+            self._classifier.learn_subnets(subnets if self._subnets else {})
             (self._wanted.set if self._subnets else self._wanted.clear)()
 
     def _switch_changed(self, changes: Changes) -> None:
@@ -125,10 +136,7 @@ class Recorder:
             self._export("" if paused else target)
             await asyncio.sleep(_TICK)
             if self._pods_changed:
-                self._pods_changed = False
-                rows = ((row["name"], row["external_ids"]) for row in self._switch.interfaces())
-                interfaces = {name: ids for name, ids in rows if pod_of(ids)}
-                self.holders.update(interfaces, self._cluster.pods.values(), time.time())
+                self._learn_pods()
             for _ in range(1 + int(2 * self._limits.samples * _TICK / _SLICE)):
                 if not self._read(listener):
                     break
@@ -136,6 +144,14 @@ class Recorder:
             dropped = _MEMINFO.unpack(listener.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMINFO.size))[-1]
             self._lost["overflow"] += (dropped - overflows) % 2**32
             overflows = dropped
+
+    def _learn_pods(self) -> None:
+        self._pods_changed = False
+        rows = ((row["name"], row["external_ids"]) for row in self._switch.interfaces())
+        interfaces = {name: ids for name, ids in rows if pod_of(ids)}
+        self.holders.update(interfaces, self._cluster.pods.values(), time.time())
+        recent = self.holders._since(time.time() - _OLDEST_SECONDS)
+        self._classifier.learn_pods(self._cluster.node, recent, self._cluster.pods)
 
     def _export(self, target: str) -> None:
         if self._machine.world.put(TARGET, "", target or None):
@@ -171,12 +187,20 @@ class Recorder:
             self._lost["malformed"] += 1
             return 1
         subnet, verdict = self._subnets.get(sample.domain & 0xFFFFFF), verdict_of(rule)
+        handshake = self._handshakes.of(sample)
+        if verdict == "dropped" and handshake == "unanswered":  # the verdict implies it
+            handshake = "new"
         if subnet and sample.source and sample.destination:
             when = min(max(sample.exported - sample.age / 1e6, now - _OLDEST_SECONDS), now)
             ends = _text(sample.source), _text(sample.destination)
             ports = sample.source_port, sample.destination_port
-            self.rings.add(Record(self.rings.added + 1, when, subnet, rule, *ends, sample.protocol, *ports, packets))
-            if verdict != "allowed":
+            traffic = self._classifier.traffic(subnet, ends, sample.protocol, ports[1], allowed=verdict == "allowed")
+            serial = self.rings.added + 1
+            record = Record(serial, when, subnet, rule, *ends, sample.protocol, *ports, packets, traffic, handshake)
+            self.rings.add(record)
+            if self._for_export is not None:
+                self._for_export.append(record)
+            if verdict != "allowed" and traffic != "check":
                 self.drops[rule] = self.drops.pop(rule, 0) + packets
                 if len(self.drops) > MOST_RULES:
                     del self.drops[next(iter(self.drops))]

@@ -5,12 +5,14 @@ A client on the node needs a token too, because every pod in the host's network 
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 import msgspec
 
+from ovnbridge.model.address import family
 from ovnbridge.model.flows.sampling import direction_of, verdict_of
-from ovnbridge.model.flows.wire import AUDIENCE, PATH, Answer, Request
+from ovnbridge.model.flows.wire import AUDIENCE, PATH, Answer, Record, Request, _ring_of
 from ovnbridge.node.flows.recorder import Recorder
 from ovnbridge.node.flows.rings import selected
 from ovnbridge.observe.http import Guard
@@ -28,6 +30,8 @@ async def answer(recorder: Recorder, guard: Guard, body: bytes) -> tuple[int, by
         request = msgspec.json.decode(body, type=Request)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         return _error(400, f"invalid request: {error}")
+    if request.cidr and family(request.cidr) is None:
+        return _error(400, f"invalid request: {request.cidr!r} is no CIDR")
     status = await guard(f"Bearer {request.token}", f"/{PATH}", "get")
     if status != 200:
         return _error(status, _REFUSALS.get(status, "the agent cannot verify the token with the API server"))
@@ -40,21 +44,35 @@ def _error(status: int, message: str) -> tuple[int, bytes]:
 
 def _answer(recorder: Recorder, request: Request) -> Answer:
     rings, known = recorder.rings, request.run == recorder.run_id
-    newer = rings.after(request.after if known else 0)
-    records = list(selected(newer, request))
-    omitted = max(len(records) - request.limit, 0)
+    after = request.after if known else 0
+    newer, lost = rings.after(after), rings._lost_after(after)
+    records, omitted = _newest(list(selected(newer, request)), request)
     return Answer(
         run=recorder.run_id,
         serial=rings.added,
         changes=recorder.holders.changes,
-        records=records[omitted:],
+        records=records,
         holders=recorder.holders.after(request.changes if known else 0),
         since=None if recorder.started is None else max(recorder.started, rings.overwritten_until),
         lost=sum(recorder.lost.values()),
-        omitted=omitted,
-        overwritten=max(rings.added - request.after - len(newer), 0) if known else 0,
+        omitted=len(omitted),
+        overwritten=rings.added - after - len(newer) if known and lost.keys() - {"other"} else 0,
         gaps=list(recorder.gaps),
+        started=recorder.started,
+        incomplete=lost | {_ring_of(record): record.time for record in omitted},
     )
+
+
+def _newest(records: list[Record], request: Request) -> tuple[list[Record], list[Record]]:
+    """Split records into those within the request's limit and the older ones. Both lists keep their order."""
+    counts: Counter[str] = Counter()
+    kept: list[Record] = []
+    omitted: list[Record] = []
+    for record in reversed(records):
+        ring = _ring_of(record) if request.per_ring else ""
+        counts[ring] += 1
+        (kept if counts[ring] <= request.limit else omitted).append(record)
+    return kept[::-1], omitted[::-1]
 
 
 async def publish(recorder: Recorder, metrics: Metrics) -> None:

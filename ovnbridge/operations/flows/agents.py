@@ -14,6 +14,7 @@ import aiohttp
 import msgspec
 import orjson
 
+from ovnbridge.kube._tokens import LIFETIME, request_token
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.address import host_port
 from ovnbridge.model.flows.wire import ACCOUNT, AUDIENCE, PATH, Answer, Request
@@ -23,11 +24,10 @@ AGENT_PORT: Final = 10665
 SECONDS: Final = 8.0
 """The timeout of one request."""
 _CONNECT_SECONDS: Final = 2.0
-_TOKEN_SECONDS: Final = 600
-"""The shortest lifetime that the API server grants."""
 _RETRY_SECONDS: Final = 5.0
 _LONGEST_ANSWER: Final = 64 << 20
 _AT_ONCE: Final = 48
+_NO_API_SERVER: Final = "The Kubernetes API server does not answer, and the agents cannot be read without it."
 
 
 class Agent(NamedTuple):
@@ -75,6 +75,8 @@ class Agents:
             raise NoAnswer("unreachable", f"The agent's answer is invalid: {error}.") from error
         except ApiError as error:
             self._schemes.pop(agent.node, None)
+            if error.unreachable and not self._direct:  # the proxy reports an absent agent with a status
+                raise NoAnswer("unreachable", await self._why_no_reply()) from error
             if error.status in (401, 403):
                 self._renew_at = min(self._renew_at, time.monotonic() + _RETRY_SECONDS)
                 raise NoAnswer("forbidden", f"Access is denied: {error.message}.") from error
@@ -83,6 +85,15 @@ class Agents:
             raise NoAnswer("unreachable", f"The agent does not answer: {error.message.strip()}.") from error
         self._schemes[agent.node] = scheme
         return answer
+
+    async def _why_no_reply(self) -> str:
+        """Return whether the API server or the agent behind its proxy is silent."""
+        try:
+            await self._connection.request("GET", "/version", timeout=_CONNECT_SECONDS)
+        except ApiError as error:
+            if error.unreachable:
+                return _NO_API_SERVER
+        return "The agent does not answer through the API server's proxy."
 
     async def _scheme(self, agent: Agent) -> str:
         """Find out whether an agent serves TLS, with a request that has no token. Raises ApiError."""
@@ -121,18 +132,15 @@ class Agents:
         async with self._renewing:
             if time.monotonic() >= self._renew_at:
                 self._token = await self._new_token()
-                lasts = _TOKEN_SECONDS / 2 if isinstance(self._token, str) else _RETRY_SECONDS
+                lasts = LIFETIME / 2 if isinstance(self._token, str) else _RETRY_SECONDS
                 self._renew_at = time.monotonic() + lasts
         if isinstance(self._token, NoAnswer):
             raise NoAnswer(self._token.state, str(self._token))
         return self._token
 
     async def _new_token(self) -> str | NoAnswer:
-        spec = {"audiences": [AUDIENCE], "expirationSeconds": _TOKEN_SECONDS}
-        body = orjson.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
-        path = f"/api/v1/namespaces/{self._namespace}/serviceaccounts/{ACCOUNT}/token"
         try:
-            reply = await self._connection.request("POST", path, body=body, timeout=SECONDS)
+            return await request_token(self._connection, self._namespace, ACCOUNT, AUDIENCE, SECONDS)
         except ApiError as error:
             if error.status in (401, 403):
                 advice = f"Bind the Role {ACCOUNT} of namespace {self._namespace} to your account"
@@ -140,8 +148,9 @@ class Agents:
             if error.status == 404:
                 advice = "Set the chart value ovnbridge.flowRecords, or name ovnbridge's namespace with --pod-namespace"
                 return NoAnswer("forbidden", f"There is no service account {self._namespace}/{ACCOUNT}. {advice}.")
+            if error.unreachable:
+                return NoAnswer("unreachable", _NO_API_SERVER)
             return NoAnswer("unreachable", f"The API server gives no token for the agents: {error.message}.")
-        return str(orjson.loads(reply)["status"]["token"])
 
 
 def _message(content: bytes) -> str:

@@ -1,4 +1,4 @@
-"""`ovnbridge flows`: prints the recent flow records of a cluster or of a sysdump, and optionally the coming ones."""
+"""`ovnbridge flows`: prints the recent flow records of a cluster, of a sysdump or of an export."""
 
 from __future__ import annotations
 
@@ -6,20 +6,25 @@ import argparse
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import Final
 
 from ovnbridge.model.flows.wire import MOST_RECORDS
 from ovnbridge.operations import loading
+from ovnbridge.operations.flows import _files
+from ovnbridge.operations.flows._coverage import statements
+from ovnbridge.operations.flows._filters import FILTERS, parse_filter
 from ovnbridge.operations.flows.agents import AGENT_PORT
-from ovnbridge.operations.flows.flow import VERDICTS, Flow, FlowFilter, FlowPage, FlowReader
+from ovnbridge.operations.flows.flow import Flow, FlowFilter, FlowPage, FlowReader
 from ovnbridge.operations.flows.reader import Scope, archived_flows, cluster_flows
-from ovnbridge.operations.flows.text import clock, flow_line, shortcomings
+from ovnbridge.operations.flows.text import flow_line, shortcomings
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.output import Runner, Stream, remark
 from ovnbridge.roles.controller_flags import compile_options
 
 _POLL_SECONDS: Final = 0.5
+_NO_MATCH: Final = "no flow matches"
 
 
 def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser], runner: Runner) -> None:
@@ -30,22 +35,27 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
         description=f"--output json prints one flow on each line. {FLAGS_TOO}",
         allow_abbrev=False,
     )
-    parser.add_argument("-n", "--namespace", default="", help="show only flows with an end in this namespace")
-    parser.add_argument("--pod", default="", metavar="[NAMESPACE/]NAME", help="a pod or workload at either end")
-    parser.add_argument("--vpc", default="", help="show only flows in this VPC")
-    parser.add_argument("--verdict", choices=VERDICTS, default="", help="show only flows with this verdict")
-    parser.add_argument("--port", type=_number(1, 65535), default=0, help="show only flows to this port")
+    for entry in FILTERS:
+        names = ("-n", "--namespace") if entry.name == "namespace" else (f"--{entry.name}",)
+        parser.add_argument(*names, default="", metavar=entry.metavar, choices=entry.choices, help=f"only {entry.help}")
     parser.add_argument(
         "--last", type=_number(0, MOST_RECORDS), default=100, help="number of recent flows (default: %(default)s)"
     )
     parser.add_argument("-f", "--follow", action="store_true", help="also print new flows, until interrupted")
+    _files.add_option(parser)
     add_agent_port(parser)
     loading.add_options(parser)
 
     async def run(values: argparse.Namespace) -> Stream[Flow]:
-        if values.follow and values.from_dir is not None:
-            raise InputError("--follow needs a running cluster: remove it, or --from-dir")
-        return Stream(_flows(values, _filter(values)), flow_line)
+        wanted = parse_filter(vars(values), "--")
+        if values.follow and (values.from_dir is not None or values.flows):
+            raise InputError("--follow needs a running cluster: remove it, or --from-dir and --flows")
+        if values.follow and wanted.until is not None:
+            raise InputError("--follow prints new flows: remove it, or --until")
+        if values.flows and values.from_dir is not None:
+            raise InputError("--flows and --from-dir both name flows: remove one of them")
+        loading.controller_settings(values)  # rejects unknown arguments
+        return Stream(_exported_flows(values, wanted) if values.flows else _flows(values, wanted), flow_line)
 
     parser.set_defaults(run=runner(run), takes_rest=True)
 
@@ -63,16 +73,6 @@ def _number(least: int, most: int) -> Callable[[str], int]:
         return int(text)
 
     return parse
-
-
-def _filter(values: argparse.Namespace) -> FlowFilter:
-    namespace, slash, pod = values.pod.rpartition("/")
-    if slash and (not namespace or not pod or "/" in namespace):
-        raise InputError(f"--pod {values.pod}: give NAME or NAMESPACE/NAME")
-    if slash and values.namespace not in ("", namespace):
-        raise InputError(f"--pod {values.pod} is not in --namespace {values.namespace}: remove one of them")
-    namespace = namespace or values.namespace
-    return FlowFilter(namespace=namespace, pod=pod, vpc=values.vpc, verdict=values.verdict, port=values.port)
 
 
 @asynccontextmanager
@@ -98,24 +98,46 @@ def require_records(page: FlowPage) -> None:
         raise InputError(reasons.pop() if len(reasons) == 1 else " ".join(shortcomings(page.nodes)))
 
 
+def _describe(page: FlowPage, wanted: FlowFilter) -> list[str]:
+    """Return the messages that say what a page covers. Raises InputError if it covers nothing."""
+    nodes = tuple(node for node in page.nodes if wanted.node in ("", node.node))
+    if wanted.node and not nodes:
+        raise InputError(f"--node {wanted.node}: there are no records of a node of this name")
+    require_records(replace(page, nodes=nodes))
+    more = ["older flows are left out: raise --last, or narrow the filter"] if page.omitted else []
+    return [*statements(nodes, wanted), *more]
+
+
+async def _exported_flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerator[Flow, None]:
+    files = _files.ExportedFiles(_files.given(values))
+    page = files.newest(wanted, values.last)
+    if not page.nodes:
+        raise InputError("--flows: the files are empty")
+    messages = _describe(page, wanted)
+    for flow in page.flows:
+        yield flow
+    for message in (*([] if page.flows or page.omitted else [_NO_MATCH]), *messages, *files.warnings()):
+        remark(message)
+
+
 async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerator[Flow, None]:
-    # An agent filters by address, so some of its records may be of other pods that had the address.
+    # An agent knows no names. It filters by address, so some of its records may be of other pods that had the address.
     backlog = 10 * values.last if wanted.namespace or wanted.pod else values.last
-    async with opened(values, Scope(only=wanted, backlog=backlog, keep=MOST_RECORDS)) as reader:
+    reader_filters = bool(wanted.policy or wanted.service or wanted.family)
+    scope = Scope(only=wanted, backlog=backlog, keep=MOST_RECORDS, shared_backlog=MOST_RECORDS if reader_filters else 0)
+    async with opened(values, scope) as reader:
         page = await reader.read(0, wanted, values.last)
-        require_records(page)
-        if not page.flows and not values.follow:
-            since = max(node.since for node in page.nodes if node.since is not None)
-            remark(f"no flow matches; the records reach back to {clock(since)} UTC")
-        said: set[str] = set()
+        messages, said = _describe(page, wanted), set[str]()
+        if not (page.flows or page.omitted or values.follow):
+            remark(_NO_MATCH)
         while True:
             for flow in page.flows:
                 yield flow
-            said, before = set(messages := list(shortcomings(page.nodes))), said
             for message in messages:
-                if message not in before:
+                if message not in said:
                     remark(message)
             if not values.follow:
                 return
             await asyncio.sleep(_POLL_SECONDS)
             page = await reader.read(page.cursor, wanted, MOST_RECORDS)
+            messages, said = list(shortcomings(page.nodes)), set(messages)

@@ -1,15 +1,18 @@
-"""The types of flow records, and their JSON form. `ovnbridge flows --output json` prints one `Flow` on each line."""
+"""The types of flow records. `ovnbridge flows --output json` prints one `Flow` on each line."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, Literal, Protocol, TypeAlias
 
-import msgspec
-
+from ovnbridge.model.address import contains
 from ovnbridge.model.flows import sampling
+from ovnbridge.model.flows._flow import Endpoint as Endpoint
+from ovnbridge.model.flows._flow import Flow as Flow
+from ovnbridge.model.flows._flow import Policy as Policy
+from ovnbridge.model.flows._traffic import Traffic
 
 Verdict: TypeAlias = sampling.Verdict
 Direction: TypeAlias = sampling.Direction
@@ -18,73 +21,11 @@ VERDICTS: Final = sampling.VERDICTS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Endpoint:
-    """The source or the destination of a flow. Unknown names are "", and `port` is 0 for a protocol without ports.
-
-    A node's address has the `workload_kind` Node. A pod without a controller has the `workload_kind` Pod. `labels` are
-    the pod's labels, without those that differ between the pods or revisions of a workload.
-    """
-
-    address: str
-    port: int = 0
-    namespace: str = ""
-    pod: str = ""
-    workload_kind: str = ""
-    workload: str = ""
-    subnet: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict, hash=False)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Policy:
-    """An object that decided a verdict: a policy of any kind, a SecurityGroup or a Subnet.
-
-    `rule` is a path in its spec, such as `ingress[0]`. It is "" if the object drops what none of its rules allows.
-    """
-
-    kind: str
-    namespace: str = ""
-    name: str
-    rule: str = ""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Flow:
-    """A new connection, or the dropped packets of one connection within a second, as one node saw it.
-
-    `direction` is `egress` where the packets leave the source pod, and `ingress` where they enter the destination pod.
-    So a connection between two pods has up to two flows. The destination is a Service's backend, not its address.
-    `protocol` is `tcp`, `udp`, `sctp`, `icmp` (also for IPv6) or a number. `explanation` can name the `policies`.
-    """
-
-    time: datetime
-    node: str
-    vpc: str
-    source: Endpoint
-    destination: Endpoint
-    protocol: str
-    direction: Direction
-    verdict: Verdict
-    packets: int
-    policies: tuple[Policy, ...] = ()
-    explanation: str = ""
-
-    def to_json(self) -> bytes:
-        """Return the flow as one line of JSON. `msgspec.json.encode` gives the same for a flow inside another value."""
-        return msgspec.json.encode(self)
-
-    @classmethod
-    def from_json(cls, line: bytes | str) -> Flow:
-        """Parse the result of `to_json`. Raises msgspec.DecodeError."""
-        return msgspec.json.decode(line, type=cls)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class FlowFilter:
     """Selects flows. An empty field selects all.
 
     One end must have both `namespace` and `pod`. `pod` is the name of a pod or of its workload. `port` is the
-    destination port.
+    destination port. `address` is a CIDR that contains an end. `service` and `policy` are `[namespace/]name`.
     """
 
     namespace: str = ""
@@ -92,18 +33,43 @@ class FlowFilter:
     vpc: str = ""
     verdict: Verdict | Literal[""] = ""
     port: int = 0
+    service: str = ""
+    address: str = ""
+    policy: str = ""
+    node: str = ""
+    direction: Direction | Literal[""] = ""
+    protocol: str = ""
+    family: int = 0
+    since: datetime | None = None
+    until: datetime | None = None
+    traffic: Traffic | Literal[""] = ""
 
     def matches(self, flow: Flow) -> bool:
         """Return whether the filter selects a flow."""
+        source, destination = flow.source, flow.destination
         return (
-            self.verdict in ("", flow.verdict)
+            self.traffic in ("", flow.traffic)
+            and self.verdict in ("", flow.verdict)
             and self.vpc in ("", flow.vpc)
-            and self.port in (0, flow.destination.port)
-            and (self._selects(flow.source) or self._selects(flow.destination))
+            and self.port in (0, destination.port)
+            and self.node in ("", flow.node)
+            and self.direction in ("", flow.direction)
+            and self.protocol in ("", flow.protocol)
+            and self.family in (0, 6 if ":" in source.address else 4)
+            and (self.since is None or self.since <= flow.time)
+            and (self.until is None or flow.time <= self.until)
+            and (self._selects(source) or self._selects(destination))
+            and (not self.address or any(contains(self.address, end.address) for end in (source, destination)))
+            and (not self.service or _is_among(self.service, (*source.services, *destination.services)))
+            and (not self.policy or _is_among(self.policy, (f"{it.namespace}/{it.name}" for it in flow.policies)))
         )
 
     def _selects(self, end: Endpoint) -> bool:
         return self.namespace in ("", end.namespace) and self.pod in ("", end.pod, end.workload)
+
+
+def _is_among(name: str, keys: Iterable[str]) -> bool:
+    return any(name in (key, key.partition("/")[2]) for key in keys)
 
 
 EVERY_FLOW: Final = FlowFilter()
@@ -111,10 +77,11 @@ EVERY_FLOW: Final = FlowFilter()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gap:
-    """A time in which a node recorded nothing, because it had too many samples. `end` is None while it lasts."""
+    """A time in which a node recorded nothing. `end` is None while it lasts."""
 
     start: datetime
     end: datetime | None = None
+    reason: str = "too many samples"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,7 +89,8 @@ class NodeRecords:
     """The state of one node's records.
 
     - `reason`: unless `state` is `recording`, a sentence that says why not, and what to do.
-    - `since`: the agent's rings have every record from this time on, apart from `lost` and `gaps`.
+    - `since`, `until`: the answer has all application traffic of this period, apart from `lost` and the gaps.
+    - `drops_since`, `probes_since`: `since` for drops alone, and for probes and checks. None stands for `since`.
     - `lost`: the records that the agent could not take, or overwrote between two polls of this reader.
     """
 
@@ -132,6 +100,10 @@ class NodeRecords:
     since: datetime | None = None
     lost: int = 0
     gaps: tuple[Gap, ...] = ()
+    more_gaps: int = 0
+    until: datetime | None = None
+    drops_since: datetime | None = None
+    probes_since: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

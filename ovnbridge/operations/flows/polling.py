@@ -4,23 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import islice
-from typing import Final
+from typing import Final, get_args
 
 import msgspec
 
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.world import Index, World
 from ovnbridge.model.address import host_family
+from ovnbridge.model.flows._flow import port_label
+from ovnbridge.model.flows._traffic import protocol_name
 from ovnbridge.model.flows.sampling import direction_of, is_rule_number, sampling_of, verdict_of
-from ovnbridge.model.flows.wire import MOST_RECORDS, Answer, Record, Request
+from ovnbridge.model.flows.wire import MOST_RECORDS, Answer, Record, Request, _Ring, _ring_of
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.operations.flows import addresses
+from ovnbridge.operations.flows._coverage import note_left_out, shortened
 from ovnbridge.operations.flows.agents import AGENT_PORT, Agent, Agents, NoAnswer
 from ovnbridge.operations.flows.flow import EVERY_FLOW, Flow, FlowFilter, FlowPage, Gap, NodeRecords, NodeState
 from ovnbridge.operations.flows.rules import Rules
@@ -35,7 +38,6 @@ OFF: Final = "Flow records are switched off. Set the chart value ovnbridge.flowR
 NO_SAMPLING: Final = "This OVN has no sampling. Flow records need OVN 24.09 or later."
 _PAUSED: Final = "The node has paused its records, because it had more samples than --flow-sample-limit."
 _STARTING: Final = "The agent has not started to record yet."
-_PROTOCOLS: Final = {1: "icmp", 6: "tcp", 17: "udp", 58: "icmp", 132: "sctp"}
 _INTERVAL: Final = 0.4
 """Clients that read within this many seconds share one poll."""
 _PATIENCE: Final = 0.5
@@ -50,12 +52,15 @@ _LONGEST_FILTER: Final = 10_000
 class Scope:
     """What a reader collects: the flows that `only` selects, starting with each node's last `backlog` records.
 
-    It keeps the newest `keep` flows.
+    It keeps the newest `keep` flows. A small cluster gives more: its nodes share `shared_backlog`. With `per_ring`, all
+    three numbers apply to allowed connections, to drops and to other traffic separately.
     """
 
     only: FlowFilter = EVERY_FLOW
     backlog: int = 2000
     keep: int = 50_000
+    shared_backlog: int = 0
+    per_ring: bool = False
 
 
 @dataclass
@@ -65,6 +70,8 @@ class _Node:
     shown: NodeRecords
     cursor: Request = field(default_factory=Request)
     missed: int = 0
+    incomplete: dict[_Ring, datetime] = field(default_factory=dict)
+    """The time of the last record of each ring that this reader has not received in the agent's current run."""
     asking: asyncio.Task[Answer] | None = None
     retry_at: float = 0.0
 
@@ -80,11 +87,15 @@ class ClusterFlows:
         self._rules = Rules(world, options)
         self._addresses = addresses.Addresses(world, options.cluster_router)
         self._nodes: dict[str, _Node] = {}
-        self._flows: deque[Flow] = deque(maxlen=scope.keep)
+        self._flows: deque[Flow] = deque()
         self._cursor = 0
         """The number of flows that were ever added."""
         self._left_out = 0
         """The records of the first poll that exceeded the backlog."""
+        self._discarded: dict[_Ring, datetime] = {}
+        """The time of the newest flow of each ring that exceeded `keep` within one poll."""
+        self._forgotten: dict[_Ring, datetime] = {}
+        """The same for the flows that later polls have displaced."""
         self._polled: float | None = None
         self._polling: asyncio.Task[None] | None = None
 
@@ -95,11 +106,15 @@ class ClusterFlows:
         await asyncio.shield(self._polling)  # A client that leaves must not interrupt the poll of the others.
         after = after if 0 <= after <= self._cursor else 0
         newer = [flow for flow in islice(reversed(self._flows), self._cursor - after) if wanted.matches(flow)]
-        forgotten = max(self._cursor - len(self._flows) - after, 0) + (0 if after else self._left_out)
+        displaced = max(self._cursor - len(self._flows) - after, 0)
+        forgotten = displaced + (0 if after else self._left_out)
+        left_out = dict(self._forgotten) if displaced else {}
+        note_left_out(left_out, newer[limit:])
+        nodes = (shortened(node.shown, self._discarded) for _, node in sorted(self._nodes.items()))
         return FlowPage(
             flows=tuple(reversed(newer[:limit])),
             cursor=self._cursor,
-            nodes=tuple(node.shown for _, node in sorted(self._nodes.items())),
+            nodes=tuple(shortened(node, left_out) for node in nodes),
             omitted=max(len(newer) - limit, 0) + forgotten,
         )
 
@@ -112,7 +127,7 @@ class ClusterFlows:
 
     async def _poll(self) -> None:
         first, self._polled = self._polled is None, time.monotonic()
-        agents = {agent.node: agent for agent in self._find_agents()}
+        agents = {agent.node: agent for agent in self._find_agents() if self._scope.only.node in ("", agent.node)}
         for name in self._nodes.keys() - agents.keys():
             self._abandon(self._nodes.pop(name))
             self._addresses.learn(name, (), complete=True)
@@ -125,10 +140,11 @@ class ClusterFlows:
             return
         await self._rules.settle(time.monotonic())
         request = await self._first_request(agents) if first else self._request(_PER_POLL)
+        backlog = min(max(self._scope.backlog, self._scope.shared_backlog // max(len(agents), 1)), MOST_RECORDS)
         for name, node in self._nodes.items():
             if node.asking is None and time.monotonic() >= node.retry_at:
                 cursor = {key: getattr(node.cursor, key) for key in ("run", "after", "changes")}
-                limit = request.limit if node.cursor.run else min(self._scope.backlog, MOST_RECORDS)
+                limit = backlog if self._scope.per_ring or not node.cursor.run else request.limit
                 own = msgspec.structs.replace(request, **cursor, limit=limit)
                 node.asking = asyncio.create_task(self._agents.ask(agents[name], own))
         if asking := [node.asking for node in self._nodes.values() if node.asking is not None]:
@@ -157,7 +173,18 @@ class ClusterFlows:
     def _request(self, limit: int) -> Request:
         only = self._scope.only
         subnets = self._addresses.subnets(only.vpc) if only.vpc else None
-        return Request(limit=limit, verdict=only.verdict, port=only.port, subnets=subnets)
+        return Request(
+            limit=limit,
+            per_ring=self._scope.per_ring,
+            verdict=only.verdict,
+            port=only.port,
+            subnets=subnets,
+            traffic=only.traffic,
+            direction=only.direction,
+            protocol=only.protocol,
+            cidr=only.address,
+            until=only.until.timestamp() if only.until is not None else 0,
+        )
 
     async def _first_request(self, agents: dict[str, Agent]) -> Request:
         """Return the request for the backlog. Agents know only their own pods, so names become addresses first."""
@@ -183,24 +210,42 @@ class ClusterFlows:
             node.shown = replace(node.shown, state=error.state, reason=str(error))
             return []
         self._addresses.learn(name, answer.holders, complete=answer.run != node.cursor.run)
-        if node.cursor.run:
-            node.missed += answer.omitted + answer.overwritten
-        else:
+        if not node.cursor.run:
             self._left_out += answer.omitted
+        elif not self._scope.per_ring:  # such a reader polls only on demand, and the period shows what it missed
+            node.missed += answer.omitted + answer.overwritten
+        node.incomplete = (node.incomplete if answer.run == node.cursor.run else {}) | _incomplete(answer)
         node.cursor = Request(run=answer.run, after=answer.serial, changes=answer.changes)
-        node.shown = _shown(name, answer, node.missed)
+        node.shown = shortened(_shown(name, answer, node.missed), node.incomplete)
         return [record for record in answer.records if is_rule_number(record.rule)]
 
     async def _add(self, records: list[tuple[str, Record]]) -> None:
         records.sort(key=lambda one: one[1].time)
         await self._rules.settle(time.monotonic())
-        self._left_out += max(len(records) - self._scope.keep, 0)
-        for count, (node, record) in enumerate(records[-self._scope.keep :], 1):
+        for count, (node, record) in enumerate(self._newest(records), 1):
             if self._scope.only.matches(flow := self._named(node, record)):
                 self._flows.append(flow)
                 self._cursor += 1
             if not count % _SLICE:
                 await asyncio.sleep(0)
+        excess = len(self._flows) - self._scope.keep * (len(get_args(_Ring)) if self._scope.per_ring else 1)
+        note_left_out(self._forgotten, [self._flows.popleft() for _ in range(excess)])
+
+    def _newest(self, records: list[tuple[str, Record]]) -> list[tuple[str, Record]]:
+        """Return the newest `keep` of the sorted records, and note where the others end."""
+        counts: Counter[str] = Counter()
+        kept = []
+        for node, record in reversed(records):
+            ring = _ring_of(record)
+            group = ring if self._scope.per_ring else ""
+            counts[group] += 1
+            if counts[group] <= self._scope.keep:
+                kept.append((node, record))
+            else:
+                moment = _moment(record.time)
+                self._discarded[ring] = max(moment, self._discarded.get(ring, moment))
+        self._left_out += len(records) - len(kept)
+        return kept[::-1]
 
     def _named(self, node: str, record: Record) -> Flow:
         source = self._addresses.endpoint(record.source, record.source_port, record.subnet, record.time)
@@ -208,18 +253,22 @@ class ClusterFlows:
         direction = direction_of(record.rule)
         end = destination if direction == "ingress" else source
         policies, explanation = self._rules.decision(record.rule, end, record.time)
+        protocol = protocol_name(record.protocol)
+        frontends = self._addresses._frontends_of(destination)
         return Flow(
             time=_moment(record.time),
             node=node,
             vpc=self._addresses.vpc(record.subnet),
             source=source,
-            destination=destination,
-            protocol=_PROTOCOLS.get(record.protocol) or str(record.protocol),
+            destination=frontends.destination(source, destination, port_label(protocol, destination.port)),
+            protocol=protocol,
             direction=direction,
             verdict=verdict_of(record.rule),
             packets=record.packets,
             policies=policies,
             explanation=explanation,
+            traffic=record.traffic,
+            handshake=record.handshake,
         )
 
 
@@ -242,8 +291,22 @@ def _shown(name: str, answer: Answer, missed: int) -> NodeRecords:
     gaps = tuple(Gap(start=_moment(start), end=None if end is None else _moment(end)) for start, end in answer.gaps)
     if answer.since is None:
         return NodeRecords(node=name, state="off", reason=_STARTING)
-    shown = NodeRecords(node=name, state="recording", since=_moment(answer.since), lost=answer.lost + missed, gaps=gaps)
+    shown = NodeRecords(
+        node=name,
+        state="recording",
+        since=_moment(answer.started or answer.since),
+        until=max(_moment(time.time()), _moment(answer.since)),
+        lost=answer.lost + missed,
+        gaps=gaps,
+    )
     return replace(shown, state="paused", reason=_PAUSED) if gaps and gaps[-1].end is None else shown
+
+
+def _incomplete(answer: Answer) -> dict[_Ring, datetime]:
+    """Return where the answer's rings begin. An agent of 0.2.0 only counts the records that it leaves out."""
+    if answer.started is not None or not (answer.omitted or answer.overwritten):
+        return {ring: _moment(seconds) for ring, seconds in answer.incomplete.items()}
+    return dict.fromkeys(get_args(_Ring), _moment(answer.records[0].time if answer.records else time.time()))
 
 
 def _moment(seconds: float) -> datetime:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from datetime import datetime
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +17,8 @@ from ovnbridge.features import FEATURES
 from ovnbridge.kube.access import in_cluster_url
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import Connection
+from ovnbridge.model.flows.wire import _Ring
+from ovnbridge.operations.flows._coverage import note_left_out, shortened
 from ovnbridge.operations.flows.agents import AGENT_PORT, Agents
 from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowPage, FlowReader
 from ovnbridge.operations.flows.polling import INDEXES, ClusterFlows, Scope
@@ -85,7 +88,10 @@ class _Archived:
         flows = [flow for flow in every[after:] if wanted.matches(flow)]
         beyond = max(len(flows) - limit, 0)
         omitted = beyond + (0 if after else self._page.omitted)
-        return FlowPage(flows=tuple(flows[beyond:]), cursor=len(every), nodes=self._page.nodes, omitted=omitted)
+        left_out: dict[_Ring, datetime] = {}
+        note_left_out(left_out, flows[:beyond])
+        nodes = tuple(shortened(node, left_out) for node in self._page.nodes)
+        return FlowPage(flows=tuple(flows[beyond:]), cursor=len(every), nodes=nodes, omitted=omitted)
 
 
 def flows_file(directory: Path) -> Path:

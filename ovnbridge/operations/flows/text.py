@@ -3,16 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from datetime import datetime
+from datetime import UTC, datetime
+from typing import Final
 
 from ovnbridge.model.address import host_port
 from ovnbridge.model.names import abridged
 from ovnbridge.operations.flows.flow import Endpoint, Flow, NodeRecords
 
+_REMARKS: Final = {
+    "probe": " A kubelet's probe.",
+    "check": " A check of ovnbridge.",
+    "unanswered": " No answer: the client repeated its SYN.",
+    "midstream": " Picked up in the middle: the source may be the server.",
+}
+
 
 def clock(moment: datetime) -> str:
     """Return the time of day in UTC."""
-    return moment.strftime("%H:%M:%S")
+    return moment.astimezone(UTC).strftime("%H:%M:%S")
+
+
+def _date_and_time(moment: datetime) -> str:
+    """Return the date and the time of day in UTC."""
+    return f"{moment.astimezone(UTC):%F %T}"
 
 
 def name_of(end: Endpoint) -> str:
@@ -24,7 +37,10 @@ def name_of(end: Endpoint) -> str:
 
 def _end(end: Endpoint) -> str:
     place = host_port(end.address, end.port) if end.port else end.address
-    return f"{name_of(end)} ({place})" if end.workload else place
+    frontends = [*(f"Service {name}" for name in end.services), *([f"EIP {end.eip}"] if end.eip else [])]
+    if end.workload:
+        return f"{name_of(end)} ({', '.join((place, *frontends))})"
+    return f"{', '.join(frontends)} ({place})" if frontends else place
 
 
 def flow_line(flow: Flow) -> str:
@@ -32,19 +48,24 @@ def flow_line(flow: Flow) -> str:
     packets = f", {flow.packets} packets" if flow.packets > 1 else ""
     ends = f"{_end(flow.source)} → {_end(flow.destination)} {flow.protocol}"
     where = f"{flow.direction} on {flow.node} in {flow.vpc or 'a deleted subnet'}{packets}"
-    return f"{clock(flow.time)} {flow.verdict:<10} {ends}, {where}. {flow.explanation}"
+    remarks = "".join(_REMARKS.get(word, "") for word in (flow.traffic, flow.handshake))
+    return f"{clock(flow.time)} {flow.verdict:<10} {ends}, {where}. {flow.explanation}{remarks}"
 
 
 def shortcomings(nodes: Iterable[NodeRecords]) -> Iterator[str]:
     """Yield a message for each reason why flows may be missing."""
     reasons: dict[str, list[str]] = {}
     for node in nodes:
+        name = node.node or "a node"
         if node.reason:
-            reasons.setdefault(node.reason, []).append(node.node)
+            reasons.setdefault(node.reason, []).append(name)
         for gap in node.gaps:
             if gap.end is not None:
-                yield f"{node.node} recorded nothing from {clock(gap.start)} to {clock(gap.end)}: too many samples"
+                period = f"from {_date_and_time(gap.start)} to {_date_and_time(gap.end)}"
+                yield f"{name} recorded nothing {period}: {gap.reason}"
+        if node.more_gaps:
+            yield f"{name} has {node.more_gaps} shorter gaps"
         if node.lost:
-            yield f"{node.node} has lost {node.lost} records"
+            yield f"{name} has lost {node.lost} records"
     for reason, names in reasons.items():
         yield f"{abridged(names, 5)}: {reason}"

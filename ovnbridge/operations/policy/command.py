@@ -22,14 +22,17 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import abridged
+from ovnbridge.operations.flows._tally import Tally
 from ovnbridge.operations.flows.command import add_agent_port
-from ovnbridge.operations.flows.connections import Seen, passed
+from ovnbridge.operations.flows.connections import Seen
 from ovnbridge.operations.flows.text import clock, name_of
 from ovnbridge.operations.paths.reachability import Reach
 from ovnbridge.operations.policy import recent
+from ovnbridge.operations.policy._selectors import read_selectors
+from ovnbridge.operations.policy._suggestion import Suggestion, parse_cidrs
 from ovnbridge.operations.policy.check import Checker, check
 from ovnbridge.operations.policy.endpoints import Target
-from ovnbridge.operations.policy.suggest import Suggester, manifest
+from ovnbridge.operations.policy.suggest import manifest
 from ovnbridge.operations.sources import manifests
 from ovnbridge.operations.sources.files import InputError, Json, read_manifests
 from ovnbridge.output import NEGATIVE, Result, Runner, remark
@@ -90,15 +93,15 @@ def add_command(
     suggest = commands.add_parser("suggest", help="write the NetworkPolicies that allow exactly the recorded flows")
     suggest.add_argument("-n", "--namespace", required=True, help="the namespace to write policies for")
     suggest.add_argument("--dry-run", action="store_true", help="annotate the policies, so that they drop nothing")
+    about = "allow this whole CIDR in place of the recorded addresses in it; can be repeated"
+    suggest.add_argument("--cidr", action="append", default=[], help=about)
 
     async def run_diff(values: argparse.Namespace) -> Result[Any]:
         state = await compiled(values)
         return _diff(values, state, await _recent_flows(values, state))
 
     async def run_suggest(values: argparse.Namespace) -> Result[Any]:
-        if not values.namespace:
-            raise InputError("--namespace must not be empty")
-        return _suggest(values, await compiled(values), await recent.read(values))
+        return await _suggest(values, compiled)
 
     for command, run in ((change, run_diff), (suggest, run_suggest)):
         recent.add_arguments(command)
@@ -196,26 +199,37 @@ def _cell(ports: Sequence[Cell]) -> str:
     return "." if len(opened) == len(ports) else ",".join(opened) or "X"
 
 
-def _suggest(values: argparse.Namespace, state: ControllerState, found: recent.Recent) -> Result[Any]:
-    suggester = Suggester(Reader(state.engine), values.namespace, dry_run=values.dry_run)
-    policies = suggester.policies(passed(found.flows))
-    remark(f"the oldest flow is from {min(flow.time for flow in found.flows):%F %T %Z}; older connections get no rule")
-    for warning in (*found.warnings, *suggester.warnings):
+async def _suggest(values: argparse.Namespace, compiled: State) -> Result[Any]:
+    if not values.namespace:
+        raise InputError("--namespace must not be empty")
+    cidrs, tally = parse_cidrs(values.cidr), Tally()
+    state = await compiled(values)
+    for message in (*await recent._read_into(tally.add, values, state.world), *tally.warnings()):
+        remark(message)
+    suggestion = Suggestion(tally, values.namespace)
+    selectors = await read_selectors(values, suggestion.pods())
+    policies, warnings = suggestion.policies(state, selectors, cidrs, dry_run=values.dry_run)
+    for warning in ("connections outside the records get no rule", *warnings):
         remark(warning)
     return Result({"apiVersion": "v1", "kind": "List", "items": policies}, manifest)
 
 
 async def _recent_flows(values: argparse.Namespace, state: ControllerState) -> list[Seen]:
-    """Return the recorded connections that `policy diff` checks. It also works without them."""
+    """Return the recorded connections that `policy diff` checks. It also works without them, unless asked for some."""
+    tally = Tally(apart=lambda end: state.world.get("Pod", f"{end.namespace}/{end.pod}") is not None)
+    is_required = bool(values.flows or values.since or values.until)
     try:
-        found = await recent.read(values) if recent.exist(values, state) else recent.Recent()
+        wanted = is_required or recent.exist(values, state)
+        messages = await recent._read_into(tally.add, values, state.world) if wanted else []
     except InputError as error:
-        if values.flows is not None:
+        if is_required:
             raise
-        found = recent.Recent(warnings=(str(error),))
-    for warning in found.warnings:
-        remark(f"flow records: {warning}")
-    return passed(found.flows)
+        messages = [str(error)]
+    for message in (*messages, *tally.warnings()):
+        remark(f"flow records: {message}")
+    if midstream := sum(seen.count for seen in tally.midstream()):
+        remark(f"not checked: {midstream} connections that were open before the records began")
+    return tally.passed()
 
 
 def _allowed(state: ControllerState, connections: Sequence[Seen]) -> list[bool | None]:
@@ -254,7 +268,8 @@ def _diff(values: argparse.Namespace, state: ControllerState, connections: Seque
     changed = [Changed(*flow, allowed) for flow, allowed in after if before.get(flow, allowed) != allowed]
     verdicts = list(zip(connections, allowed_before, _allowed(state, connections), strict=True))
     if unknown := sum(seen.count for seen, was, now in verdicts if was is None or now is None):
-        remark(f"not checked: {unknown} recent connections of pods that are gone, or of other protocols")
+        reasons = "workloads that are gone, of other protocols, or of very many outside addresses"
+        remark(f"not checked: {unknown} recent connections of {reasons}")
     changed = _with_cut(changed, (seen for seen, was, now in verdicts if was and now is False))
     return Result(changed, _changes, NEGATIVE if changed else 0)
 

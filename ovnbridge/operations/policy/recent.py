@@ -3,25 +3,28 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterator
-from pathlib import Path
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
 
 from ovnbridge.controller import ControllerState
+from ovnbridge.engine.world import World
 from ovnbridge.model.address import host_family
-from ovnbridge.model.flows.workload import lasting_labels
+from ovnbridge.model.flows.workload import lasting_labels, workload_of
+from ovnbridge.operations.flows import _files
+from ovnbridge.operations.flows._coverage import statements, with_absent
+from ovnbridge.operations.flows._filters import parse_filter
+from ovnbridge.operations.flows._tally import ANYWHERE
 from ovnbridge.operations.flows.command import opened, require_records
 from ovnbridge.operations.flows.connections import Seen
 from ovnbridge.operations.flows.flow import Endpoint, Flow, FlowFilter
 from ovnbridge.operations.flows.polling import why_none
 from ovnbridge.operations.flows.reader import Scope, flows_file
-from ovnbridge.operations.flows.text import shortcomings
 from ovnbridge.operations.paths.reachability import End
+from ovnbridge.operations.policy._exempt import is_exempt
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
-from ovnbridge.operations.sources.files import InputError
 
 _MOST_FLOWS: Final = 200_000
 _PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
@@ -35,9 +38,11 @@ class Recent(msgspec.Struct, frozen=True):
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add `--flows`."""
-    about = "read the flows from the output of `ovnbridge flows --output json`, in place of the agents"
-    parser.add_argument("--flows", type=Path, metavar="FILE", help=about)
+    """Add `--flows`, `--since` and `--until`."""
+    _files.add_option(parser)
+    about = "use only flows from this time on: an age such as 7d, or a time in UTC unless it has a zone"
+    parser.add_argument("--since", default="", metavar="TIME", help=about)
+    parser.add_argument("--until", default="", metavar="TIME", help="use only flows up to this time")
 
 
 def exist(values: argparse.Namespace, state: ControllerState) -> bool:
@@ -48,50 +53,49 @@ def exist(values: argparse.Namespace, state: ControllerState) -> bool:
 
 async def read(values: argparse.Namespace) -> Recent:
     """Return the flows with an end in `--namespace`. Raises InputError, also if no node records flows."""
-    wanted = FlowFilter(namespace=values.namespace)
-    if values.flows is not None:
-        return Recent(tuple(filter(wanted.matches, _lines(values.flows))))
+    flows: list[Flow] = []
+    messages = await _read_into(flows.append, values, World())
+    return Recent(tuple(flows), tuple(messages))
+
+
+def _wanted(values: argparse.Namespace) -> FlowFilter:
+    """Return the filter of the application's traffic that the options select. Raises InputError."""
+    return parse_filter({name: getattr(values, name, "") for name in ("namespace", "since", "until")}, "--")
+
+
+async def _read_into(take: Callable[[Flow], None], values: argparse.Namespace, world: World) -> list[str]:
+    """Pass on the wanted flows one by one. Return the period that they cover, and why some may be missing."""
+    wanted = _wanted(values)
+    if paths := _files.given(values):
+        files = _files.ExportedFiles(paths)
+        for flow in filter(wanted.matches, files.flows()):
+            take(flow)
+        return [*statements(with_absent(files.nodes(), world), wanted), *files.warnings()]
     async with opened(values, Scope(only=wanted, backlog=_MOST_FLOWS, keep=_MOST_FLOWS)) as reader:
         page = await reader.read(0, wanted, _MOST_FLOWS)
     require_records(page)
-    omitted = [f"{page.omitted} older records were not read"] if page.omitted else []
-    return Recent(page.flows, (*shortcomings(page.nodes), *omitted))
-
-
-def _lines(path: Path) -> Iterator[Flow]:
-    try:
-        with path.open("rb") as file:
-            for number, line in enumerate(file, 1):
-                if line.strip():
-                    yield _flow(line, f"{path}, line {number}")
-    except OSError as error:
-        raise InputError(f"{path}: {error.strerror}") from error
-
-
-def _flow(line: bytes, place: str) -> Flow:
-    try:
-        flow = Flow.from_json(line)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise InputError(f"{place}: {error}; write the file with `ovnbridge flows --output json`") from error
-    families = {host_family(end.address) for end in (flow.source, flow.destination)}
-    if families not in ({4}, {6}) or flow.time.tzinfo is None or not 0 <= flow.destination.port <= 65535:
-        raise InputError(f"{place}: a flow needs two addresses of one family, a valid port, and a time with a zone")
-    return flow
+    for flow in page.flows:
+        take(flow)
+    return list(statements(page.nodes, wanted))
 
 
 class Replay:
-    """Checks recorded connections in one state. A pod that is gone is replaced by one with the same labels."""
+    """Checks recorded connections in one state. A pod with the same labels or workload replaces one that is gone."""
 
     def __init__(self, state: ControllerState) -> None:
         self.checker = Checker(state)
         self._alike: dict[tuple[str, frozenset[tuple[str, str]]], End] = {}
+        self._of_workload: dict[tuple[str, str], End] = {}
         for key, end in self.checker.topology.pods.items():
             pod = state.world.get("Pod", key)
             assert pod is not None
             self._alike.setdefault((pod.metadata.namespace, frozenset(lasting_labels(pod).items())), end)
+            self._of_workload.setdefault((pod.metadata.namespace, workload_of(pod)[1]), end)
 
     def allows(self, seen: Seen) -> bool | None:
         """Return whether the state allows a connection, or None if it cannot be checked. Raises InputError."""
+        if is_exempt(self.checker.topology.reader, seen):
+            return True
         source, target = self._end(seen.source), self._end(seen.destination)
         if source is None or target is None or seen.protocol not in _PROTOCOLS:
             return None
@@ -102,9 +106,12 @@ class Replay:
         return self.checker.topology.reach.verdict(source, target, seen.protocol, seen.destination.port).allowed
 
     def _end(self, recorded: Endpoint) -> End | None:
+        if recorded.address in ANYWHERE:
+            return None
         if not recorded.pod:
             return End(recorded.address, (recorded.address,))
         found = self.checker.topology.pods.get(f"{recorded.namespace}/{recorded.pod}")
         found = found or self._alike.get((recorded.namespace, frozenset(recorded.labels.items())))
+        found = found or self._of_workload.get((recorded.namespace, recorded.workload))
         own = found.address(host_family(recorded.address) or 4) if found is not None else ""
         return msgspec.structs.replace(found, addresses=(own,)) if found is not None and own else None

@@ -72,6 +72,8 @@ class Notes(msgspec.Struct):
     """Whether the objects are an application's manifests rather than a cluster dump."""
     rejected: bool = False
     """Whether `problems` has an object that an API server would reject."""
+    nb_problem: str = ""
+    """Why OVN NB could not be read, if the state has an empty NB database in its place."""
 
 
 def why(error: Exception) -> str:

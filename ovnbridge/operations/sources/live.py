@@ -38,6 +38,10 @@ class Unreadable(Exception):
     """A database cannot be read. The message gives the reason for each remote."""
 
 
+class _NoNorthbound(InputError):
+    """OVN NB cannot be read."""
+
+
 @asynccontextmanager
 async def loaded(database: Database, remotes: Sequence[str], seconds: float = SECONDS) -> AsyncIterator[None]:
     """Keep a database connected and synchronised during the block. Its `rows` remain afterwards. Raises Unreadable."""
@@ -76,7 +80,7 @@ async def from_cluster(
 ) -> tuple[ControllerState, Notes]:
     """Load the state of a running cluster. SB is omitted if it cannot be read. Raises InputError.
 
-    If `nb_needed` is false and `nb` is empty, an empty NB database is used.
+    If `nb_needed` is false and `nb` is empty or cannot be read, an empty NB database is used.
     """
     if not nb and nb_needed:
         raise InputError("no OVN NB remotes: give --nb or set OVN_NB_ADDR")
@@ -98,11 +102,19 @@ async def from_cluster(
         reading.append(asyncio.create_task(_southbound(southbound, sb, state, notes)))
     try:
         await asyncio.gather(*reading)
+    except _NoNorthbound as error:
+        if nb_needed:
+            raise
+        notes.nb_problem = str(error)
     finally:
         for task in reading:
             task.cancel()
         await asyncio.gather(*reading, return_exceptions=True)
         await connection.close()
+    if problem := notes.nb_problem:
+        state, notes = await from_cluster(kubeconfig, (), sb, sb_columns, tls, nb_needed=False)
+        notes.nb_problem = problem
+        return state, notes
     notes.warnings += held(state)
     return state, notes
 
@@ -146,7 +158,7 @@ async def _northbound(database: Database, remotes: Sequence[str], notes: Notes) 
             selects = [{"op": "select", "table": name, "where": [], "columns": ["_uuid"]} for name in tables]
             counts = await database.transact(selects, timeout=SECONDS)
     except (Unreadable, OvsdbError) as error:
-        raise InputError(f"OVN NB cannot be read: {error}") from error
+        raise _NoNorthbound(f"OVN NB cannot be read: {error}") from error
     notes.unread = {name: len(result["rows"]) for name, result in zip(tables, counts, strict=True) if result["rows"]}
 
 

@@ -36,6 +36,8 @@ def test_a_record_has_its_fields():
         "age": 500,
         "domain": 1,
         "exported": EXPORTED,
+        "syns": 0,
+        "acks": 0,
     }
 
 

@@ -160,7 +160,7 @@ async def test_a_record_has_the_samples_connection_and_time():
         await node.record(tcp_record(DROPPED, "10.0.0.1", "10.0.0.2", (40000, 80), packets=4, age=3_000_000))
         answer = await node.answer()
         (record,) = answer.records
-        assert msgspec.structs.astuple(record)[2:] == ("net", DROPPED, "10.0.0.1", "10.0.0.2", 6, 40000, 80, 4)
+        assert msgspec.structs.astuple(record)[2:10] == ("net", DROPPED, "10.0.0.1", "10.0.0.2", 6, 40000, 80, 4)
         assert began - 4 <= record.time <= time.time() - 3
         assert [(holder.pod, holder.addresses) for holder in answer.holders] == [("web", ("10.0.0.2",))]
 

@@ -274,7 +274,7 @@ def test_the_command_names_each_node_with_missing_records():
     gaps = (Gap(start=START, end=START + timedelta(seconds=10)), Gap(start=START))
     silent = [NodeRecords(node=name, state="unreachable", reason="No answer.") for name in "cd"]
     assert list(shortcomings([working, replace(working, node="b", lost=3, gaps=gaps), *silent])) == [
-        "b recorded nothing from 09:02:14 to 09:02:24: too many samples",
+        "b recorded nothing from 2026-01-01 09:02:14 to 2026-01-01 09:02:24: too many samples",
         "b has lost 3 records",
         "c, d: No answer.",
     ]

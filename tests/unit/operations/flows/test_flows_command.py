@@ -52,7 +52,8 @@ def flows(tmp_path, capsys):
 def test_options_select_flows(flows, options, selected):
     status, printed, output = flows(options)
     assert (status, printed) == (0, selected)
-    assert ("no flow matches; the records reach back to 09:02:14" in output.err) == (not selected)
+    assert ("no flow matches" in output.err) == (not selected)
+    assert "the records of node1 cover the time from 2026-01-01 09:02:14 UTC" in output.err
 
 
 @pytest.mark.parametrize(

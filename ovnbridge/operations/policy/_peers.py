@@ -1,0 +1,172 @@
+"""Chooses the peer of a suggested rule for each end of a connection: a selector, or an ipBlock."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from ovnbridge.compile.options import options
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.flows.workload import lasting_labels, workload_of
+from ovnbridge.model.kube import Pod
+from ovnbridge.operations.flows._tally import ANYWHERE, MOST_OUTSIDE, Seen
+from ovnbridge.operations.flows.flow import Endpoint
+from ovnbridge.operations.policy._published import Published
+from ovnbridge.operations.policy._selectors import Selector, Selectors, Workload, shared_labels, without_release
+
+
+@dataclass(frozen=True, kw_only=True)
+class Context:
+    """What a suggestion needs beside the connections. An address in one of `cidrs` gets that CIDR as its peer."""
+
+    selectors: Selectors = field(default_factory=dict)
+    published: Sequence[Published] = ()
+    cidrs: Sequence[str] = ()
+    sees: Callable[[str], bool] = lambda _: True
+    """Whether the user may learn the names in a namespace. "" stands for cluster-scoped objects."""
+
+
+class Peer(NamedTuple):
+    """Pods by namespace and selector, or else a CIDR. With neither, it is the pods of all namespaces."""
+
+    namespace: str = ""
+    selector: Selector = Selector()
+    cidr: str = ""
+    excluded: tuple[str, ...] = ()
+
+    def selects(self, pod: Pod) -> bool:
+        """Return whether this is a selector of a pod."""
+        return pod.metadata.namespace == self.namespace and self.selector.matches(pod.metadata.all_labels())
+
+    def spec(self, namespace: str) -> dict[str, Any]:
+        """Return the peer as a policy of a namespace has it."""
+        if self.cidr:
+            return {"ipBlock": {"cidr": self.cidr, **({"except": list(self.excluded)} if self.excluded else {})}}
+        if not self.namespace:
+            return {"namespaceSelector": {}}
+        pods = {"podSelector": self.selector.spec()}
+        if self.namespace == namespace:
+            return pods
+        return {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": self.namespace}}, **pods}
+
+
+class Peers:
+    """The peers for the policies of one namespace. It calls `warn` where a peer is wider or narrower than needed."""
+
+    def __init__(
+        self,
+        reader: Reader,
+        context: Context,
+        pods: Sequence[Pod],
+        ends: Iterable[Endpoint],
+        warn: Callable[[str], None],
+    ) -> None:
+        self.workloads: dict[Peer, set[str]] = {}
+        """The workloads for which each selector was made."""
+        self.opened: set[tuple[Peer, str]] = set()
+        """The published ports that have a rule for outside clients."""
+        self.used_cidrs: set[str] = set()
+        self._reader, self._context, self._pods, self._warn = reader, context, pods, warn
+        self._variants: dict[Workload, list[Any]] = {}
+        """The labels of each workload's recorded and present pods."""
+        for end in ends:
+            self._variants.setdefault(Workload.of(end), []).append(end.labels)
+        for pod in pods:
+            self._variants.get(Workload(pod.metadata.namespace, *workload_of(pod)), []).append(lasting_labels(pod))
+        self._selectors = dict(context.selectors)
+        self._published: dict[Peer, list[Published]] = {}
+
+    def of_pod(self, end: Endpoint) -> Peer:
+        """Return the selector of a pod's workload."""
+        workload = Workload.of(end)
+        if workload.kind == "Pod":  # pods without an owner can reuse a name, and have nothing else in common
+            selector = shared_labels([end.labels])
+        elif workload in self._selectors:
+            selector = self._selectors[workload]
+        else:
+            selector = self._selectors[workload] = self._guessed(workload)
+        peer = Peer(end.namespace, without_release(selector))
+        self.workloads.setdefault(peer, set()).add(workload.name)
+        return peer
+
+    def _guessed(self, workload: Workload) -> Selector:
+        selector = without_release(shared_labels(self._variants[workload]))
+        if selector.labels:
+            labels = ", ".join(f"{key}={value}" for key, value in selector.labels)
+            self._warn(
+                f"no selector of {workload.kind} {workload.namespace}/{workload.name} is known, so the rules select "
+                f"{labels}: remove each label that a release or a failover changes"
+            )
+        return selector
+
+    def published(self, own: Peer) -> list[Published]:
+        """Return the published ports of the pods that a peer selects."""
+        if own not in self._published:
+            names = {pod.metadata.name for pod in self._pods if own.selects(pod)}
+            self._published[own] = sorted({entry for entry in self._context.published if entry.pod in names})
+        return self._published[own]
+
+    def publisher(self, entry: Published) -> str:
+        """Name the Service or the EIP that publishes a port."""
+        return "an EIP" if entry.kind == "EIP" and not self._context.sees("") else f"{entry.kind} {entry.name}"
+
+    def of_other(self, seen: Seen, direction: str) -> list[Peer]:
+        """Return the peers for the other end of a connection. `direction` is that of the rule."""
+        own, other = (seen.destination, seen.source) if direction == "ingress" else (seen.source, seen.destination)
+        rule = f"the {direction} rule of {own.workload} for {seen.port}"
+        if other.pod and self._context.sees(other.namespace):
+            return [self.of_pod(other)]
+        if other.pod:
+            self._warn(f"{rule} allows all pods, because its peer is outside your namespaces: ask for its labels")
+            return [Peer()]
+        if other.address in ANYWHERE:
+            return self._for_many(own, other, rule)
+        if given := [cidr for cidr in self._context.cidrs if address.contains(cidr, other.address)]:
+            self.used_cidrs.update(given)
+            self.opened.add((self.of_pod(own), seen.port))
+            return [Peer(cidr=cidr) for cidr in given]
+        entries = self.published(self.of_pod(own)) if direction == "ingress" else []
+        entry = next((entry for entry in entries if entry.port in ("", seen.port)), None)
+        if entry is not None and not self._is_in_overlay(own, other):
+            self._warn(f"{rule} allows all outside clients, because {self.publisher(entry)} publishes the port")
+            self.opened.add((self.of_pod(own), seen.port))
+            return self._anywhere(own)
+        self._warn(self._about_one_address(own, other, rule))
+        return [Peer(cidr=f"{other.address}/{128 if ':' in other.address else 32}")]
+
+    def _for_many(self, own: Endpoint, other: Endpoint, rule: str) -> list[Peer]:
+        """The tally keeps only some addresses, so the user's CIDRs cannot be checked against the others."""
+        many = f"it has more than {MOST_OUTSIDE} outside peers"
+        if any(address.family(cidr) == address.family(other.address) for cidr in self._context.cidrs):
+            self._warn(f"{rule} may lack addresses, because {many}: check that the given CIDRs have them all")
+            return []
+        self._warn(f"{rule} allows all outside addresses, because {many}")
+        return self._anywhere(own)
+
+    def _anywhere(self, own: Endpoint) -> list[Peer]:
+        """Return all addresses of the pod's families, without the pods of its own subnet."""
+        subnet = self._reader.get(Subnet, own.subnet)
+        own_cidrs = subnet.spec.cidr_block.split(",") if subnet is not None else []
+        families = {address.family(text) for text in (own.address, *own_cidrs)}
+        excluded = own_cidrs if subnet is not None and not subnet.spec.vlan else []  # a VLAN also has other hosts
+        return [
+            Peer(cidr=cidr, excluded=tuple(text for text in excluded if address.family(text) == address.family(cidr)))
+            for cidr in ANYWHERE
+            if address.family(cidr) in families
+        ]
+
+    def _is_in_overlay(self, own: Endpoint, other: Endpoint) -> bool:
+        """Return whether an address without a name is in the pod's own overlay subnet, as a NAT gateway's is."""
+        subnet = self._reader.get(Subnet, own.subnet)
+        return subnet is not None and not subnet.spec.vlan and address.contains(subnet.spec.cidr_block, other.address)
+
+    def _about_one_address(self, own: Endpoint, other: Endpoint, rule: str) -> str:
+        if other.subnet == options(self._reader).node_switch:
+            node = f"node {other.workload}" if self._context.sees("") else "a node"
+            return f"{other.address} is the join address of {node}: node ports of other nodes stay closed"
+        if other.subnet or self._is_in_overlay(own, other):
+            return f"{other.address} is in a subnet, but its pod is unknown: only the address is allowed"
+        return f"{rule} allows only the recorded outside addresses, and drops all others: widen it with --cidr"
