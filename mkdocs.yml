@@ -58,6 +58,7 @@ nav:
       - guide/qos.md
       - guide/mirroring.md
       - guide/multus.md
+      - guide/hardware-offload.md
       - guide/bgp.md
       - guide/interconnection.md
       - guide/kubevirt.md

@@ -1,7 +1,7 @@
 """What pyproject.toml cannot say: the package also holds the CNI plug-in, compiled here, and the CRDs of manifests/.
 
 `node/cni/install.py` and the lab look for them in the package when there is no source tree around it.
-The lab and its examples are included if the folder lab/ exists. The container image is built from a copy without that folder.
+The lab and its examples are included if the folder lab/ exists. The container image is built from a copy without it.
 """
 
 from __future__ import annotations

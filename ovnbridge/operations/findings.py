@@ -41,6 +41,7 @@ Check = Literal[
     "foreign-entries",
     "foreign-rows",
     "gateway-not-ready",
+    "hardware-offload",
     "held-rows",
     "kernel-differs",
     "lease-without-owner",

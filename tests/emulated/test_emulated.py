@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.mark.slow
 @pytest.mark.timeout(1500)
-@pytest.mark.parametrize("script", ["host_interfaces", "session_affinity", "encrypted_tunnels", "evpn"])
+@pytest.mark.parametrize("script", ["host_interfaces", "session_affinity", "encrypted_tunnels", "evpn", "tc_offload"])
 def test_in_an_emulated_machine(script: str) -> None:
     command = [ROOT / "tools" / "emulated", sys.executable, Path(__file__).with_name(f"{script}.py")]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

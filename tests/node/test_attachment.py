@@ -186,7 +186,7 @@ def test_gateway_checks_that_are_left_out() -> None:
     assert decided(pod(activation_strategy="rarp")).probes == ()
 
 
-@pytest.mark.parametrize("fields", [{"device_id": "0000:00:01.0"}, {"vhost_user_socket_volume": "v"}])
+@pytest.mark.parametrize("fields", [{"vhost_user_socket_volume": "v"}])
 def test_what_is_not_supported_is_refused(fields: dict[str, str]) -> None:
     with pytest.raises(CniError, match="not supported yet"):
         ask(pod(), **fields)

@@ -221,8 +221,6 @@ def _same_pod(pod: Pod, uid: str) -> bool:
 
 
 def _reject_unsupported(request: Request) -> None:
-    if request.device_id:
-        raise CniError(INVALID_CONFIG, "SR-IOV interfaces (deviceID) are not supported yet", stage="validate-request")
     if request.vhost_user_socket_volume:
         raise CniError(INVALID_CONFIG, "vhost-user interfaces are not supported yet", stage="validate-request")
 

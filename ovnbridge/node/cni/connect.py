@@ -1,4 +1,4 @@
-"""Connects a pod interface: creates the veth pair and the OVS port, then waits for `ovn-installed` and the gateway.
+"""Connects a pod interface: creates its link and its OVS port, then waits for `ovn-installed` and the gateway.
 
 `service` calls this for ADD. A worker thread configures the link while Open vSwitch and ovn-controller process the new
 port. After a failure, the port and the link are removed, unless they worked before this request.
@@ -10,6 +10,7 @@ import asyncio
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, TypeVar
 
 from ovnbridge.node.cni import migration
@@ -27,7 +28,7 @@ from ovnbridge.node.cni.request import (
 from ovnbridge.node.cni.result import Result
 from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import netns, packets, reachability, veth
+from ovnbridge.node.linux import _virtual_function, netns, packets, reachability, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.veth import Built, Interface
 from ovnbridge.node.names import localnet_patch_port, nic_names, pod_ids
@@ -108,10 +109,12 @@ class Connector:
             waiting.what = f"ovn-controller has not installed the flows of interface {wanted.host}"
             with self._timed("flows"):
                 await self._wait_for_flows(attachment, wanted)
-            if built.created and not shared:
+            is_in_sandbox = built.index != 0
+            if is_in_sandbox and built.created and not shared:
                 await self._verify_unused(request, attachment, wanted, built)
                 self._kernel.later(packets.announce, request.netns, wanted.name, built.mac, attachment.ips)
-            await self._check_gateways(request, attachment, wanted, built, ended, waiting)
+            if is_in_sandbox:
+                await self._check_gateways(request, attachment, wanted, built, ended, waiting)
         except BaseException:
             if not keep:
                 await self._undo(wanted.host)
@@ -170,7 +173,8 @@ class Connector:
         def on_pair() -> None:
             loop.call_soon_threadsafe(paired.set)
 
-        building = asyncio.create_task(self._kernel.run(veth.build, wanted, request.netns, on_pair))
+        build = partial(_virtual_function.build, request.device_id) if request.device_id else veth.build
+        building = asyncio.create_task(self._kernel.run(build, wanted, request.netns, on_pair))
         waiting = asyncio.create_task(paired.wait())
         try:
             await asyncio.wait((building, waiting), return_when=asyncio.FIRST_COMPLETED)
@@ -279,7 +283,7 @@ class Connector:
         except SwitchError as error:
             log.warning("port not removed", interface=host, error=error)
         try:
-            await self._kernel.run(veth.remove, host)
+            await self._kernel.run(_virtual_function.remove, host)
         except OSError as error:
             log.warning("link not removed", interface=host, error=error)
 

@@ -12,6 +12,7 @@ import socket
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
@@ -35,7 +36,7 @@ from ovnbridge.node.cni.result import Result
 from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import netns, veth
+from ovnbridge.node.linux import _virtual_function, netns, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
@@ -301,7 +302,7 @@ class CniService:
             return
         try:
             await self._ports.remove(host)
-            await self._kernel.run(veth.remove, host)
+            await self._kernel.run(_virtual_function.remove, host)
         except (SwitchError, OSError) as error:
             raise CniError(TRY_AGAIN_LATER, "del nic failed", str(error), stage="delete-nic") from None
 
@@ -328,8 +329,9 @@ class CniService:
             ]
             if not self._switch.installed(wanted.host):
                 found.append(f"{wanted.host} is not programmed by ovn-controller")
+        problems = partial(_virtual_function.problems, request.device_id) if request.device_id else veth.problems
         try:
-            found += await self._kernel.run(veth.problems, wanted, request.netns)
+            found += await self._kernel.run(problems, wanted, request.netns)
         except (netns.NamespaceGone, OSError) as error:
             found.append(str(error))
         if found:

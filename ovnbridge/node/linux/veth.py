@@ -161,23 +161,27 @@ def problems(wanted: Interface, path: str) -> list[str]:
         host, link = read_link(outside, wanted.host), read_link(inside, wanted.name)
         if host is None or link is None:
             return [f"interface {wanted.host if host is None else wanted.name} does not exist"]
-        found = [
-            text
-            for wrong, text in (
-                (host.peer_index != link.index, f"{wanted.name} is not the peer of {wanted.host}"),
-                (not host.up or not link.up, f"{wanted.name} is down"),
-                (bool(wanted.mac) and link.mac != wanted.mac, f"{wanted.name} has MAC {link.mac}, not {wanted.mac}"),
-            )
-            if wrong
-        ]
-        missing = set(wanted.addresses) - set(read_addresses(inside, link.index))
-        found += [f"{wanted.name} lacks address {address}" for address in sorted(missing)]
-        found += [
-            f"{wanted.name} lacks the default route via {gateway}"
-            for gateway in wanted.gateways
-            if not _has_default(inside, link.index, gateway)
-        ]
-    return found
+        differences = _differences(inside, wanted, link)
+    if host.peer_index != link.index:
+        differences.append(f"{wanted.name} is not the peer of {wanted.host}")
+    if link.up and not host.up:
+        differences.append(f"{wanted.name} is down")
+    return differences
+
+
+def _differences(inside: Netlink, wanted: Interface, link: HostLink) -> list[str]:
+    """Return how the link in the sandbox differs from its desired configuration."""
+    differences = []
+    if not link.up:
+        differences.append(f"{wanted.name} is down")
+    if wanted.mac and link.mac != wanted.mac:
+        differences.append(f"{wanted.name} has MAC {link.mac}, not {wanted.mac}")
+    for address in sorted(set(wanted.addresses) - set(read_addresses(inside, link.index))):
+        differences.append(f"{wanted.name} lacks address {address}")
+    for gateway in wanted.gateways:
+        if not _has_default(inside, link.index, gateway):
+            differences.append(f"{wanted.name} lacks the default route via {gateway}")
+    return differences
 
 
 def drop_default_routes(path: str, families: Iterable[int]) -> None:

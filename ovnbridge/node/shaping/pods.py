@@ -17,7 +17,7 @@ from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.compile import limits
 from ovnbridge.node.compile.switch import PodPort
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import snapshot, tc
+from ovnbridge.node.linux import _virtual_function, snapshot, tc
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netns import NamespaceGone
 from ovnbridge.node.names import provider_of
@@ -140,6 +140,10 @@ class PodTraffic:
         meta, before = pod.metadata, limits.from_text(port.limits or "")
         settings, problems = requests.values(meta.all_annotations(), provider_of(port.ids), before)
         caps = self._shared.caps(name)
+        if (settings or caps) and await self._kernel.run(_virtual_function.is_representor, name):
+            message = "limits have no effect on a virtual function, whose packets bypass the node's qdiscs"
+            self._emit_event(pod, "Warning", "PodQoSUpdateFailed", message)
+            return
         text, own = limits.to_text(settings | limits.shared(caps)), limits.to_text(settings)
         before.pop(limits.SHARED, None)
         changed = own != limits.to_text(before)

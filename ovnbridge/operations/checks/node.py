@@ -77,6 +77,8 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     cni: InForce = InForce()
     userspace: bool = False
     """Whether br-int uses the userspace datapath."""
+    offload: str = ""
+    """With `hw-offload`, a summary of the datapath flows."""
 
 
 def _pods(facts: Facts, node: NodeFacts) -> Iterator[tuple[str, Pod]]:
@@ -253,6 +255,12 @@ def kernel(_: Facts, node: NodeFacts) -> _Found:
         yield Finding("kernel-differs", "error", (f"Node {node.name}",), message, _REPAIRED)
 
 
+def _offloaded_flows(_: Facts, node: NodeFacts) -> _Found:
+    if node.offload:
+        action = "`ovs-appctl dpctl/dump-flows -m` shows each flow"
+        yield Finding("hardware-offload", "note", (f"Node {node.name}",), node.offload, action)
+
+
 def _broken(message: str) -> Finding:
     return Finding("node-interface", "error", (f"Link {NODE_INTERFACE}",), message, _REPAIRED)
 
@@ -268,6 +276,7 @@ CHECKS: Final[tuple[Callable[[Facts, NodeFacts], _Found], ...]] = (
     pods_without_port,
     stale_links,
     mtu,
+    _offloaded_flows,
 )
 
 

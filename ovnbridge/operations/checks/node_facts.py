@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
 from ovnbridge.model.kube import Node
 from ovnbridge.model.ovn import Key
+from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.node.cni.chain import InForce
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.dataplane.inspection import differences
@@ -24,6 +26,7 @@ from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.names import NODE_INTERFACE, pod_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import HostLink
+from ovnbridge.operations.checks import _offload
 from ovnbridge.operations.checks.node import NodeFacts, Port
 from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.plans.node import ask_agent, change_line, node_rows
@@ -32,6 +35,7 @@ from ovnbridge.operations.sources.live import SECONDS, Unreadable, loaded
 from ovnbridge.ovsdb.client import Database
 
 _AGENT_SECONDS: Final = 2.0
+_SETTINGS: Final = {"Open_vSwitch": ("other_config",)}
 
 
 def ports_of(interfaces: Mapping[str, Mapping[str, Any]], exists: Callable[[str], bool]) -> Iterator[Port]:
@@ -78,6 +82,7 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
         mtu_request=requests.get(NODE_INTERFACE, 0),
         links=await asyncio.to_thread(_with_links, host, ports),
         controller=await _controller_status(),
+        offload=await _offload_summary(remote),
     )
 
 
@@ -141,6 +146,22 @@ async def _cni(port: int) -> InForce:
         return msgspec.json.decode(await ask_agent(port, "POST", "/cni", _AGENT_SECONDS), type=InForce)
     except (InputError, msgspec.DecodeError):
         return InForce()
+
+
+async def _offload_summary(remote: str) -> str:
+    """Return what became of the datapath flows, or "" unless Open vSwitch has `hw-offload`."""
+    database = Database(name="Open_vSwitch", remotes=[remote], columns=_SETTINGS, leader_only=False)
+    try:
+        async with loaded(database, [remote]):
+            pass
+        if all(row["other_config"].get("hw-offload") != "true" for row in database.rows["Open_vSwitch"].values()):
+            return ""
+        control = control_socket(Path(remote.removeprefix("unix:")).parent, "ovs-vswitchd")
+        return _offload.summary(_offload.count(await ask(control, "dpctl/dump-flows", "-m", seconds=SECONDS)))
+    except Unreadable:
+        return ""
+    except ControlError as error:
+        return f"the datapath flows cannot be read: {error}"
 
 
 async def _controller_status() -> str:
