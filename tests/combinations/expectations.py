@@ -33,6 +33,8 @@ from tests.combinations.model import (
 Address = IPv4Address | IPv6Address
 PROBING_NODES = ("node1", "node3")
 
+_BALANCED_ON_SWITCH = ((Hop.CLUSTER_IP,), (Hop.HAIRPIN,))
+
 
 @dataclass(frozen=True)
 class Probe:
@@ -213,6 +215,17 @@ def _neighbours_of_hosts(cluster):
 
 def _verdicts(cluster, probe, route):
     """Return what the policies may decide on a route: {True}, {False}, or both where the documents leave it open."""
+    verdicts = _verdicts_on_first_packet(cluster, probe, route)
+    if probe.sender in cluster and route.hops in _BALANCED_ON_SWITCH:
+        # The subnet's `from-lport` ACLs see the server's address in all later packets.
+        server = cluster.address_of(cluster[route.receiver], probe.address.version)
+        port = SERVER_PORTS[probe.protocol]
+        if not firewall.subnet_lets_out(cluster, cluster[probe.sender], server, probe.protocol, port):
+            return verdicts | {False}
+    return verdicts
+
+
+def _verdicts_on_first_packet(cluster, probe, route):
     if route.receiver == probe.sender:
         has_rules = cluster.all((NetworkPolicy, SecurityGroup, SubnetAcl)) or cluster.all(Subnet, private=True)
         return {True, False} if has_rules and Hop.CLUSTER_IP not in route.hops else {True}
@@ -226,7 +239,7 @@ def _leaving(cluster, probe, route):
     if not firewall.subnet_lets_out(cluster, pod, probe.address, probe.protocol, probe.port):
         return {False}
     destination = probe.address
-    if route.hops in ((Hop.CLUSTER_IP,), (Hop.HAIRPIN,)):
+    if route.hops in _BALANCED_ON_SWITCH:
         # The sender's switch translates, and its rules see the server.
         destination = cluster.address_of(cluster[route.receiver], probe.address.version)
         # The frame is addressed to the router, even if the server is in the same subnet.

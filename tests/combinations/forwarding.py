@@ -361,6 +361,10 @@ class _Packet:
                 arrival, certain=arrival.certain and ways_back.isdisjoint({Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY})
             )
         certain = ways_back == {Hop.NAT_GATEWAY} and _gateway_forwards(cluster, holder, self.family)
+        forwarded_ports = cluster.all(Dnat, internal=server.name, protocol=self.protocol)
+        if any(isinstance(cluster.holder_of(other), Attachment) for other in forwarded_ports):
+            # All replies from that port leave through OVN.
+            certain = False
         if isinstance(rule, Dnat) and cluster.all(Fip, eip=rule.eip):
             # With Kube-OVN, a floating IP takes all ports of its address.
             certain = False

@@ -147,6 +147,13 @@ def test_a_forwarded_port_leads_to_its_pod():
     assert outcome(cluster, "outside", "172.31.0.42") == "blocked"
 
 
+def test_a_port_that_ovn_forwards_may_not_answer_a_nat_gateway():
+    through_gateway = (*GATEWAY, Dnat("outer", "third", "db", Protocol.TCP, 8000))
+    assert outcome(cluster_with(*through_gateway), "outside", "172.28.0.52", 8000) == "db from 203.0.113.10"
+    through_both = (*through_gateway, *ATTACHED, Dnat("dnat", "first", "db", Protocol.TCP, 8000))
+    assert outcome(cluster_with(*through_both), "outside", "172.28.0.52", 8000) == "unspecified"
+
+
 def test_a_service_belongs_to_one_vpc_and_policies_see_its_backend():
     service = Service("service", "blue-net", 70, "web")
     assert outcome(cluster_with(service), "db", "10.96.0.70", 80) == "web from 10.41.0.22"

@@ -13,11 +13,13 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from ovnbridge.compile.addresses._slots import port_slot, refusal
+from ovnbridge.compile.nat._balancers import is_router_endpoint
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
-from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, IptablesSnatRule
+from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, IptablesSnatRule, VpcNatGateway
 from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Rule, Translation, internals, port_number, translations
+from ovnbridge.model.service import Backend
 
 _INDEX: Final = "iptables-slots"
 KINDS: Final = {"IptablesDnatRule": DNAT, "IptablesFIPRule": FIP, "IptablesSnatRule": SNAT}
@@ -73,18 +75,26 @@ def conflict(reader: Reader, rule: Rule, gateway: str, wanted: Translation) -> s
 
 
 def precedences(reader: Reader, rule: Rule) -> Iterator[str]:
-    """Yield a remark for each floating IP that takes traffic from a rule in force."""
+    """Yield a remark for each other rule that takes traffic from a rule in force."""
     gateway = rule.status.nat_gw_dp
     for own in translations(rule):
         if own.kind == DNAT:
             for user in reader.by(_INDEX, f"held {gateway} {own.external} {FIP}"):
                 yield f"{user} takes all traffic of {own.external}, so this rule has no effect: use another EIP"
+            yield from _replies_through_ovn(reader, gateway, own)
             continue
         # A floating IP precedes younger ones of its internal address, and SNAT rules for only that address.
         users = reader.by(_INDEX, f"source {gateway} {address.network(own.internal)}")
         first = min(users, default=None)
         if first is not None and (own.kind == SNAT or first < _user(rule)):
             yield f"connections from {own.internal} leave with the EIP of {first}"
+
+
+def _replies_through_ovn(reader: Reader, name: str, forward: Translation) -> Iterator[str]:
+    gateway = reader.get(VpcNatGateway, name)
+    server = Backend(forward.internal, forward.internal_port)
+    if gateway is not None and is_router_endpoint(reader, gateway.spec.vpc, forward.protocol, server):
+        yield f"an OvnDnatRule or a RouterLBRule takes the replies from {server}: forward to another port"
 
 
 def _slots(rule: Rule) -> Iterator[tuple[str, User]]:

@@ -18,6 +18,7 @@ from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import OWN_EIPS
 from ovnbridge.model.ovn import Key
+from ovnbridge.model.service import Backend
 
 _VIPS: Final = "EipBalancerAddresses"
 """World table: the addresses that each load balancer for EIPs serves. Key: name."""
@@ -27,8 +28,13 @@ _LONGEST_ANNOTATION: Final = 32 * 1024
 
 class _RouterBalancer(NamedTuple):
     vpc: str
-    backends: frozenset[str]
-    is_udp: bool
+    protocol: str
+    endpoints: frozenset[str]
+    """The backends with their ports."""
+
+    @property
+    def backends(self) -> set[str]:
+        return set(map(_host, self.endpoints))
 
 
 _BACKENDS: Final = Catalogue(
@@ -37,8 +43,18 @@ _BACKENDS: Final = Catalogue(
 _UDP_BACKENDS: Final = Catalogue(
     "router-udp-backends",
     _BACKENDS.table,
-    lambda balancer: [(balancer.vpc, host) for host in balancer.backends if balancer.is_udp],
+    lambda balancer: [(balancer.vpc, host) for host in balancer.backends if balancer.protocol == "udp"],
 )
+_ENDPOINTS: Final = Catalogue(
+    "router-endpoints",
+    _BACKENDS.table,
+    lambda balancer: [(f"{balancer.vpc} {balancer.protocol} {endpoint}", "") for endpoint in balancer.endpoints],
+)
+
+
+def is_router_endpoint(reader: Reader, vpc: str, protocol: str, endpoint: Backend) -> bool:
+    """Return whether a load balancer of a VPC's router forwards to a port, and so takes all replies from it."""
+    return reader.any(_ENDPOINTS.name, f"{vpc} {protocol} {endpoint}")
 
 
 def udp_backends(reader: Reader, vpc: str) -> list[str]:
@@ -94,8 +110,7 @@ def _router_balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str,
     if not vpc:
         return str(key), None
     endpoints = ",".join(row["vips"].values()).split(",")
-    backends = frozenset(map(_host, filter(None, endpoints)))
-    return str(key), _RouterBalancer(vpc, backends, is_udp=row.get("protocol") == "udp")
+    return str(key), _RouterBalancer(vpc, row.get("protocol") or "tcp", frozenset(filter(None, endpoints)))
 
 
 def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
@@ -103,5 +118,5 @@ def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, f
 
 
 UNIT: Final = Unit("eips-for-nodes", "Options", _eips_for_nodes)
-INDEXES: Final = (_BACKENDS, _UDP_BACKENDS)
+INDEXES: Final = (_BACKENDS, _UDP_BACKENDS, _ENDPOINTS)
 FACTS: Final = (Fact("Load_Balancer", _BACKENDS.table, _router_balancer), Fact("Load_Balancer", _VIPS, _vip_addresses))

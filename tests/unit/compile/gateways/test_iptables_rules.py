@@ -9,8 +9,9 @@ import pytest
 
 from ovnbridge.engine.items import Event
 from ovnbridge.model.nat_gateway import BINDING, REPORTS, Limit, Report, Translation, encode, fingerprint, plan_digest
-from tests.support.cluster import Cluster, Json, key_of, merged, subnet
+from tests.support.cluster import Cluster, Json, key_of, merged, subnet, underlay, vpc
 from tests.support.everything import made
+from tests.support.scenarios import nat as ovn_nat
 from tests.support.scenarios.nat_gateways import (
     POD,
     applied,
@@ -270,6 +271,15 @@ def remark(cluster: Cluster, rule: Json) -> str:
     (ready,) = cluster.get(*key_of(rule))["status"]["conditions"]
     assert ready["status"] == "True"
     return ready.get("message", "")
+
+
+@pytest.mark.parametrize(("port", "is_reported"), [("8080", True), ("8081", False)])
+def test_a_port_that_ovn_forwards_too_is_reported(port: str, is_reported: bool) -> None:
+    in_ovn = made("OvnDnatRule", "o", ovnEip="o", vpc="v", v4Ip="10.0.1.5", externalPort="80", internalPort=port)
+    attached = (*ovn_nat.GATEWAYS, *underlay(), ovn_nat.EXTERNAL, vpc("v", enableExternal=True), ovn_nat.eip("o", 20))
+    cluster = running(E, dnat()).apply(*attached, in_ovn)
+    cluster.run()
+    assert ("takes the replies from 10.0.1.5:8080" in remark(cluster, dnat())) == is_reported
 
 
 def test_an_eip_shows_all_three_uses() -> None:
