@@ -7,7 +7,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from ovnbridge.model.flows import _naming, wire
+from ovnbridge.model.flows import wire
 from ovnbridge_lab.processes import complete
 
 FLAG = "--flow-records"
@@ -27,7 +27,10 @@ metadata: {{name: {account}}}
 roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:{account}"}}
 subjects: [{{kind: ServiceAccount, name: {account}, namespace: kube-system}}]
 """
-ACCESS = "---\n".join(_ACCOUNT.format(account=server.ACCOUNT, **server.RESOURCE) for server in (wire, _naming))
+_READER = _ACCOUNT.format(account=wire.ACCOUNT, **wire.RESOURCE)
+# The lab also runs release 0.2.0, from which it could not import these names.
+_EXPORTER = _ACCOUNT.format(account="kube-ovn-flow-export", group="ovnbridge.io", resource="flownames")
+ACCESS = f"{_READER}---\n{_EXPORTER}"
 _EXPORT_SECONDS = 1.5
 """Longer than ovs-vswitchd keeps a record in its cache."""
 
