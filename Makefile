@@ -134,7 +134,8 @@ test-integrations: test-tools nodes image
 	@$(IMAGE_PYTEST) $(INTEGRATIONS)
 
 test-console: test-tools kube
-	@tools/system-packages chromium
+	@tools/system-packages chromium fonts-inter
+	@tools/build-console --check
 	@$(IMAGE_PYTEST) -s $(LONG) tests/console
 
 test-faults: test-tools kube

@@ -53,6 +53,7 @@ nav:
       - guide/vpc-services.md
       - guide/network-policies.md
       - guide/flow-records.md
+      - guide/flow-export.md
       - guide/console.md
       - guide/security-groups.md
       - guide/qos.md
@@ -93,6 +94,7 @@ nav:
       - reference/logs.md
       - reference/services.md
       - reference/policies.md
+      - reference/flow-format.md
       - reference/nat.md
       - reference/host-networking.md
       - reference/api-access.md

@@ -1,18 +1,21 @@
-"""Folds flow records into one row for each connection and verdict, and into the edges of a service map."""
+"""Folds flow records into one row for each connection and verdict."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from ovnbridge.console._edges import Edge as Edge
+from ovnbridge.console._edges import edges_of
+from ovnbridge.console._edges import port_text as port_text
+from ovnbridge.console._edges import workload_text as workload_text
 from ovnbridge.console.viewer import Viewer
-from ovnbridge.model.flows._flow import port_label
 from ovnbridge.model.flows.wire import _Ring
 from ovnbridge.operations.flows._coverage import Covered, covered, note_left_out, ring_of, shortened
 from ovnbridge.operations.flows._tally import Tally
@@ -24,15 +27,12 @@ from ovnbridge.operations.flows.flow import (
     FlowReader,
     NodeRecords,
     Policy,
-    Verdict,
 )
 
 MOST_KEPT: Final = 20_000
 """The rows of allowed connections in memory, and those of drops. Probes and checks have a tenth of that."""
 MOST_ROWS: Final = 300
 MOST_EDGES: Final = 150
-_MOST_MAPPED_ADDRESSES: Final = 6
-_OTHER_ADDRESSES: Final = "other addresses"
 _WHOLE_POLL: Final = 1_000_000
 _EVICT_EVERY: Final = 10_000
 _SAME_ATTEMPT: Final = timedelta(seconds=3)
@@ -56,14 +56,28 @@ class Row(msgspec.Struct, frozen=True):
     egress: tuple[Policy, ...] = ()
 
 
-class Edge(msgspec.Struct, frozen=True):
-    """The rows between two workloads or addresses that have one verdict."""
+@dataclass(slots=True)
+class _Kept:
+    """What the flows of one row have added up to. Most flows change only the time and the count."""
 
-    source: str
-    target: str
-    verdict: Verdict
-    ports: tuple[str, ...]
+    flow: Flow
+    first: datetime
+    last: datetime
     packets: int
+
+    def add(self, flow: Flow) -> None:
+        self.packets += flow.packets
+        if flow.time < self.last:
+            self.first = min(self.first, flow.time)
+            return
+        self.last = flow.time
+        if (flow.explanation, flow.handshake) != (self.flow.explanation, self.flow.handshake):
+            self.flow = _compact(flow)
+
+    def row(self) -> Row:
+        if (self.flow.time, self.flow.packets) != (self.last, self.packets):
+            self.flow = replace(self.flow, time=self.last, packets=self.packets)
+        return Row(self.flow, self.first)
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,7 +101,7 @@ class Connections:
 
     def __init__(self, reader: FlowReader) -> None:
         self._reader = reader
-        self._rows: dict[_Ring, dict[_Key, Row]] = {"allowed": {}, "dropped": {}, "other": {}}
+        self._rows: dict[_Ring, dict[_Key, _Kept]] = {"allowed": {}, "dropped": {}, "other": {}}
         self._evicted: dict[_Ring, datetime] = {}
         self._tally = Tally()
         """The same flows by workload, for suggestions. It keeps a connection after its row is evicted."""
@@ -107,7 +121,7 @@ class Connections:
         """Return the table and the map. The filter sees only what the viewer sees, so it reveals no hidden name."""
         await self._poll()
         rows = sorted(self._visible(viewer, wanted), key=lambda row: (_ORDER[row.flow.verdict], -row.first.timestamp()))
-        edges = _edges(rows)
+        edges = edges_of([row.flow for row in rows])
         nodes = tuple(node for node in self._nodes_of_rows(viewer) if wanted.node in ("", node.node))
         return Table(
             rows=tuple(rows[:MOST_ROWS]),
@@ -144,22 +158,20 @@ class Connections:
 
     def _add(self, flow: Flow) -> None:
         rows, key = self._rows[ring_of(flow)], _Key(_connection(flow), flow.direction, flow.verdict)
-        known = rows.pop(key, None)
-        if known is None:
-            rows[key] = Row(_compact(flow), flow.time)
-            return
-        is_same = (flow.explanation, flow.handshake) == (known.flow.explanation, known.flow.handshake)
-        latest = known.flow if is_same or flow.time < known.flow.time else _compact(flow)
-        merged = replace(latest, time=max(flow.time, known.flow.time), packets=known.flow.packets + flow.packets)
-        rows[key] = Row(merged, min(known.first, flow.time))
+        kept = rows.pop(key, None)
+        if kept is None:
+            kept = _Kept(_compact(flow), flow.time, flow.time, flow.packets)
+        else:
+            kept.add(flow)
+        rows[key] = kept
 
     def _evict(self) -> None:
         """Remove the rows that were seen least recently."""
         for ring, rows in self._rows.items():
             excess = len(rows) - (MOST_KEPT // 10 if ring == "other" else MOST_KEPT)
             if excess > 0:
-                oldest = sorted(rows.items(), key=lambda entry: entry[1].flow.time)[:excess]
-                note_left_out(self._evicted, [rows.pop(key).flow for key, _ in oldest])
+                oldest = sorted(rows.items(), key=lambda entry: entry[1].last)[:excess]
+                note_left_out(self._evicted, [rows.pop(key).row().flow for key, _ in oldest])
 
     def _visible(self, viewer: Viewer, wanted: FlowFilter) -> Iterator[Row]:
         """Yield one row for a connection between two pods: that of its destination, which has the final verdict.
@@ -168,7 +180,8 @@ class Connections:
         """
         asks_for_source = bool(wanted.direction or wanted.node or wanted.policy)
         for rows in self._rows.values():
-            for key, row in rows.items():
+            for key, kept in rows.items():
+                row = kept.row()
                 shown = self._shown(row, viewer, wanted)
                 if shown is None:
                     continue
@@ -206,7 +219,8 @@ class Connections:
         return tuple(policy for policy in policies if viewer.sees(policy.namespace))
 
     def _find(self, key: _Key) -> Row | None:
-        return self._rows["allowed" if key.verdict == "allowed" else "dropped"].get(key) or self._rows["other"].get(key)
+        kept = self._rows["allowed" if key.verdict == "allowed" else "dropped"].get(key) or self._rows["other"].get(key)
+        return kept.row() if kept is not None else None
 
 
 def for_tenant(flow: Flow, viewer: Viewer) -> Flow:
@@ -230,17 +244,6 @@ def for_tenant(flow: Flow, viewer: Viewer) -> Flow:
         policies=own,
         explanation=flow.explanation if whole else "decided outside your namespaces",
     )
-
-
-def port_text(flow: Flow) -> str:
-    """Format the destination port as the commands take it, such as `tcp/80`."""
-    return port_label(flow.protocol, flow.destination.port)
-
-
-def workload_text(end: Endpoint) -> str:
-    """Name an end by its workload as `namespace/name`, or else by its node or address."""
-    name = end.workload or end.pod
-    return f"{end.namespace}/{name}" if end.namespace else name or end.address
 
 
 def _connection(flow: Flow) -> tuple[object, ...]:
@@ -273,28 +276,3 @@ def _shared(value: Any) -> Any:
 
 def _anonymous(records: NodeRecords) -> NodeRecords:
     return replace(records, node="", reason="")
-
-
-def _edges(rows: Sequence[Row]) -> list[Edge]:
-    """Many addresses without a name would fill the map, so they then share one box."""
-    ends = (end for row in rows for end in (row.flow.source, row.flow.destination))
-    are_many = len({end.address for end in ends if _map_name(end) == end.address}) > _MOST_MAPPED_ADDRESSES
-
-    def name(end: Endpoint) -> str:
-        return _OTHER_ADDRESSES if are_many and _map_name(end) == end.address else _map_name(end)
-
-    groups: dict[tuple[str, str, Verdict], list[Flow]] = {}
-    for flow in (row.flow for row in rows):
-        groups.setdefault((name(flow.source), name(flow.destination), flow.verdict), []).append(flow)
-    return [
-        Edge(*ends, tuple(sorted({port_text(flow) for flow in flows})[:10]), sum(flow.packets for flow in flows))
-        for ends, flows in groups.items()
-    ]
-
-
-def _map_name(end: Endpoint) -> str:
-    if end.workload or end.pod:
-        return workload_text(end)
-    if end.services:
-        return f"Service {end.services[0]}"
-    return f"EIP {end.eip}" if end.eip else end.address

@@ -288,6 +288,14 @@ def contains(cidr_block: str, addresses: str) -> bool:
     return True
 
 
+def _valid_and_contains(cidr_block: str, host: str) -> bool:
+    """Like `contains`, for the CIDRs of a Subnet that the controller may have rejected."""
+    try:
+        return contains(cidr_block, host)
+    except ValueError:
+        return False
+
+
 @lru_cache(maxsize=8192)
 def _spans(cidr_block: str) -> dict[int, tuple[int, int]]:
     """Return the first and last address of each CIDR, by IP version."""

@@ -26,7 +26,10 @@ from ovnbridge.console.viewer import Viewer
 from ovnbridge.operations.findings import Finding
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
-ROUTES = [("GET", "overview"), ("GET", "topology"), ("GET", "flows"), ("POST", "trace"), ("POST", "what-if")]
+ROUTES = [
+    *(("GET", route) for route in ("overview", "topology", "flows", "flow-choices")),
+    *(("POST", route) for route in ("trace", "what-if", "suggest")),
+]
 
 
 @pytest.fixture(scope="module")
@@ -168,7 +171,8 @@ async def test_flows_are_folded_with_drops_first(ask):
         ("db", "dropped", 2),
         ("api", "allowed", 1),
     ]
-    assert "port" in (await ask("operator", "flows?port=http", 400))["error"]
+    assert "port http: give a number" in (await ask("operator", "flows?port=http", 400))["error"]
+    assert [row["flow"] for row in (await ask("operator", "flows?pod=shop/web"))["rows"]] == rows
 
 
 async def test_the_table_is_bounded(monkeypatch):
@@ -288,6 +292,8 @@ async def test_no_answer_to_a_tenant_has_a_name_of_others(ask):
         ("overview", {}),
         ("topology", {}),
         ("flows", {}),
+        ("flow-choices", {}),
+        ("suggest", {"namespace": "shop"}),
         ("trace", {"source": "shop/web", "target": ADDRESSES["hush/hush-vault"], "port": "tcp/8080"}),
         ("trace", {"source": "shop/web", "target": ADDRESSES["hush/hush-client"], "port": "tcp/8080"}),
         ("trace", {"source": "10.99.0.11", "target": "shop/db", "port": "tcp/5432", "vpc": "ovn-cluster"}),

@@ -35,6 +35,7 @@ async def test_the_installed_console_shows_health_flows_and_traces():
         helm = [ROOT / "tools" / "helm", "template", "ovnbridge", CHART, "-n", "kube-system"]
         values = ["-f", CHART / "examples" / "no-kernel-module.yaml"]
         values += ["--set=ovnbridge.console=true,ovnbridge.flowRecords=all,ovnbridge.pinger=false"]
+        values += ["--set=ovnbridge.flowExport.stdout=true"]
         manifest = subprocess.run([*helm, *values], capture_output=True, text=True, check=True).stdout
         await lab.kubectl("apply", "--server-side", "-f", "-", input=manifest)
         await lab.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=400s", timeout=410)
@@ -72,6 +73,14 @@ async def test_the_installed_console_shows_health_flows_and_traces():
             return [row for row in table["rows"] if row["flow"]["destination"]["pod"] == web["metadata"]["name"]]
 
         await until(recorded, "the flow of a ping", timeout=90)
+
+        async def exported():
+            """Only the controller can explain a flow, so the agent has found it and may ask it."""
+            logs = await lab.kubectl("-n", "kube-system", "logs", "-l", "app=kube-ovn-cni", "--tail=-1")
+            flows = (json.loads(line) for line in logs.splitlines() if line.startswith('{"time"'))
+            return any(flow["protocol"] == "icmp" and flow["explanation"] == "No policy applies." for flow in flows)
+
+        await until(exported, "the flow in an agent's output", timeout=90)
         question = {"source": "first-light/client", "target": web["status"]["podIP"], "port": "icmp"}
         trace = json.loads(await get("api/trace", "--data", json.dumps(question)))
         assert trace["verdict"] == "delivered"

@@ -53,8 +53,9 @@ export function useAnswer<T>(path: string | null, { body, seconds = 0 }: { body?
         }
       } catch (error) {
         const { message, status } = error as Failure;
-        if (active)
-          setAnswer((last) => ({ value: status === 403 ? undefined : last.value, error: message, waiting: false }));
+        // The last value would be wrong for an invalid filter, and forbidden after a lost permission.
+        const outdated = status === 400 || status === 403;
+        if (active) setAnswer((last) => ({ value: outdated ? undefined : last.value, error: message, waiting: false }));
       }
       if (active && seconds) timer = setTimeout(() => ask(false), seconds * 1000);
     };

@@ -13,6 +13,7 @@ export interface Arrow {
   target: string;
   label: string;
   tone?: string;
+  marked?: boolean;
 }
 
 interface Point {
@@ -20,15 +21,22 @@ interface Point {
   y: number;
 }
 
+/** A box in the layout. The point is its centre. */
+interface Node extends Point {
+  width: number;
+}
+
 interface Placed {
   shape: string;
   width: number;
   height: number;
   corners: Map<string, Point>;
-  routes: { points: Point[]; label: Point }[];
+  routes: { path: string; tip: string; label: Point }[];
 }
 
 const CHARACTER_WIDTH = 6.8;
+const TIP_LENGTH = 9;
+const SPACING = { TB: { nodesep: 24, edgesep: 18, ranksep: 56 }, LR: { nodesep: 20, edgesep: 14, ranksep: 64 } };
 
 /** Shows each connected group of boxes by itself, so that unconnected ones wrap like words. */
 export function Diagrams({ boxes, arrows, direction }: { boxes: Box[]; arrows: Arrow[]; direction: "TB" | "LR" }) {
@@ -69,9 +77,9 @@ function Diagram({ boxes, arrows, direction }: { boxes: Box[]; arrows: Arrow[]; 
           const route = placed?.routes[at];
           return (
             route && (
-              <g class={`arrow ${arrow.tone ?? ""}`}>
-                <path d={curve(route.points)} />
-                {arrow.tone && <polygon points="0,0 -9,4.5 -9,-4.5" transform={tip(route.points)} />}
+              <g class={`arrow ${arrow.tone ?? ""} ${arrow.marked ? "marked" : ""}`}>
+                <path d={route.path} />
+                {arrow.tone && <polygon points={`0,0 -${TIP_LENGTH},4.5 -${TIP_LENGTH},-4.5`} transform={route.tip} />}
                 <text x={route.label.x} y={route.label.y}>
                   {arrow.label}
                 </text>
@@ -94,10 +102,10 @@ function Diagram({ boxes, arrows, direction }: { boxes: Box[]; arrows: Arrow[]; 
 
 function place(boxes: Box[], sizes: { width: number; height: number }[], arrows: Arrow[], rankdir: "TB" | "LR") {
   const graph = new graphlib.Graph({ multigraph: true });
-  graph.setGraph({ rankdir, nodesep: 24, edgesep: 18, ranksep: 56 });
+  graph.setGraph({ rankdir, ...SPACING[rankdir] });
   boxes.forEach((box, at) => graph.setNode(key(box.id), { ...sizes[at] }));
   arrows.forEach((arrow, at) => {
-    const label = { width: arrow.label.length * CHARACTER_WIDTH, height: 16, labelpos: "c" };
+    const label = { width: arrow.label.length * CHARACTER_WIDTH, height: arrow.label ? 16 : 0, labelpos: "c" };
     graph.setEdge(key(arrow.source), key(arrow.target), label, `${at}`);
   });
   layout(graph);
@@ -106,11 +114,52 @@ function place(boxes: Box[], sizes: { width: number; height: number }[], arrows:
     const { x, y, width, height } = graph.node(key(box.id));
     corners.set(box.id, { x: Math.round(x - width / 2), y: Math.round(y - height / 2) });
   }
+  const columnWidths = new Map<number, number>();
+  for (const { x, width } of boxes.map((box) => graph.node(key(box.id)))) {
+    columnWidths.set(x, Math.max(width, columnWidths.get(x) ?? 0));
+  }
   const routes = arrows.map((arrow, at) => {
     const { points, x, y } = graph.edge(key(arrow.source), key(arrow.target), `${at}`);
-    return { points, label: { x, y } };
+    const label = { x, y };
+    if (rankdir === "TB" || arrow.source === arrow.target) return { path: curve(points), tip: tip(points), label };
+    const ends = [arrow.source, arrow.target].map((id) => graph.node(key(id))) as [Node, Node];
+    // dagre adds a point between two columns for the label, which is only a detour for an arrow without one.
+    const between = points
+      .slice(1, -1)
+      .filter((point: Point) => columnWidths.has(point.x) || (arrow.label && point.x === x));
+    const level = sideToSide(ends, between, columnWidths);
+    return { path: levelCurve(level), tip: tip(level), label };
   });
   return { width: graph.graph().width ?? 0, height: graph.graph().height ?? 0, corners, routes };
+}
+
+/**
+ * Returns a route that is level within each column, and so passes behind no box.
+ * dagre aims at a box's centre, which cuts through the boxes above and below it.
+ */
+function sideToSide([source, target]: [Node, Node], between: Point[], columnWidths: Map<number, number>): Point[] {
+  const forward = Math.sign(target.x - source.x);
+  const half = (point: Point) => (forward * (columnWidths.get(point.x) ?? 0)) / 2;
+  const shifted = (point: Point, by: number) => ({ x: point.x + by, y: point.y });
+  const crossings = between.flatMap((point) => [shifted(point, -half(point)), shifted(point, half(point))]);
+  return [
+    shifted(source, (forward * source.width) / 2),
+    shifted(source, half(source)),
+    ...crossings,
+    shifted(target, -half(target) - forward * TIP_LENGTH),
+    shifted(target, (-forward * target.width) / 2),
+  ];
+}
+
+/** Returns an SVG path that is horizontal at each point. */
+function levelCurve(points: Point[]): string {
+  const parts = points.map(({ x, y }, at) => {
+    const before = points[at - 1];
+    if (!before) return `M${x},${y}`;
+    const middle = (before.x + x) / 2;
+    return `C${middle},${before.y} ${middle},${y} ${x},${y}`;
+  });
+  return parts.join(" ");
 }
 
 /** Returns an SVG path through the first and the last point, with rounded bends at the others. */

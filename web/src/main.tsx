@@ -6,6 +6,7 @@ import { FlowsView } from "./flows";
 import { OverviewView } from "./overview";
 import { counted, Live, Notice } from "./parts";
 import { href, takeToken, useRoute } from "./route";
+import { SuggestView } from "./suggest";
 import { TopologyView } from "./topology";
 import type { Session } from "./types";
 import { WhatIfView } from "./what-if";
@@ -15,6 +16,7 @@ const VIEWS = [
   { name: "topology", title: "Topology", View: TopologyView },
   { name: "flows", title: "Flows", View: FlowsView },
   { name: "what-if", title: "What-if", View: WhatIfView },
+  { name: "suggest", title: "Suggest", View: SuggestView },
 ] as const;
 
 function App() {
@@ -56,7 +58,7 @@ function Shell({ session, signOut }: { session: Session; signOut: () => void }) 
           ))}
         </nav>
         <span class="faint who" title={session.namespaces?.join(", ")}>
-          {session.live ? session.user : "Recorded files, not a running cluster"}
+          {session.live ? session.user : "Recorded files"}
           {session.namespaces && ` · ${counted(session.namespaces.length, "namespace")}`}
         </span>
         <button type="button" onClick={switchScheme}>

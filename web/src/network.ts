@@ -30,9 +30,12 @@ export class Network {
   private readonly byName = new Map<string, Item>();
   private readonly byParent = new Map<string, Item[]>();
   private readonly worst = new Map<string, Severity>();
+  private readonly searched: Item[];
   private texts?: string[];
 
   constructor(readonly graph: Graph) {
+    this.searched = [...graph.items, ...graph.others];
+    for (const item of graph.others) this.byName.set(item.id, item);
     for (const item of graph.items) {
       const names = [
         `${item.kind} ${fullName(item)}`,
@@ -62,6 +65,16 @@ export class Network {
     return this.byParent.get(id) ?? [];
   }
 
+  /** Returns the workloads that a Service or a NetworkPolicy selects. */
+  selectedBy(item: Item | undefined): Item[] {
+    return (item?.selects ?? []).flatMap((id) => this.find(id) ?? []);
+  }
+
+  /** Returns the Services and NetworkPolicies that select a workload. */
+  selecting(item: Item): Item[] {
+    return this.graph.others.filter((other) => other.selects?.includes(item.id));
+  }
+
   /** Returns an item, its parent, and so on. */
   lineage(item: Item | undefined): Item[] {
     return item ? [item, ...this.lineage(this.find(item.parent))] : [];
@@ -80,11 +93,11 @@ export class Network {
   /** Returns the items whose kind, name, addresses, pods or nodes contain every word. */
   search(text: string): Item[] {
     const words = text.toLowerCase().split(/\s+/);
-    const texts = (this.texts ??= this.graph.items.map((item) => {
+    const texts = (this.texts ??= this.searched.map((item) => {
       const pods = (item.pods ?? []).flatMap((pod) => [pod.name, pod.node, ...pod.addresses]);
       return [item.kind, kindText(item), fullName(item), item.summary, ...pods].join(" ").toLowerCase();
     }));
-    return this.graph.items.filter((_, at) => words.every((word) => texts[at]?.includes(word)));
+    return this.searched.filter((_, at) => words.every((word) => texts[at]?.includes(word)));
   }
 
   /** Returns the steps that the packet takes. The destination is among them only if the packet gets there. */

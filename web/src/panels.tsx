@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import type { Answer } from "./api";
 import { fullName, kindText, type Network, type Step } from "./network";
-import { Badge, counted, Findings, Progress } from "./parts";
+import { Badge, counted, Findings, Notice, Progress } from "./parts";
 import { href, type Query } from "./route";
 import type { Item, Trace } from "./types";
 
@@ -74,7 +74,9 @@ export function Details({ network, name }: { network: Network; name: string }) {
   const parents = network.lineage(item).slice(1);
   const children = network.children(item.id);
   const links = network.graph.links.filter((link) => link.source === item.id || link.target === item.id);
-  const flows = item.pods ? { namespace: item.namespace, pod: item.name } : item.kind === "Vpc" && { vpc: item.name };
+  const flows = flowFilter(item);
+  const selected = network.selectedBy(item);
+  const selecting = network.selecting(item);
   const reference = (other: Item | undefined) =>
     other && <a href={href("topology", { select: other.id })}>{fullName(other)}</a>;
   return (
@@ -114,8 +116,19 @@ export function Details({ network, name }: { network: Network; name: string }) {
       </ul>
       {children.length > 0 && <h3>Contains {counted(children.length, "object")}</h3>}
       <Items items={children} network={network} />
+      {selected.length > 0 && <h3>Selects {counted(selected.length, "workload")}</h3>}
+      <Items items={selected} network={network} />
+      {selecting.length > 0 && <h3>Selected by</h3>}
+      <Items items={selecting} network={network} />
     </Panel>
   );
+}
+
+function flowFilter(item: Item): Query | undefined {
+  if (item.pods) return { namespace: item.namespace, pod: item.name };
+  if (item.kind === "Vpc") return { vpc: item.name };
+  if (item.kind === "Service") return { service: fullName(item) };
+  if (item.kind.endsWith("Policy") || item.kind === "SecurityGroup") return { policy: fullName(item) };
 }
 
 export function TracePanel({ query, answer, steps }: { query: Query; answer: Answer<Trace>; steps: Step[] }) {
@@ -123,7 +136,10 @@ export function TracePanel({ query, answer, steps }: { query: Query; answer: Ans
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     const fields = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement)) as Query;
-    location.hash = href("topology", { ...fields, vpc: fields.from === query.from ? query.vpc : "" });
+    // What the link of a flow says about its ends holds as long as the user keeps them.
+    const kept = { ...(fields.from === query.from && { vpc: query.vpc }) };
+    const sameEnds = fields.from === query.from && fields.to === query.to;
+    location.hash = href("topology", { ...(sameEnds ? { ...query, recorded: "" } : kept), ...fields });
   };
   const field = (name: string, label: string, placeholder: string) => (
     <label>
@@ -145,7 +161,14 @@ export function TracePanel({ query, answer, steps }: { query: Query; answer: Ans
           <p>
             <Badge tone={trace.verdict === "delivered" ? "good" : "error"}>{trace.verdict}</Badge>{" "}
             {splitMatch(trace.text)[0]}
+            {query.family === "6" && " (IPv6)"}
           </p>
+          {query.recorded && (query.recorded === "dropped") !== (trace.verdict === "dropped") && (
+            <Notice tone="warning">
+              The record says {query.recorded === "dropped" ? "dropped" : "allowed"}. This trace has the present rules
+              and pods.
+            </Notice>
+          )}
           <ol class="steps">
             {steps.map((step, at) => (
               <li>

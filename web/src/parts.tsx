@@ -3,9 +3,11 @@ import { type ComponentChildren, createContext } from "preact";
 import { useContext, useState } from "preact/hooks";
 import type { Answer } from "./api";
 import { href } from "./route";
-import type { Finding } from "./types";
+import type { Finding, Session, Verdict } from "./types";
 
 export type Tone = "good" | "warning" | "error" | "note";
+
+export const VERDICT_TONES: Record<Verdict, Tone> = { dropped: "error", "would-drop": "warning", allowed: "good" };
 
 export function counted(count: number, noun: string): string {
   return `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
@@ -13,6 +15,15 @@ export function counted(count: number, noun: string): string {
 
 export function clock(time: string): string {
   return new Date(time).toLocaleTimeString("en-GB");
+}
+
+export function dateAndTime(time: string): string {
+  return `${new Date(time).toLocaleDateString("en-CA")} ${clock(time)}`;
+}
+
+/** Returns the option with which a command reads the same flows as the console. */
+export function exportOption(session: Session): string[] {
+  return session.exported ? ["--flows=PATH"] : [];
 }
 
 /** Joins words into a shell command. A word from the cluster or the URL stays one literal word. */
@@ -45,17 +56,31 @@ export function Progress({ answer, doing }: { answer: Answer<unknown>; doing: st
 /** Whether the console shows a running cluster, and not files. */
 export const Live = createContext(true);
 
-/** The command that prints what the view shows. */
-function Command({ command }: { command: string }) {
-  const text = useContext(Live) ? command : command.replace(/^kubectl ko (.*)/s, "ovnbridge $1 --from-dir FILE");
+export function CopyButton({ text, label }: { text: string; label: string }) {
   const [copied, setCopied] = useState("");
   const copy = () => navigator.clipboard.writeText(text).then(() => setCopied(text));
   return (
+    <button type="button" onClick={copy} aria-label={label}>
+      {copied === text ? "Copied" : "Copy"}
+    </button>
+  );
+}
+
+/** `kubectl ko` runs in the controller's pod, where the user's files are not. */
+function withFiles(command: string, live: boolean): string {
+  const exported = command.endsWith(" --flows=PATH");
+  if (live && !exported) return command;
+  const needsObjects = !live && !(exported && command.startsWith("kubectl ko flows "));
+  return command.replace(/^kubectl ko (.*)/s, needsObjects ? "ovnbridge $1 --from-dir FILE" : "ovnbridge $1");
+}
+
+/** The command that prints what the view shows. */
+function Command({ command }: { command: string }) {
+  const text = withFiles(command, useContext(Live));
+  return (
     <div class="command">
-      <code>{text}</code>
-      <button type="button" onClick={copy} aria-label="Copy the equivalent command">
-        {copied === text ? "Copied" : "Copy"}
-      </button>
+      <code title={text}>{text}</code>
+      <CopyButton text={text} label="Copy the equivalent command" />
     </div>
   );
 }

@@ -1,16 +1,20 @@
 // The topology: VPCs, provider networks and gateways as boxes, with their subnets, EIPs and workloads inside.
-import { useEffect, useMemo } from "preact/hooks";
+import { useMemo } from "preact/hooks";
 import { useAnswer } from "./api";
 import { Diagrams } from "./diagram";
 import { fullName, kindText, Network, type Step } from "./network";
 import { Details, Results, TracePanel } from "./panels";
-import { counted, Heading, Progress, shell } from "./parts";
+import { counted, Heading, Notice, Progress, shell } from "./parts";
 import { amend, href, type Query } from "./route";
 import type { Graph, Item, Session, Trace } from "./types";
+import { Viewport } from "./viewport";
 
 /** With more subnets than this, a subnet shows only the workloads that are selected, traced or have a finding. */
 const FEW_SUBNETS = 24;
 const CHIPS = 8;
+/** Up to this many subnets of a VPC share one row. */
+const ONE_ROW = 3;
+const SMALLEST_FIT = 0.75;
 
 /** What the boxes need to know besides their own item. */
 interface Scene {
@@ -27,22 +31,18 @@ interface Scene {
 export function TopologyView({ query, session }: { query: Query; session: Session }) {
   const answer = useAnswer<Graph>("topology", { seconds: session.live ? 10 : 0 });
   const network = useMemo(() => answer.value && new Network(answer.value), [answer.value]);
-  const { from: source, to: target, port, vpc } = query;
-  const body = source && target && port ? JSON.stringify({ source, target, port, vpc }) : undefined;
+  const body = traceQuestion(query);
   const trace = useAnswer<Trace>(body ? "trace" : null, { body });
   const selected = network?.find(query.select);
   const steps = network && trace.value ? network.steps(trace.value) : [];
   const anchor = selected ?? steps.findLast((step) => step.item)?.item;
-  useEffect(() => {
-    document.querySelector(".canvas .anchor")?.scrollIntoView({ block: "center", inline: "center" });
-  }, [anchor?.id]);
   return (
     <div class="page wide">
       <Heading title="Topology" command={trace.value?.command ?? command(selected)}>
         <input
           type="search"
           data-search
-          placeholder="Search names, addresses, nodes"
+          placeholder="Search names, addresses, policies"
           aria-label="Search the topology"
           value={query.search ?? ""}
           onInput={(event) => amend("topology", { search: event.currentTarget.value })}
@@ -52,6 +52,9 @@ export function TopologyView({ query, session }: { query: Query; session: Sessio
         </a>
       </Heading>
       <Progress answer={answer} doing="Reading the cluster" />
+      {answer.value?.warnings.map((text) => (
+        <Notice tone="warning">{text}</Notice>
+      ))}
       {network && (
         <div class="split">
           {query.search ? (
@@ -61,7 +64,12 @@ export function TopologyView({ query, session }: { query: Query; session: Sessio
           ) : (
             query.select && <Details network={network} name={query.select} />
           )}
-          <div class={`canvas ${steps.length ? "tracing" : ""}`} role="group" aria-label="Topology">
+          <Viewport
+            class={steps.length ? "tracing" : ""}
+            label="Topology"
+            smallestFit={SMALLEST_FIT}
+            anchor={anchor?.id}
+          >
             <Canvas
               network={network}
               query={query}
@@ -69,15 +77,27 @@ export function TopologyView({ query, session }: { query: Query; session: Sessio
               steps={steps}
               stopped={trace.value?.verdict !== "delivered"}
               pinned={
-                new Set([selected, network.find(`Pod ${trace.value?.receiver}`), ...steps.map((one) => one.item)])
+                new Set([
+                  selected,
+                  network.find(`Pod ${trace.value?.receiver}`),
+                  ...network.selectedBy(selected).slice(0, CHIPS * 3),
+                  ...steps.map((one) => one.item),
+                ])
               }
               chips={network.graph.items.filter(isSubnet).length > FEW_SUBNETS ? 0 : CHIPS}
             />
-          </div>
+          </Viewport>
         </div>
       )}
     </div>
   );
+}
+
+function traceQuestion(query: Query): string | undefined {
+  const { from: source, to: target, port, vpc } = query;
+  const workloads = { source_workload: query["from-workload"], target_workload: query["to-workload"] };
+  const question = { source, target, port, vpc, family: Number(query.family ?? 0), ...workloads };
+  return source && target && port ? JSON.stringify(question) : undefined;
 }
 
 function command(item: Item | undefined): string {
@@ -89,6 +109,12 @@ function command(item: Item | undefined): string {
 
 function isSubnet(item: Item): boolean {
   return item.kind === "Subnet";
+}
+
+/** A subnet with many workloads gets twice the room, if it has few neighbours. */
+function isWide(item: Item, { network, chips }: Scene): boolean {
+  const neighbours = network.children(item.parent ?? "").filter(isSubnet);
+  return isSubnet(item) && chips > 0 && neighbours.length <= ONE_ROW && network.children(item.id).length > CHIPS;
 }
 
 function Canvas(scene: Scene) {
@@ -104,9 +130,13 @@ function Group({ item, scene }: { item: Item; scene: Scene }) {
   const subnets = children.filter(isSubnet);
   const others = children.filter((child) => !isSubnet(child));
   const urgent = others.filter((child) => scene.network.severity(child)).slice(0, 3);
-  const shown = others.filter((child, at) => at < scene.chips || scene.pinned.has(child) || urgent.includes(child));
+  const chips = isWide(item, scene) ? 2 * scene.chips : scene.chips;
+  const shown = others.filter((child, at) => at < chips || scene.pinned.has(child) || urgent.includes(child));
   const pods = others.reduce((sum, child) => sum + (child.pods?.length ?? 0), 0);
-  const columns = Math.min(4, subnets.length > 3 ? Math.ceil(Math.sqrt(subnets.length)) : subnets.length);
+  const columns =
+    subnets.length > ONE_ROW
+      ? `repeat(${Math.min(4, Math.ceil(Math.sqrt(subnets.length)))}, 228px)`
+      : subnets.map((subnet) => (isWide(subnet, scene) ? "440px" : "228px")).join(" ");
   return (
     <div class={`group ${isSubnet(item) ? "subnet" : "root"} ${item.kind} ${marks(item, scene)}`}>
       <a class={`title ${item === scene.selected ? "anchor" : ""}`} href={href("topology", { select: item.id })}>
@@ -153,7 +183,8 @@ function Group({ item, scene }: { item: Item; scene: Scene }) {
 function marks(item: Item, { steps, stopped, query, selected, pinned }: Scene): string {
   if (stopped && steps.at(-1)?.item === item) return "passed stopped";
   if (steps.some((step) => step.item === item)) return "passed";
-  return query.select && item === selected ? "selected" : pinned.has(item) ? "aimed" : "";
+  if (query.select) return item === selected || selected?.selects?.includes(item.id) ? "selected" : "";
+  return pinned.has(item) ? "aimed" : "";
 }
 
 /** The severity of an item's findings, and the numbers of the trace's steps at it. */

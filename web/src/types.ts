@@ -4,6 +4,7 @@ export interface Session {
   user: string;
   namespaces: string[] | null;
   live: boolean;
+  exported: boolean;
 }
 
 export type Severity = "error" | "warning" | "note";
@@ -60,12 +61,15 @@ export interface Item {
   details?: [string, string][];
   pods?: { name: string; addresses: string[]; node: string }[];
   findings?: number[];
+  selects?: string[];
 }
 
 export interface Graph {
   items: Item[];
   links: { source: string; target: string; label: string }[];
   findings: Finding[];
+  others: Item[];
+  warnings: string[];
 }
 
 export interface Endpoint {
@@ -75,6 +79,15 @@ export interface Endpoint {
   pod: string;
   workload_kind: string;
   workload: string;
+  services: string[];
+  eip: string;
+}
+
+export interface Policy {
+  kind: string;
+  namespace: string;
+  name: string;
+  rule: string;
 }
 
 export type Verdict = "dropped" | "would-drop" | "allowed";
@@ -89,8 +102,10 @@ export interface Flow {
   direction: "ingress" | "egress";
   verdict: Verdict;
   packets: number;
-  policies: { kind: string; namespace: string; name: string; rule: string }[];
+  policies: Policy[];
   explanation: string;
+  traffic: "application" | "probe" | "check";
+  handshake: "new" | "unanswered" | "midstream";
 }
 
 export interface Edge {
@@ -107,16 +122,45 @@ export interface NodeRecords {
   reason: string;
   since: string | null;
   lost: number;
-  gaps: { start: string; end: string | null }[];
+  gaps: { start: string; end: string | null; reason: string }[];
+  more_gaps: number;
 }
 
-export interface Table {
-  rows: { flow: Flow; first: string }[];
+export interface Covered {
+  since: string | null;
+  until: string | null;
+  drops_since: string | null;
+  nodes: number;
+  missing: string[];
+}
+
+/** An answer that rests on flow records. */
+export interface Recorded {
+  covered: Covered;
+  nodes: NodeRecords[];
+}
+
+export interface Row {
+  flow: Flow;
+  first: string;
+  egress: Policy[];
+}
+
+/** The values that each filter offers. */
+export type Choices = Record<string, string[] | undefined>;
+
+export interface Suggested extends Recorded {
+  manifest: string;
+  policies: string[];
+  warnings: string[];
+}
+
+export interface Table extends Recorded {
+  rows: Row[];
   edges: Edge[];
   more_edges: number;
   counts: Record<Verdict, number>;
-  nodes: NodeRecords[];
-  omitted: number;
+  warnings: string[];
 }
 
 export interface Hop {
@@ -146,7 +190,7 @@ export interface Change {
   packets: number;
 }
 
-export interface Outcome {
+export interface Outcome extends Recorded {
   flows: Change[];
   pairs: Change[];
   checked: number;

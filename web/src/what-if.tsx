@@ -1,6 +1,7 @@
 // What-if: the connections that a pasted policy would open or close.
 import { useAnswer } from "./api";
-import { Badge, counted, Heading, Notice, Progress, shell } from "./parts";
+import { MissingNodes, period } from "./coverage";
+import { Badge, counted, exportOption, Heading, Notice, Progress, shell } from "./parts";
 import { href, type Query } from "./route";
 import type { Change, Outcome, Session } from "./types";
 
@@ -23,7 +24,7 @@ export function WhatIfView({ query, session }: { query: Query; session: Session 
     const fields = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement)) as Query;
     location.hash = href("what-if", { ...fields, run: `${Number(run ?? 0) + 1}` });
   };
-  const options = ["-n", namespace, ...(query.delete ? ["--delete"] : [])];
+  const options = ["-n", namespace, ...(query.delete ? ["--delete"] : []), ...exportOption(session)];
   return (
     <div class="page">
       <Heading title="What-if" command={shell("kubectl", "ko", "policy", "diff", "policy.yaml", ...options)}>
@@ -82,7 +83,9 @@ function Result({ outcome, tenant }: { outcome: Outcome; tenant: boolean }) {
         </Notice>
       )}
       <h2>Recent flows</h2>
+      <MissingNodes of={outcome} />
       <Changes changes={outcome.flows} none="No recent flow changes its verdict." />
+      <p class="faint coverage">{period(outcome)}</p>
       <h2>{tenant ? "Pairs of your workloads" : "Pairs of workloads"}</h2>
       <Changes changes={outcome.pairs} none="No connection opens or closes." />
       <p class="faint coverage">
@@ -103,7 +106,7 @@ function Changes({ changes, none }: { changes: Change[]; none: string }) {
           {["Change", "Source", "Destination", "Port"].map((name) => (
             <th>{name}</th>
           ))}
-          <th class="number">{recent && "Count"}</th>
+          {recent && <th class="number">Count</th>}
         </tr>
       </thead>
       <tbody>
@@ -115,7 +118,7 @@ function Changes({ changes, none }: { changes: Change[]; none: string }) {
             <td>{change.source}</td>
             <td>{change.target}</td>
             <td class="address">{change.port}</td>
-            <td class="number">{recent && change.packets.toLocaleString("en")}</td>
+            {recent && <td class="number">{change.packets.toLocaleString("en")}</td>}
           </tr>
         ))}
       </tbody>

@@ -96,7 +96,7 @@ class Directory:
 
     def _contains(self, subnet: str, text: str) -> bool:
         found = self._world.get("Subnet", subnet)
-        return isinstance(found, Subnet) and address.contains(found.spec.cidr_block, text)
+        return isinstance(found, Subnet) and address._valid_and_contains(found.spec.cidr_block, text)
 
     def _holder(self, text: str, subnet: str, time: float) -> Holder | None:
         return nearest(filter(None, map(self._of_ip, self._ips(text))), subnet, time)

@@ -222,13 +222,14 @@ class ClusterFlows:
     async def _add(self, records: list[tuple[str, Record]]) -> None:
         records.sort(key=lambda one: one[1].time)
         await self._rules.settle(time.monotonic())
-        for count, (node, record) in enumerate(self._newest(records), 1):
+        newest = self._newest(records)
+        for count, (node, record) in enumerate(newest, 1):
             if self._scope.only.matches(flow := self._named(node, record)):
                 self._flows.append(flow)
                 self._cursor += 1
             if not count % _SLICE:
                 await asyncio.sleep(0)
-        excess = len(self._flows) - self._scope.keep * (len(get_args(_Ring)) if self._scope.per_ring else 1)
+        excess = len(self._flows) - max(self._scope.keep, len(newest))
         note_left_out(self._forgotten, [self._flows.popleft() for _ in range(excess)])
 
     def _newest(self, records: list[tuple[str, Record]]) -> list[tuple[str, Record]]:

@@ -8,13 +8,26 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows._traffic import is_gateway_check
 from ovnbridge.operations.flows.connections import Seen
+from ovnbridge.operations.flows.flow import Endpoint
 
 
 def is_exempt(reader: Reader, seen: Seen) -> bool:
     """Return whether a connection is a pod's own through a Service, or a gateway check in a record without a class."""
     source, destination = seen.source, seen.destination
-    if not source.subnet and any(address.contains(cidr, source.address) for cidr in reader.query(service_cidrs)):
+    if _is_hairpin_source(reader, source):
         return True
     subnet = reader.get(Subnet, destination.subnet or source.subnet)
     gateways = subnet.spec.gateway.split(",") if subnet is not None else []
     return is_gateway_check(seen.protocol, source.address, destination.address, gateways)
+
+
+def _is_hairpin_source(reader: Reader, source: Endpoint) -> bool:
+    """A deleted Service has no name in the record, so an address in the range of cluster IPs counts too."""
+    if source.subnet or source.workload:
+        return False
+    if source.services:
+        return True
+    if not any(address.contains(cidr, source.address) for cidr in reader.query(service_cidrs)):
+        return False
+    cidr_blocks = (subnet.spec.cidr_block for subnet in reader.all(Subnet))
+    return not any(address._valid_and_contains(block, source.address) for block in cidr_blocks)

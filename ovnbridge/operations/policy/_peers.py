@@ -69,6 +69,8 @@ class Peers:
         self.opened: set[tuple[Peer, str]] = set()
         """The published ports that have a rule for outside clients."""
         self.used_cidrs: set[str] = set()
+        self.guessed: list[str] = []
+        """The workloads without a known selector, each with the labels that stand in for it."""
         self._reader, self._context, self._pods, self._warn = reader, context, pods, warn
         self._variants: dict[Workload, list[Any]] = {}
         """The labels of each workload's recorded and present pods."""
@@ -94,12 +96,9 @@ class Peers:
 
     def _guessed(self, workload: Workload) -> Selector:
         selector = without_release(shared_labels(self._variants[workload]))
-        if selector.labels:
-            labels = ", ".join(f"{key}={value}" for key, value in selector.labels)
-            self._warn(
-                f"no selector of {workload.kind} {workload.namespace}/{workload.name} is known, so the rules select "
-                f"{labels}: remove each label that a release or a failover changes"
-            )
+        if len(selector.labels) > 1:  # a single label leaves nothing to remove
+            labels = ", ".join(key for key, _ in selector.labels)
+            self.guessed.append(f"{workload.namespace}/{workload.name} ({labels})")
         return selector
 
     def published(self, own: Peer) -> list[Published]:
@@ -161,7 +160,9 @@ class Peers:
     def _is_in_overlay(self, own: Endpoint, other: Endpoint) -> bool:
         """Return whether an address without a name is in the pod's own overlay subnet, as a NAT gateway's is."""
         subnet = self._reader.get(Subnet, own.subnet)
-        return subnet is not None and not subnet.spec.vlan and address.contains(subnet.spec.cidr_block, other.address)
+        if subnet is None or subnet.spec.vlan:
+            return False
+        return address._valid_and_contains(subnet.spec.cidr_block, other.address)
 
     def _about_one_address(self, own: Endpoint, other: Endpoint, rule: str) -> str:
         if other.subnet == options(self._reader).node_switch:

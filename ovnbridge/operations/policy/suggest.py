@@ -64,6 +64,7 @@ class Suggester:
         names = self._policy_names(peers)
         for warnings in (
             self._unrecorded(),
+            self._guessed(peers),
             self._too_wide(peers),
             self._silent(),
             self._closed(peers),
@@ -106,6 +107,13 @@ class Suggester:
             sampling, name = sampling_of(subnet.metadata), subnet.metadata.name
             if is_ovn(subnet.spec.provider) and (sampling is None or sampling.mode != ALL):
                 yield f"subnet {name} does not record all connections, so rules may be missing: set {MODE}=all on it"
+
+    def _guessed(self, peers: Peers) -> Iterator[str]:
+        if peers.guessed:
+            yield (
+                f"no selector of {abridged(sorted(peers.guessed), 10)} is known, so the rules have the labels that "
+                "the pods share: remove each one that a release or a failover changes"
+            )
 
     def _too_wide(self, peers: Peers) -> Iterator[str]:
         for peer, workloads in peers.workloads.items():

@@ -57,6 +57,7 @@ class Exporter:
         if not self._all_traffic:
             records = [record for record in records if record.traffic == APPLICATION]
         self._batches += (records[start : start + _BATCH] for start in range(0, len(records), _BATCH))
+        self._namer.start_round()
         while self._batches:  # a batch stays in the list until it is offered, because the task can be cancelled
             await self._offer(self._batches[0])
             del self._batches[0]

@@ -18,7 +18,9 @@ Ask: TypeAlias = Callable[[Sequence[Question]], Awaitable[list[Names] | None]]
 NAMES_SECONDS: Final = 60.0
 """How long names are used before the controller is asked again."""
 MOST_KEYS: Final = 5000
-_UNNAMED: Final = "The controller did not answer, so only this node's pod is named."
+MOST_REQUESTS: Final = 10
+"""The requests to the controller in one round. A flood from many addresses must not load it, or delay the export."""
+_UNNAMED: Final = "Only this node's pod is named, because the controller gave no names."
 _LATE_SECONDS: Final = 30.0
 """A record can come this long after its pod has gone."""
 
@@ -40,6 +42,11 @@ class Namer:
         self._local: dict[tuple[str, str], Holder] = {}
         """This node's pods, by subnet and address."""
         self._changes = 0
+        self._requests_left = MOST_REQUESTS
+
+    def start_round(self) -> None:
+        """Allow `MOST_REQUESTS` again."""
+        self._requests_left = MOST_REQUESTS
 
     async def templates(self, records: Sequence[Record]) -> dict[Format, list[Template]]:
         """Return each record's template, for each format."""
@@ -88,7 +95,8 @@ class Namer:
         for start in range(0, len(entries), MOST_QUESTIONS):
             part = entries[start : start + MOST_QUESTIONS]
             questions = [self._question(record) for _, record in part]
-            answers = await self._ask(questions)
+            self._requests_left -= 1
+            answers = await self._ask(questions) if self._requests_left >= 0 else None
             if answers is None:
                 unnamed |= {key for key, _ in part if key not in self._expired}
                 answers = [self._expired.get(key) or self._own_names(asked) for (key, _), asked in zip(part, questions)]

@@ -30,7 +30,15 @@ def variable(value: bytes) -> bytes:
     return (bytes([len(value)]) if len(value) < 255 else struct.pack("!BH", 255, len(value))) + value
 
 
-def tcp_record(point, source="10.0.0.1", target="10.0.0.2", ports=(40000, 80), packets=1, name=b"veth", age=0) -> bytes:
+def tcp_record(
+    point, source="10.0.0.1", target="10.0.0.2", ports=(40000, 80), packets=1, name=b"veth", age=0, protocol=6
+) -> bytes:
     """A record of the template `IPV4_TCP`."""
     ends = ip_address(source).packed + ip_address(target).packed
-    return struct.pack("!I6x", point) + variable(name) + b"\x06" + ends + struct.pack("!HHIQ", *ports, age, packets)
+    return (
+        struct.pack("!I6x", point)
+        + variable(name)
+        + bytes([protocol])
+        + ends
+        + struct.pack("!HHIQ", *ports, age, packets)
+    )

@@ -5,126 +5,34 @@ The expected values are those of docs/guide/flow-records.md.
 
 from __future__ import annotations
 
-import asyncio
-import socket
 import time
-from contextlib import asynccontextmanager
-from types import SimpleNamespace
 
 import msgspec
 import pytest
-from ipfix_messages import a_set, message, tcp_record, template
+from ipfix_messages import tcp_record
+from recording_node import (
+    ALLOWED,
+    CREATED,
+    DROPPED,
+    GATEWAY,
+    JOIN_ADDRESS,
+    NODE_ADDRESS,
+    PROBED,
+    TUNNEL_KEY,
+    WOULD_DROP,
+    Node,
+    guard_with,
+    interface_ids,
+    local_pod,
+    recording,
+    until,
+)
 
-from ovnbridge.engine.world import World
-from ovnbridge.model.crd.codec import convert
-from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.flows.sampling import APPLICATION, SAMPLING, Sampling, rule_number
-from ovnbridge.model.flows.wire import Answer, Request
-from ovnbridge.model.kube import Pod
-from ovnbridge.model.resource import POD, SUBNET
-from ovnbridge.node.cluster import ClusterView
-from ovnbridge.node.compile.flow_export import TARGET
+from ovnbridge.model.flows.sampling import APPLICATION
+from ovnbridge.model.resource import POD
 from ovnbridge.node.flows import recorder, serving
 from ovnbridge.node.flows.holders import Holders
 from ovnbridge.node.flows.overload import Overload
-from ovnbridge.node.flows.recorder import FlowLimits, Recorder
-
-TUNNEL_KEY = 7
-ALLOWED = rule_number("allowed", "ingress", "a")
-DROPPED = rule_number("dropped", "ingress", "b")
-WOULD_DROP = rule_number("would-drop", "egress", "c")
-CREATED = 1_767_225_600
-
-
-def local_pod(name, subnet="net", **labels):
-    metadata = {
-        "name": name,
-        "namespace": "shop",
-        "labels": labels,
-        "creationTimestamp": "2026-01-01T00:00:00Z",
-        "annotations": {"ovn.kubernetes.io/logical_switch": subnet},
-    }
-    return convert({"metadata": metadata, "spec": {"nodeName": "n1"}}, Pod)
-
-
-def interface_ids(name, address="10.0.0.2/24"):
-    return {"vendor": "kube-ovn", "pod_name": name, "pod_namespace": "shop", "iface-id": f"{name}.shop", "ip": address}
-
-
-class Node:
-    """A recorder whose Open vSwitch is the test."""
-
-    def __init__(self, **limits):
-        self.cluster = ClusterView("n1")
-        self.cluster.replace(POD, {"shop/web": local_pod("web")})
-        self.cluster.replace(SUBNET, {})
-        self.world = World()
-        switch = SimpleNamespace(
-            subscribe=lambda listener: None,
-            synced=lambda: asyncio.sleep(0),
-            interfaces=lambda: [{"name": "veth", "external_ids": interface_ids("web")}],
-        )
-        machine = SimpleNamespace(world=self.world, wake=lambda: None)
-        self.recorder = Recorder(cluster=self.cluster, switch=switch, machine=machine, limits=FlowLimits(**limits))
-
-    def set_sampling(self, sampling):
-        annotations = {SAMPLING: sampling.text()} if sampling else {}
-        self.cluster.apply(SUBNET, "net", convert({"metadata": {"name": "net", "annotations": annotations}}, Subnet))
-
-    @property
-    def target(self):
-        return self.world.get(TARGET, "")
-
-    def send(self, *records, tunnel_key=TUNNEL_KEY, application=APPLICATION):
-        host, port = self.target.split(":")
-        domain = application << 24 | tunnel_key
-        datagram = message(template(256), a_set(256, *records), domain=domain, exported=int(time.time()))
-        with socket.socket(type=socket.SOCK_DGRAM) as exporter:
-            exporter.sendto(datagram, (host, int(port)))
-
-    async def record(self, *records):
-        expected = self.recorder.rings.added + len(records)
-        self.send(*records)
-        await until(lambda: self.recorder.rings.added == expected)
-
-    async def answer(self, **request):
-        status, body = await serving.answer(self.recorder, guard_with(200), msgspec.json.encode(Request(**request)))
-        assert status == 200
-        return msgspec.json.decode(body, type=Answer)
-
-    async def metrics(self):
-        families = {}
-
-        async def family(name, _help, _labels, samples, kind="gauge"):
-            families[name.removeprefix("ovnbridge_flow_")] = dict(samples)
-
-        await serving.publish(self.recorder, SimpleNamespace(family=family))
-        return families
-
-
-def guard_with(status):
-    async def guard(authorization, path, verb):
-        return status
-
-    return guard
-
-
-async def until(condition):
-    async with asyncio.timeout(20):
-        while not condition():
-            await asyncio.sleep(0.005)
-
-
-@asynccontextmanager
-async def recording(drop_one_in=1, **limits):
-    node = Node(**limits)
-    node.set_sampling(Sampling(mode="all", tunnel_key=TUNNEL_KEY, drop_one_in=drop_one_in))
-    task = asyncio.create_task(node.recorder.run())
-    try:
-        await until(lambda: node.target)
-        yield node
-    finally:
-        task.cancel()
 
 
 @pytest.fixture(autouse=True)
@@ -184,6 +92,10 @@ async def test_samples_of_other_switches_and_applications_give_no_record():
         ({"port": 443}, [3]),
         ({"subnets": frozenset({"other"})}, []),
         ({"addresses": frozenset({"10.0.0.9"})}, [2, 3]),
+        ({"cidr": "10.0.0.8/30"}, [2, 3]),
+        ({"direction": "egress"}, []),
+        ({"protocol": "udp"}, []),
+        ({"until": 1}, []),
         ({"run": "an earlier run", "after": 2}, [1, 2, 3]),
     ],
     ids=str,
@@ -207,6 +119,51 @@ async def test_allowed_connections_do_not_overwrite_drops():
         await node.record(tcp_record(DROPPED), *[tcp_record(ALLOWED)] * 3)
         later = await node.answer(run=first.run, after=first.serial, changes=first.changes)
         assert ([record.serial for record in later.records], later.overwritten, later.holders) == ([2, 4, 5], 1, [])
+
+
+@pytest.mark.parametrize(
+    ("record", "traffic"),
+    [
+        (tcp_record(ALLOWED, NODE_ADDRESS, ports=(40000, PROBED)), "probe"),
+        (tcp_record(DROPPED, NODE_ADDRESS, ports=(40000, PROBED)), "application"),
+        (tcp_record(ALLOWED, NODE_ADDRESS, ports=(40000, 80)), "application"),
+        (tcp_record(ALLOWED, JOIN_ADDRESS, ports=(40000, PROBED)), "application"),
+        (tcp_record(DROPPED, "10.0.0.2", GATEWAY, ports=(0, 0), protocol=1), "check"),
+        (tcp_record(DROPPED, "10.0.0.2", "10.0.0.9", ports=(0, 0), protocol=1), "application"),
+    ],
+    ids=["probe", "dropped probe", "other port", "node port", "gateway check", "ping"],
+)
+async def test_the_class_of_a_record(record, traffic):
+    async with recording() as node:
+        await node.record(record)
+        assert [kept.traffic for kept in (await node.answer()).records] == [traffic]
+        assert len((await node.answer(traffic="application")).records) == (traffic == "application")
+
+
+@pytest.mark.parametrize(("namespace", "traffic"), [("shop", "check"), ("kube-system", "application")])
+async def test_only_the_pinger_of_the_installation_is_a_check(namespace, traffic):
+    async with recording(namespace=namespace) as node:
+        node.cluster.apply(POD, "shop/web", local_pod("web", app="kube-ovn-pinger"))
+        await node.record(tcp_record(ALLOWED, "10.0.0.2", "10.0.0.9"))
+        assert [record.traffic for record in (await node.answer()).records] == [traffic]
+
+
+async def test_probes_overwrite_no_application_traffic_and_do_not_shorten_its_period():
+    async with recording(ring=2) as node:
+        before = await node.answer()
+        await node.record(tcp_record(ALLOWED), *[tcp_record(ALLOWED, NODE_ADDRESS, ports=(40000, PROBED))] * 5)
+        answer = await node.answer(run=before.run)
+        assert [record.serial for record in answer.records] == [1, 6]
+        assert (answer.since, answer.overwritten, list(answer.incomplete)) == (before.since, 0, ["other"])
+
+
+async def test_a_limit_for_each_ring_keeps_old_drops_and_says_where_the_rest_begins():
+    async with recording() as node:
+        await node.record(tcp_record(DROPPED), *[tcp_record(ALLOWED)] * 3)
+        every = (await node.answer()).records
+        answer = await node.answer(limit=1, per_ring=True)
+        assert [record.serial for record in answer.records] == [1, 4]
+        assert answer.incomplete == {"allowed": every[2].time}
 
 
 @pytest.mark.parametrize(("status", "words"), [(401, "audience"), (403, "may not get"), (503, "cannot verify")])

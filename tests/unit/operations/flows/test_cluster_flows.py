@@ -5,15 +5,19 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+import msgspec
 import pytest
 
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.policies.flow_records import FlowOptions
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
+from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.crd.ovn_nat import OvnEip, OvnFip
 from ovnbridge.model.flows.sampling import SAMPLING, Sampling, rule_number
 from ovnbridge.model.flows.wire import Answer, Holder, Record
 from ovnbridge.operations.flows import polling
+from ovnbridge.operations.flows._coverage import covered, statements
 from ovnbridge.operations.flows.addresses import Addresses
 from ovnbridge.operations.flows.agents import Agent, NoAnswer
 from ovnbridge.operations.flows.flow import Endpoint, FlowFilter, Gap, NodeRecords
@@ -36,7 +40,7 @@ def peered(name, other, address):
     return vpc(name, vpcPeerings=[{"remoteVpc": other, "localConnectIP": address}])
 
 
-def cluster_world(*, sampling=Sampling(mode="all", tunnel_key=1), policy=POLICY):  # noqa: B008
+def cluster_world(*others, sampling=Sampling(mode="all", tunnel_key=1), policy=POLICY):  # noqa: B008
     """Return a reader's World, and the rule numbers of the controller's ACLs by priority."""
     cluster = settled(
         node("n1", "192.168.0.1", chassis="c1"),
@@ -46,11 +50,13 @@ def cluster_world(*, sampling=Sampling(mode="all", tunnel_key=1), policy=POLICY)
         peered("red", "blue", "169.254.0.1/30"),
         peered("blue", "red", "169.254.0.2/30"),
         subnet("red-net", vpc="red", cidrBlock="10.16.0.0/24"),
+        subnet("invalid", vpc="red", cidrBlock="10.3.0.0/33"),
         subnet("blue-net", vpc="blue", cidrBlock="10.2.0.0/24"),
         merged(pod("store/db", "n1", ip_address="10.16.0.4"), {"metadata": {"labels": {"app": "db"}}}),
         pod("store/red", "n1", logical_switch="red-net", ip_address="10.16.0.4"),
         pod("store/blue", "n1", logical_switch="blue-net", ip_address="10.2.0.4"),
         policy,
+        *others,
         options=Options(features=(FlowOptions(flow_records="all"),)),
         database=MemoryDatabase(schema(sampling=True)),
     )
@@ -169,6 +175,85 @@ async def test_a_flow_that_a_dry_run_would_drop_names_it():
     assert [one.explanation for one in flows if one.verdict == "would-drop"] == [
         "Would be isolated by NetworkPolicy store/only-api, a dry run; no ingress rule allows it."
     ]
+
+
+async def test_a_drop_names_every_policy_that_isolates_the_pod_in_its_direction():
+    def isolating(name, direction, **labels):
+        spec = {"podSelector": {"matchLabels": labels}, "policyTypes": [direction]}
+        return {**POLICY, "metadata": {"name": name, "namespace": "store"}, "spec": spec}
+
+    world, numbers = cluster_world(isolating("all", "Ingress"), isolating("out", "Egress", app="db"))
+    (named,) = (await ClusterFlows(world, Agents(answer(record(1, numbers[2000]))), Options(), Scope()).read()).flows
+    assert [policy.name for policy in named.policies] == ["all", "only-api"]
+
+
+def service(name, cluster_ip, target):
+    spec = {"clusterIP": cluster_ip, "selector": {"app": "db"}, "ports": [{"port": 80, "targetPort": target}]}
+    return {"kind": "Service", "metadata": {"name": name, "namespace": "store"}, "spec": spec}
+
+
+@pytest.mark.parametrize(
+    ("source", "subnet", "source_names", "destination_names"),
+    [
+        ("10.16.0.9", "ovn-default", ((), ""), (("store/sql",), "")),
+        ("10.96.0.7", "ovn-default", (("store/sql",), ""), (("store/sql",), "public")),
+        ("203.0.113.9", "ovn-default", ((), ""), (("store/sql",), "public")),
+        ("172.31.0.21", "ovn-default", ((), "public"), (("store/sql",), "public")),
+        ("203.0.113.9", "red-net", ((), ""), ((), "")),
+    ],
+    ids=["pod", "cluster IP", "outside", "EIP", "same address in another VPC"],
+)
+async def test_a_flow_names_services_and_eips(source, subnet, source_names, destination_names):
+    world, _ = cluster_world(service("sql", "10.96.0.7", 5432), service("metrics", "10.96.0.8", 9187))
+    metadata, status = {"name": "public"}, {"vpc": "ovn-cluster", "v4Ip": "10.16.0.4"}
+    world.put("OvnEip", "public", convert({"metadata": metadata, "status": {"v4Ip": "172.31.0.21"}}, OvnEip))
+    world.put("OvnFip", "db", convert({"metadata": metadata, "spec": {"ovnEip": "public"}, "status": status}, OvnFip))
+    agents = Agents(answer(msgspec.structs.replace(record(1), source=source, subnet=subnet)))
+    (named,) = (await ClusterFlows(world, agents, Options(), Scope()).read()).flows
+    assert [(end.services, end.eip) for end in (named.source, named.destination)] == [source_names, destination_names]
+
+
+ALLOWED = rule_number("allowed", "ingress", "deleted")
+
+
+@pytest.mark.parametrize(
+    ("answers", "scope", "limit", "since", "drops_since"),
+    [
+        ([answer(record(1), started=NOW - 60)], Scope(), 9, -60, -60),
+        ([answer(record(9), started=NOW - 60, incomplete={"allowed": NOW + 5})], Scope(), 9, 5, -60),
+        ([answer(record(9), started=NOW - 60, incomplete={"other": NOW + 5})], Scope(), 9, -60, -60),
+        ([answer(record(9), omitted=3)], Scope(), 9, 9, 9),
+        ([answer(record(1), record(2), record(3))], Scope(), 1, 2, 2),
+        ([answer(record(1), record(2, ALLOWED), record(3, ALLOWED))], Scope(keep=1, per_ring=True), 9, 2, -60),
+        ([answer(record(1)), answer(record(2))], Scope(keep=1), 9, 1, 1),
+        ([answer(record(1)), answer(run="restarted", since=NOW + 7, started=NOW + 7)], Scope(), 9, 7, 7),
+    ],
+    ids=["whole", "ring", "probes", "agent of 0.2.0", "limit", "keep", "displaced", "restart"],
+)
+async def test_the_period_begins_after_the_last_record_that_the_answer_lacks(answers, scope, limit, since, drops_since):
+    reader = ClusterFlows(cluster_world()[0], Agents(*answers), Options(), scope)
+    for _ in answers:
+        page = await reader.read(limit=limit)
+    (shown,) = page.nodes
+    assert [moment.timestamp() - NOW for moment in (shown.since, shown.drops_since or shown.since)] == [
+        since,
+        drops_since,
+    ]
+
+
+def test_the_stated_period_is_that_of_the_node_with_the_shortest_records():
+    def recording(name, since, until):
+        times = {"since": START + timedelta(hours=since), "until": START + timedelta(hours=until)}
+        return NodeRecords(node=name, state="recording", **times)
+
+    wanted, silent = FlowFilter(traffic="application"), NodeRecords(node="c", state="unreachable", reason="No answer.")
+    nodes = [recording("a", 0, 4), recording("b", 1, 5), silent]
+    assert list(statements(nodes, wanted)) == [
+        "the records of 2 of 3 nodes cover the time from 2026-01-01 10:02:14 to 2026-01-01 13:02:14 UTC",
+        "c: No answer.",
+    ]
+    assert covered(nodes, wanted).missing == ("c",)
+    assert "have no period in common" in next(statements([recording("a", 0, 1), recording("b", 2, 3)], wanted))
 
 
 async def test_flows_are_in_the_order_of_their_times():

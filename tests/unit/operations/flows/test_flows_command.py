@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import msgspec
 import pytest
@@ -11,7 +12,7 @@ from ovnbridge.cli import main
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.flows.wire import Answer, Request
 from ovnbridge.operations.flows.agents import Agent, Agents, NoAnswer
-from ovnbridge.operations.flows.flow import FlowPage, NodeRecords
+from ovnbridge.operations.flows.flow import Endpoint, FlowPage, NodeRecords, Policy
 from ovnbridge.operations.sources.archive import FLOWS
 from tests.support.scenarios.flows import START, flow, pod_end
 
@@ -20,7 +21,13 @@ WEB, DB, DNS = (
     pod_end("store/db", "10.0.0.2", 5432),
     pod_end("sys/dns", "10.0.0.3", 53),
 )
-RECORDED = (flow(WEB, DB, "dropped", packets=1), flow(WEB, DNS, packets=2), flow(DNS, DB, vpc="red", packets=3))
+LOCK = Policy(kind="NetworkPolicy", namespace="store", name="lock")
+RECORDED = (
+    flow(WEB, DB, "dropped", packets=1, policies=(LOCK,)),
+    flow(WEB, replace(DNS, services=("sys/kube-dns",)), packets=2, second=10, protocol="udp", direction="egress"),
+    flow(replace(DNS, address="fd00::3"), replace(DB, address="fd00::2"), vpc="red", packets=3, second=20),
+    flow(Endpoint(address="192.168.0.1"), DB, packets=4, second=30, traffic="probe"),
+)
 RECORDING = NodeRecords(node="node1", state="recording", since=START)
 
 
@@ -47,6 +54,20 @@ def flows(tmp_path, capsys):
         ("--verdict dropped", [1]),
         ("--port 53", [2]),
         ("--last 2", [2, 3]),
+        ("--address 10.0.0.3", [2]),
+        ("--address 10.0.0.2/31", [1, 2]),
+        ("--address FD00::/64", [3]),
+        ("--policy lock", [1]),
+        ("--policy sys/lock", []),
+        ("--service sys/kube-dns", [2]),
+        ("--protocol 17", [2]),
+        ("--family 6", [3]),
+        ("--direction egress", [2]),
+        ("--node node1", [1, 2, 3]),
+        ("--since 2026-01-01T09:02:24 --until 2026-01-01T10:02:30+01:00", [2]),
+        ("--since 1d", []),
+        ("--traffic probe", [4]),
+        ("--traffic all", [1, 2, 3, 4]),
     ],
 )
 def test_options_select_flows(flows, options, selected):
@@ -63,6 +84,15 @@ def test_options_select_flows(flows, options, selected):
         ("--pod a/", "give NAME or NAMESPACE/NAME"),
         ("--pod a/b -n c", "is not in --namespace c"),
         ("--follow", "needs a running cluster"),
+        ("--port http", "--port http: give a number from 1 to 65535"),
+        ("--address 10.0.0", "give an address or a CIDR"),
+        ("--protocol quic", "give tcp, udp, sctp, icmp"),
+        ("--family 5", "give 4 or 6"),
+        ("--since yesterday", "give an age such as 15m"),
+        ("--since 999999d", "give an age such as 15m"),
+        ("--since 1h --until 2h", "is later than --until"),
+        ("--node node9", "there are no records of a node of this name"),
+        ("--flows a.jsonl", "both name flows"),
     ],
 )
 def test_contradictory_options_are_rejected(flows, options, words):
@@ -89,7 +119,7 @@ class ApiServer:
         self.errors = errors
         self.requests = []
 
-    async def request(self, method, path, *, body, timeout):
+    async def request(self, method, path, *, body=None, timeout):
         self.requests.append((method, path, body and json.loads(body)))
         for part, (status, message) in self.errors.items():
             if path.endswith(part) or f"/{part}:" in path:
@@ -121,6 +151,9 @@ async def test_an_agent_gets_only_a_token_of_its_audience(errors, scheme):
     [
         ({"token": (403, "no")}, "forbidden", "Bind the Role kube-ovn-flows"),
         ({"token": (404, "no")}, "forbidden", "There is no service account ovn/kube-ovn-flows"),
+        ({"token": (0, "refused")}, "unreachable", "The Kubernetes API server does not answer"),
+        ({"livez": (0, "refused"), "version": (0, "refused")}, "unreachable", "The Kubernetes API server does not"),
+        ({"livez": (0, "timed out")}, "unreachable", "The agent does not answer"),
         ({"token": (500, "no")}, "unreachable", "gives no token"),
         ({"/flows": (401, "no")}, "forbidden", "Access is denied"),
         ({"/flows": (404, "no such action")}, "unreachable", "earlier release"),
