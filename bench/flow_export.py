@@ -21,9 +21,9 @@ from ovnbridge_lab import Lab
 from bench import traffic
 from bench.processes import BenchError, Child, until
 
-_ROUNDS = 5
-_PACKETS = 15_000
-_RATE = 3000
+_ROUNDS = 3
+_PACKETS = 24_000
+_RATE = 4000
 _COLLECTOR = {
     "receivers": {"otlp": {"protocols": {"http": {"endpoint": "127.0.0.1:4318"}}}},
     "exporters": {"file": {"path": "/dev/null"}},

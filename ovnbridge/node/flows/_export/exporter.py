@@ -21,6 +21,7 @@ from ovnbridge.observe.metrics import Metrics
 _TICK: Final = 1.0
 _BATCH: Final = 1000
 """About 1 MB, which is below the request size that receivers accept by default."""
+_REUSED_BYTES: Final = 4 << 20
 _COVERAGE_SECONDS: Final = 30.0
 _DELAY: Final = 2.0
 """ovs-vswitchd can hold a record this long, so the export covers only the time before that."""
@@ -37,6 +38,9 @@ class Exporter:
         self._reported_lost = dict.fromkeys(sinks, 0)
         self._batches: list[list[Record]] = []
         recorder._for_export = []
+        # After it has freed a block of this size, glibc reuses the memory of batches. Otherwise each batch gets new
+        # pages from the kernel, which costs more than formatting its records.
+        bytes(_REUSED_BYTES)
 
     async def run(self) -> None:
         """Export until cancelled, and then deliver the rest."""

@@ -11,7 +11,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
 from operator import attrgetter
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 import msgspec
 
@@ -33,13 +33,8 @@ _MILLISECONDS: Final = tuple(b"%03d" % number for number in range(1000))
 _INFO: Final = 9
 _WARN: Final = 13
 """OpenTelemetry's severity numbers."""
-
-
-class Template(NamedTuple):
-    """The format strings of one key. A destination port has its own if a Service or an EIP forwards to it."""
-
-    by_port: dict[int, bytes]
-    default: bytes
+Template: TypeAlias = tuple[dict[int, bytes], bytes]
+"""The format strings of one key: those of the ports to which a Service or an EIP forwards, and that of all others."""
 
 
 class Format(Protocol):
@@ -64,11 +59,13 @@ class JsonLines:
 
     def render(self, records: Iterable[Record], templates: Iterable[Template]) -> bytes:
         """Implement `Format.render`."""
-        lines = []
+        lines, second, text = [], 0.0, _second(0)
         for record, (by_port, default) in zip(records, templates):
-            port, time = record.destination_port, int(record.time * 1000)
-            values = _second(time // 1000), _MILLISECONDS[time % 1000], record.source_port, port, record.packets
-            lines.append(by_port.get(port, default) % values)
+            time, port = record.time, record.destination_port
+            if not 0.0 <= time - second < 1.0:
+                second, text = time // 1, _second(int(time))
+            milliseconds = _MILLISECONDS[int((time - second) * 1000.0)]
+            lines.append(by_port.get(port, default) % (text, milliseconds, record.source_port, port, record.packets))
         return b"".join(lines)
 
     def coverage(self, line: Coverage) -> bytes:
@@ -83,7 +80,7 @@ class LogRecords:
         """Implement `Format.format_string`."""
         local = flow.destination if flow.direction == "ingress" else flow.source
         labels = {"k8s.namespace.name": local.namespace, "ovnbridge.verdict": flow.verdict}
-        return b'{"timeUnixNano":"%%d000000","severityNumber":%d,"attributes":%b,"body":{"stringValue":%b}},' % (
+        return b'{"timeUnixNano":"%%b%%b000000","severityNumber":%d,"attributes":%b,"body":{"stringValue":%b}},' % (
             _INFO if flow.verdict == "allowed" else _WARN,
             msgspec.json.encode(attributes(labels)).replace(b"%", b"%%"),
             msgspec.json.encode(_json_format(flow).decode()),
@@ -91,10 +88,13 @@ class LogRecords:
 
     def render(self, records: Iterable[Record], templates: Iterable[Template]) -> bytes:
         """Implement `Format.render`."""
-        entries = []
+        entries, second, digits, text = [], 0.0, b"0", _second(0)
         for record, (by_port, default) in zip(records, templates):
-            port, time = record.destination_port, int(record.time * 1000)
-            values = time, _second(time // 1000), _MILLISECONDS[time % 1000], record.source_port, port, record.packets
+            time, port = record.time, record.destination_port
+            if not 0.0 <= time - second < 1.0:
+                second, digits, text = time // 1, b"%d" % time, _second(int(time))
+            milliseconds = _MILLISECONDS[int((time - second) * 1000.0)]
+            values = digits, milliseconds, text, milliseconds, record.source_port, port, record.packets
             entries.append(by_port.get(port, default) % values)
         return b"".join(entries)
 
@@ -130,7 +130,7 @@ def template_of(form: Format, record: Record, names: Names, node: str) -> Templa
         destination = names.frontends.destination(flow.source, flow.destination, port_label(flow.protocol, port))
         return form.format_string(replace(flow, destination=destination))
 
-    return Template({port: to_port(port) for port in _forwarded_ports(names, flow.protocol)}, to_port(0))
+    return {port: to_port(port) for port in _forwarded_ports(names, flow.protocol)}, to_port(0)
 
 
 def _forwarded_ports(names: Names, protocol: str) -> Iterator[int]:

@@ -299,7 +299,7 @@ async def test_a_filter_by_name_reaches_the_agents_as_addresses():
     request = agents.requests[1]
     assert (request.addresses, request.subnets, request.verdict, request.port) == (
         {"10.16.0.9"},
-        {"red-net"},
+        {"red-net", "invalid"},
         "dropped",
         80,
     )
