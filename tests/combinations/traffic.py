@@ -123,6 +123,8 @@ class StepTraffic:
         probe, route = connection.probe, connection.route
         if any(name not in (*HOSTS, *NODES) and name not in self._cluster for name in (probe.sender, route.receiver)):
             return
+        if any(self._is_unprobed_host(name) for name in (probe.sender, route.receiver)):
+            return
         expectation = self._expected.get(probe, Expectation())
         message = self._prober.new_message()
         if route in expectation.routes and not faults.may_end_connections(fault, route):
@@ -133,6 +135,10 @@ class StepTraffic:
         elif _is_denied(route, expectation):
             self._denied_connections.append((connection, message))
             await self._prober.send_again(connection.client, message, _BLOCKED_SECONDS)
+
+    def _is_unprobed_host(self, name):
+        """Return whether this is the host of a physical network that has no Subnet. It still exists, and answers."""
+        return name.startswith("host-") and name.removeprefix("host-") not in self._cluster
 
     def _way_out_of(self, address):
         for pod in self._cluster.all(Pod):
