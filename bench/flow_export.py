@@ -85,7 +85,7 @@ class _Bench:
                 await self._metric("export_records") < 0.99 * records or await self._metric("export_unnamed")
             ):
                 raise BenchError(f"the export with {flags[0]} lacks records or names")
-            return cpu / (records - before) * 1e6
+            return float(cpu / (records - before) * 1e6)
         finally:
             await agent.stop()
             log.unlink()

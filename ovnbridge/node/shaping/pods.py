@@ -140,7 +140,8 @@ class PodTraffic:
         meta, before = pod.metadata, limits.from_text(port.limits or "")
         settings, problems = requests.values(meta.all_annotations(), provider_of(port.ids), before)
         caps = self._shared.caps(name)
-        if (settings or caps) and await self._kernel.run(_virtual_function.is_representor, name):
+        is_limited = bool(settings or caps)
+        if is_limited and await self._kernel.run(_virtual_function.is_representor, name):
             message = "limits have no effect on a virtual function, whose packets bypass the node's qdiscs"
             self._emit_event(pod, "Warning", "PodQoSUpdateFailed", message)
             return
