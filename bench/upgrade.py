@@ -32,6 +32,8 @@ _PRODUCT: Final = _WORK / "product"
 """A symbolic link to the tree from which a starting process imports ovnbridge."""
 _TRAFFIC: Final = Path(__file__).with_name("upgrade_traffic.py")
 _PATIENCE: Final = 60 * SLOWDOWN
+_FLOW_EXPIRY_SECONDS: Final = 30
+"""Longer than the 10 s for which ovs-vswitchd leaves an unused flow in the kernel."""
 
 
 def _unpack(commit: str) -> None:
@@ -99,6 +101,7 @@ async def _restart(lab: Lab, *names: str) -> None:
 
 async def _restart_switch(lab: Lab, client: _Client, node: str) -> None:
     """Restart both containers of an `ovs-ovn` pod, and connect to the idle server while they are down."""
+    await asyncio.sleep(_FLOW_EXPIRY_SECONDS)
     containers = [lab.component(f"{daemon}-{node}") for daemon in ("vswitchd", "ovsdb")]
     await asyncio.gather(*(container.stop() for container in containers))
     await asyncio.gather(client.ask("first"), *(container.start() for container in containers))
