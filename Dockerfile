@@ -1,6 +1,6 @@
 # The one image of ovnbridge, for all roles: `docker build .`, `podman build .` or `buildah bud .`, for any platform.
 # `make image` builds the same without a container engine. Both read image/packages, image/choose-packages,
-# image/apt-preferences and requirements.lock.
+# image/apt-preferences and requirements.lock. `--build-arg VARIANT=dpdk` builds the image of DPDK nodes.
 FROM golang:1.26 AS plugins
 COPY kubernetes/cni-plugins /source
 WORKDIR /source
@@ -18,11 +18,12 @@ RUN pip install --no-deps --no-compile --no-build-isolation --target /site /sour
 
 FROM debian:trixie-slim
 ARG OVN_SUITE
-COPY image/packages image/choose-packages /tmp/
+ARG VARIANT
+COPY image/packages image/choose-packages image/choose-dpdk-packages /tmp/
 COPY image/apt-preferences /etc/apt/preferences.d/ovnbridge
 RUN sed -i 's/^Suites: trixie trixie-updates$/& sid/' /etc/apt/sources.list.d/debian.sources \
     && apt-get update \
-    && packages=$(sh /tmp/choose-packages /tmp/packages) \
+    && packages=$(sh "/tmp/choose-${VARIANT:+$VARIANT-}packages" /tmp/packages) \
     && apt-get install -y --no-install-recommends $packages \
     && rm -rf /var/lib/apt/lists /var/cache/apt /tmp/*packages /usr/share/doc /usr/share/man /etc/openvswitch/conf.db
 COPY --from=plugins /plugins /usr/lib/cni

@@ -235,9 +235,9 @@ install-demo: system $(VENV)/.installed $(SHIM) image
 	@kubernetes/build.sh nodes
 	@tools/install-demo
 
-# ARCH=arm64 for the other kind of processor; needs gcc-aarch64-linux-gnu.
+# ARCH=arm64 for the other kind of processor; needs gcc-aarch64-linux-gnu. VARIANT=dpdk for DPDK nodes.
 image: $(VENV)/.installed
-	@$(BIN)/python image/build.py $(if $(ARCH),--arch $(ARCH))
+	@$(BIN)/python image/build.py $(if $(ARCH),--arch $(ARCH)) $(if $(VARIANT),--variant $(VARIANT))
 
 # What `kubectl apply` takes is the chart with its default values. tools/helm builds helm once.
 manifests: $(VENV)/.installed

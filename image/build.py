@@ -5,6 +5,8 @@ running their scripts. An image for any architecture can therefore be built on a
 standard CNI plug-ins, the Python packages come from `requirements.lock`, and ovnbridge is built as a wheel. The result
 is an OCI archive for `ctr images import`, `skopeo copy` or `docker load`.
 
+`--variant dpdk` builds the image of DPDK nodes, which also has Open vSwitch with DPDK and the drivers of NICs.
+
 ovnbridge has its own layer above its dependencies, so a new version builds quickly and is a small download.
 """
 
@@ -38,6 +40,7 @@ PLUGINS_MODULE: Final = SOURCE / "kubernetes" / "cni-plugins"
 PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
 PACKAGES: Final = SOURCE / "image" / "packages"
 CHOOSE_PACKAGES: Final = SOURCE / "image" / "choose-packages"
+CHOOSE_DPDK_PACKAGES: Final = SOURCE / "image" / "choose-dpdk-packages"
 SWITCH_MODULES: Final = ("node.py", "flows.py", "reboot.py", "supervise.py")
 """The modules that configure and supervise the daemons of the DaemonSet ovs-ovn."""
 
@@ -61,27 +64,31 @@ def main() -> None:
     here = next((name for name, one in PROCESSORS.items() if one.machine == os.uname().machine), "amd64")
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--arch", choices=sorted(PROCESSORS), default=here)
-    parser.add_argument(
-        "--name", default=f"localhost/ovnbridge/ovnbridge:{version()}", help="%(default)s, as the chart"
-    )
+    parser.add_argument("--variant", choices=("dpdk",), help="build the image of DPDK nodes")
+    usual_name = f"localhost/ovnbridge/ovnbridge:{version()}"
+    parser.add_argument("--name", help=f"{usual_name}, as the chart; a variant's name is appended to the tag")
     parser.add_argument("--directory", type=Path, default=SOURCE / "build" / "image", help="output directory")
     parser.add_argument("--programs", action="store_true", help="only unpack Debian's packages; print where they are")
     values = parser.parse_args()
-    processor, work = PROCESSORS[values.arch], values.directory.absolute() / values.arch
+    suffix = f"-{values.variant}" if values.variant else ""
+    name = values.name or f"{usual_name}{suffix}"
+    chooser = CHOOSE_DPDK_PACKAGES if values.variant else CHOOSE_PACKAGES
+    processor, work = PROCESSORS[values.arch], values.directory.absolute() / f"{values.arch}{suffix}"
     work.mkdir(parents=True, exist_ok=True)
-    interpreter = debian(PROCESSORS[here], values.directory / here)
+    interpreter = debian(PROCESSORS[here], values.directory / f"{here}{suffix}", chooser)
     if values.programs:
         if not any((interpreter / f"usr/lib/python{PYTHON}").glob("__pycache__/tarfile.*")):
             compile_python(interpreter, interpreter, f"usr/lib/python{PYTHON}")
         print(interpreter)
         return
-    layers = [needed(processor, work, interpreter), own(processor, work, interpreter)]
-    archive = values.directory / f"ovnbridge-{values.arch}.tar"
-    write_archive(archive, layers, [values.name], values.arch)
+    layers = [needed(processor, work, interpreter, chooser), own(processor, work, interpreter)]
+    archive = values.directory / f"ovnbridge-{values.arch}{suffix}.tar"
+    write_archive(archive, layers, [name], values.arch)
     size = sum(layer.size for layer in layers)
-    progress(f"{archive}: {archive.stat().st_size >> 20} MB, {size >> 20} MB unpacked, {values.name}")
+    progress(f"{archive}: {archive.stat().st_size >> 20} MB, {size >> 20} MB unpacked, {name}")
     progress(f"the image has OVN {ovn_version(work)}")
-    (values.directory / "values.yaml").write_text(f"ovnbridge:\n  switchBuild: {switch_build(work)}\n")
+    if not values.variant:
+        (values.directory / "values.yaml").write_text(f"ovnbridge:\n  switchBuild: {switch_build(work)}\n")
 
 
 def version() -> str:
@@ -90,9 +97,9 @@ def version() -> str:
     return str(re.findall(r'^__version__ = "(.+)"$', text, re.MULTILINE)[0])
 
 
-def needed(processor: Processor, work: Path, interpreter: Path) -> Layer:
+def needed(processor: Processor, work: Path, interpreter: Path, chooser: Path) -> Layer:
     """Return the layer of dependencies. It is rebuilt when a package list changes."""
-    base, stamp, file = debian(processor, work), work / "needed.json", work / "needed.layer"
+    base, stamp, file = debian(processor, work, chooser), work / "needed.json", work / "needed.layer"
     inputs = (work / "debian.stamp", SOURCE / "requirements.lock", PLUGINS_MODULE / "go.mod")
     state = [path.read_text() for path in inputs]
     if stamp.exists():
@@ -145,15 +152,15 @@ def install(processor: Processor, site: Path) -> list[str | Path]:
     return [*command, "--platform", f"manylinux2014_{processor.machine}"]
 
 
-def debian(processor: Processor, work: Path) -> Path:
+def debian(processor: Processor, work: Path, chooser: Path) -> Path:
     """Return a root directory with the unpacked packages. It is rebuilt weekly and when the list changes."""
     root, stamp = work / "debian", work / "debian.stamp"
-    recipe = "".join(path.read_text() for path in (PACKAGES, PREFERENCES, CHOOSE_PACKAGES))
+    recipe = "".join(path.read_text() for path in dict.fromkeys((PACKAGES, PREFERENCES, CHOOSE_PACKAGES, chooser)))
     state = f"{recipe}{os.environ.get('OVN_SUITE', '')}{date.today():%G-W%V}\n"
     if stamp.exists() and stamp.read_text() == state:
         return root
     progress(f"downloading the packages of Debian {SUITE} for {processor.debian}")
-    archives = download(processor, work / "apt")
+    archives = download(processor, work / "apt", chooser)
     shutil.rmtree(root, ignore_errors=True)
     for folder in ("bin", "sbin", "lib", "lib64"):  # these are symbolic links in Debian
         (root / "usr" / folder).mkdir(parents=True)
@@ -168,7 +175,7 @@ def debian(processor: Processor, work: Path) -> Path:
     return root
 
 
-def download(processor: Processor, apt: Path) -> list[Path]:
+def download(processor: Processor, apt: Path, chooser: Path) -> list[Path]:
     """Download the packages and their dependencies from the host's apt mirror. apt verifies the signatures."""
     shutil.rmtree(apt / "cache", ignore_errors=True)  # it may hold older versions, which would be unpacked too
     for folder in ("state/lists/partial", "cache/archives/partial", "parts"):
@@ -193,7 +200,7 @@ def download(processor: Processor, apt: Path) -> list[Path]:
     }
     options = [f"-o{name}={value}" for name, value in settings.items()]
     subprocess.run(["apt-get", "-qq", *options, "update"], check=True)
-    chosen = subprocess.run([CHOOSE_PACKAGES, PACKAGES, *options], stdout=subprocess.PIPE, text=True)
+    chosen = subprocess.run([chooser, PACKAGES, *options], stdout=subprocess.PIPE, text=True)
     if chosen.returncode:
         sys.exit("image/build.py: no OVN can be installed")
     fetch = ["apt-get", "-qq", "-y", *options, "--download-only", "install", *chosen.stdout.split()]
