@@ -30,6 +30,7 @@ nav:
       - install/requirements.md
       - install/install.md
       - install/distributions.md
+      - install/hosted.md
       - install/upgrade.md
       - install/migrate-from-kube-ovn.md
       - install/kube-ovn-values.md

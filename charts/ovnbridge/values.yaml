@@ -13,6 +13,16 @@ global:
 image:
   pullPolicy: IfNotPresent  # The pull policy of all containers.
 
+# `full` installs everything. `controlPlaneOnly` installs only OVN's databases, in a management cluster, and
+# `dataPlaneOnly` the rest, in a tenant cluster. See docs/install/hosted.md
+installMode: full
+OVN_CENTRAL_MODE: cluster  # `single` runs one database server without Raft, on the volume `ovn-central.storage`.
+externalOvnCentral:
+  nbEndpoint: ""  # With `dataPlaneOnly`, the address or host name of NB.
+  sbEndpoint: ""  # With `dataPlaneOnly`, the address or host name of SB.
+  nbPort: 6641  # The port of NB at that address.
+  sbPort: 6642  # The port of SB at that address.
+
 # The nodes with this label run OVN's databases and the controller. `key` and `key=` match any value. A node joins the
 # Raft clusters when it gets the label, and leaves them when it is deleted.
 MASTER_NODES_LABEL: node-role.kubernetes.io/control-plane=
@@ -109,6 +119,9 @@ ovnbridge:
   # `standard` runs ovn-central as a DaemonSet with a container for each daemon. `kube-ovn` runs a Deployment with one
   # container and a fixed list of members, for programs that expect that. See docs/operations/databases.md
   centralLayout: standard
+  # With `dataPlaneOnly` and TLS, the port at which nodes reach SB's relay. 0 means 16642 if SB's port is 6642, and
+  # otherwise SB's port plus one.
+  relayPort: 0
   # `system` is the kernel datapath, which needs the module openvswitch. `netdev` is the userspace datapath.
   datapath: system
   # With `netdev`, the interface that joins the bridge `br-phy`. Use one that does not have the node's own address.
@@ -162,6 +175,28 @@ ovnbridge:
 ovn-central:
   requests: {cpu: 100m, memory: 100Mi}  # Requests of each container.
   limits: {memory: 4Gi}  # Limits of each container.
+  storage:
+    storageClassName: ""  # With `OVN_CENTRAL_MODE: single`, the class of the claim. Empty means the default class.
+    size: 10Gi  # The size of the claim.
+    accessModes: [ReadWriteOnce]  # The access modes of the claim.
+    existingClaim: ""  # A claim of your own, in place of `ovn-central-data`.
+  service:
+    type: ClusterIP  # The type of the Services `ovn-nb` and `ovn-sb`.
+    loadBalancerIP: ""  # With `LoadBalancer`, one address for both Services.
+    externalTrafficPolicy: ""  # With `LoadBalancer` or `NodePort`, the policy of both Services.
+  hcp:
+    enabled: false  # With `controlPlaneOnly`, run the Raft members as a StatefulSet in the pod network.
+    namespace: hcp  # The existing namespace of that StatefulSet.
+    replicas: 3  # The number of members.
+    nbAddress: ""  # With `dataPlaneOnly`, the remotes of NB, such as `ssl:ovn.example.com:30641`.
+    sbAddress: ""  # With `dataPlaneOnly`, the remotes of SB. They must have the same port.
+    service:
+      type: NodePort  # The type of the Services `ovn-nb` and `ovn-sb`.
+      nbNodePort: 30641  # The node port of NB.
+      sbNodePort: 30642  # The node port of SB. With TLS, its relay has the next port.
+    storage:
+      size: 5Gi  # The size of each member's claim.
+      storageClassName: ""  # The class of the claims. Empty means the default class.
 ovs-ovn:
   requests: {cpu: 50m, memory: 50Mi}  # Requests of each container.
   limits: {memory: 1000Mi}  # Limits of each container.

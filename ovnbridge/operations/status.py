@@ -7,6 +7,7 @@ It shows component readiness, free addresses, the doctor's findings and recent w
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -209,6 +210,8 @@ def screen(
 def _missing(daemons: Iterable[Daemon]) -> Iterator[Daemon]:
     """Yield the required components that have no pod. A lab runs all of them as processes, and yields none."""
     there = {d.part for d in daemons}
+    if os.environ.get("OVN_DB_EXTERNAL", "").lower() == "true" and there:
+        there.add("ovn-central")  # its pods are in the management cluster
     if there:
         yield from (Daemon(part, "", "", "no pod exists") for part in PARTS if part in _NECESSARY - there)
 

@@ -230,7 +230,7 @@ class OvnController:
         connected = reconnect(run_directory() / "ovn-controller.ctl", "connection-status", "sb")
         if self._certificate is not None:
             if not connected:
-                self._certificate.check((address, NODES_PORT) for address in sorted(self._members))
+                self._certificate.check((address, _southbound_port()) for address in sorted(self._members))
             self._certificate.renew()
         if not connected:
             self._compared = -math.inf  # an upgrade of northd restarts the database too
@@ -292,8 +292,13 @@ class OvnController:
 
 
 def _southbound_remotes(addresses: Iterable[str]) -> list[str]:
-    port = NODES_PORT if tls.of_node() else SOUTHBOUND.port
-    return [tls.remote(address, port) for address in addresses]
+    return [tls.remote(address, _southbound_port()) for address in addresses]
+
+
+def _southbound_port() -> int:
+    """Return the port for nodes. Databases in another cluster may be behind a Service with other ports."""
+    usual = NODES_PORT if tls.of_node() else SOUTHBOUND.port
+    return int(os.environ.get("OVN_DB_PORT") or usual)
 
 
 def southbound_addresses() -> tuple[str, ...]:

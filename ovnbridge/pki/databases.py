@@ -9,6 +9,8 @@ stored under the key `nodes` and is trusted by `ovnbridge ovn relay`.
 
 The controller cannot mount a Secret that it has yet to create, so it writes its own copy of the files. The database
 pods start without the Secret and wait for it, because the kubelet retries a failed mount with growing delays.
+
+If the databases are in another cluster, `kube-ovn-tls` is a copy of their Secret, and the controller only reads it.
 """
 
 from __future__ import annotations
@@ -40,12 +42,17 @@ log = logger(__name__)
 _TLS_SECRET: Final = "kube-ovn-tls"
 _NODES_CA: Final = "ovnbridge-node-ca"
 _NODES: Final = "nodes"
+_NODES_KEY: Final = "nodes-key"
 _MADE: Final = "ovnbridge.io/made"
 _TRUSTED_SINCE: Final = "ovnbridge.io/ca-trusted-since"
 _VERSION: Final = "ovnbridge.io/certificate"
 _READERS: Final = "app in (ovn-central,ovn-ic-controller,ovn-ic-server)"
 _NODE_DAYS: Final = "365"
 _CHECK_SECONDS: Final = 60.0
+
+
+class _CopyMissing(CertificateError):
+    """The administrator has not copied the Secret of the hosted databases yet."""
 
 
 class Secrets:
@@ -109,6 +116,7 @@ class DatabaseCertificates:
         self._interval = timedelta(seconds=interval) if interval > 0 else None
         """The age at which a certificate of ovnbridge's CA is renewed. None turns all renewal off."""
         self._last_denial = ""
+        self._is_copy = os.environ.get("OVN_DB_EXTERNAL", "").lower() == "true"
 
     async def keep(self) -> None:
         """Renew the certificate when it is due, and pick up other controllers' renewals, until cancelled."""
@@ -123,6 +131,10 @@ class DatabaseCertificates:
         """Create or renew the certificate if necessary, and write the files. Raises ApiError, CertificateError."""
         if not enabled():
             return
+        if self._is_copy:
+            copy = await self._copy()
+            await asyncio.to_thread(self._write, {name: copy[name] for name in self._files})
+            return
         secret = await self._secrets.get(_TLS_SECRET)
         try:
             secret = await self._updated(secret)
@@ -134,6 +146,16 @@ class DatabaseCertificates:
                 log.warning("permission is missing", feature="renewal of the databases' certificate", error=error)
         content = _content(secret)
         await asyncio.to_thread(self._write, {name: content[name] for name in self._files})
+
+    async def _copy(self) -> dict[str, bytes]:
+        """Return the content of the copied Secret. Raises ApiError, and CertificateError if it is incomplete."""
+        content = _content(await self._secrets.get(_TLS_SECRET) or {})
+        if missing := sorted({*self._files, _NODES, _NODES_KEY} - content.keys()):
+            raise _CopyMissing(
+                f"the Secret {self._namespace}/{_TLS_SECRET} lacks {', '.join(missing)}: "
+                "copy it from the namespace of the databases in the management cluster"
+            )
+        return content
 
     async def _updated(self, secret: dict[str, Any] | None) -> dict[str, Any]:
         """Take the next step of the renewal, and return the stored Secret."""
@@ -172,6 +194,9 @@ class DatabaseCertificates:
 
     async def nodes_authority(self) -> dict[str, bytes]:
         """Return `cacert` and `cakey` of the nodes' CA. Raises ApiError, CertificateError."""
+        if self._is_copy:
+            copy = await self._copy()
+            return {"cacert": copy[_NODES], "cakey": copy[_NODES_KEY]}
         return await self._secrets.authority(_NODES_CA)
 
     async def issue(self, request: bytes, _seconds: int) -> bytes:

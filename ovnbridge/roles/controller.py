@@ -53,7 +53,7 @@ from ovnbridge.ovsdb.errors import Deposed
 from ovnbridge.ovsdb.metrics import figures as database_figures
 from ovnbridge.ovsdb.replica import Replica
 from ovnbridge.pki.cert_manager import CertManagerAuthority
-from ovnbridge.pki.databases import DatabaseCertificates
+from ovnbridge.pki.databases import DatabaseCertificates, _CopyMissing
 from ovnbridge.pki.ipsec import TunnelAuthority
 from ovnbridge.pki.signer import Issuer, NodeCertificates
 from ovnbridge.pki.tls import enabled
@@ -77,7 +77,7 @@ def _sent(items: Iterable[ObjectItem]) -> list[ObjectItem]:
 
 
 async def _ensure_certificates(certificates: DatabaseCertificates) -> None:
-    """Wait for an unavailable API server. After an exit, the kubelet would delay the next start by minutes."""
+    """Wait for the API server and a copied Secret. After an exit, the kubelet would delay the next start by minutes."""
     backoff = Backoff(first=1.0, longest=10.0)
     while True:
         try:
@@ -85,6 +85,8 @@ async def _ensure_certificates(certificates: DatabaseCertificates) -> None:
         except ApiError as error:
             if 400 <= error.status < 429:
                 raise
+        except _CopyMissing as error:
+            log.warning("waiting for the databases' certificate", error=error)
         await asyncio.sleep(backoff.next())
 
 

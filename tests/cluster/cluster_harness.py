@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 from ovnbridge_lab import Lab, _webhook
-from ovnbridge_lab.processes import run
 
 from tests.support.waiting import until
 
@@ -148,21 +147,3 @@ async def leading(cluster: Cluster) -> None:
         return bool(done.returncode == 0 and "ovnbridge_committer_queue" in done.stdout)
 
     await until(leads, timeout=60, what="the controller leads")
-
-
-async def join_underlays(labs: dict[str, Lab]) -> None:
-    """A link between the clusters' routers, and routes over it."""
-    ends = {name: f"{name}-{os.getpid()}" for name in labs}
-    await run("ip", "link", "add", ends["east"], "type", "veth", "peer", "name", ends["west"])
-    for number, (name, lab) in enumerate(labs.items(), 1):
-        inside = await lab.remote.in_machine("fabric")
-        target = inside[1].removeprefix("--target=")
-        await run("ip", "link", "set", ends[name], "netns", target)
-        await run(*inside, "ip", "address", "add", f"192.0.2.{number}/30", "dev", ends[name])
-        await run(*inside, "ip", "link", "set", ends[name], "up")
-    for number, lab in enumerate(labs.values(), 1):
-        (other,) = (found for found in labs.values() if found is not lab)
-        inside = await lab.remote.in_machine("fabric")
-        await run(*inside, "ip", "route", "add", other.options.network.underlay, "via", f"192.0.2.{3 - number}")
-        inside = await lab.remote.in_machine("central")  # nodes have a default route to the router, this one has none
-        await run(*inside, "ip", "route", "add", "default", "via", lab.options.router_addresses[0])

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 import yaml
-from cluster_harness import ROOT, join_underlays, running
+from cluster_harness import ROOT, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 
-from tests.support.labs import chart_lab
+from tests.support.labs import chart_lab, join_underlays
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

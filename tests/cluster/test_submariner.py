@@ -13,12 +13,11 @@ from dataclasses import dataclass
 
 import pytest
 import pytest_asyncio
-from cluster_harness import join_underlays
 from ovnbridge_lab import Lab, Network
 from ovnbridge_lab.kubevirt.launcher import netns_of
 from submariner_datapath import FIREWALLS, addresses_of, exemptions, expect, machine, prepare, rebuild, routes, tunnel
 
-from tests.support.labs import chart_lab
+from tests.support.labs import chart_lab, join_underlays
 from tests.support.manifests import apply
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]

@@ -17,6 +17,7 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.ovsdb.transport import TlsFiles, tls_context
 from ovnbridge.pki.databases import DatabaseCertificates, make_authority, make_certificate
+from ovnbridge.pki.openssl import CertificateError
 from ovnbridge.webhook.server import SECRET
 
 
@@ -135,3 +136,25 @@ async def test_a_secret_that_the_controller_may_not_update_is_used(server, conne
     server.faults.fail(403, count=None, match="PUT .*/secrets/")
     assert await content_after(0, connection, tmp_path) == original
     assert (tmp_path / "cert").read_bytes() == original["cert"]
+
+
+async def test_a_tenant_cluster_only_reads_the_copy_of_a_hosted_secret(
+    connection: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("ENABLE_SSL", "true")
+    monkeypatch.setenv("OVN_DB_EXTERNAL", "true")
+    monkeypatch.setenv("KUBE_OVN_TLS_ROTATION_INTERVAL", "1ms")
+    certificates = DatabaseCertificates(connection, "kube-system", files(tmp_path))
+    with pytest.raises(CertificateError, match="copy it from the namespace of the databases"):
+        await certificates.ensure()
+    assert (await connection.list(SECRET, "kube-system"))["items"] == []
+
+    nodes = make_authority("nodes")
+    content = make_certificate(make_authority("hosted")) | {"nodes": nodes["cacert"], "nodes-key": nodes["cakey"]}
+    data = {name: base64.b64encode(value).decode() for name, value in content.items()}
+    copy = await connection.create(SECRET, "kube-system", {"metadata": {"name": "kube-ovn-tls"}, "data": data})
+    await certificates.ensure()
+    assert (tmp_path / "cert").read_bytes() == content["cert"]
+    assert await certificates.nodes_authority() == nodes
+    (secret,) = (await connection.list(SECRET, "kube-system"))["items"]
+    assert secret["metadata"]["resourceVersion"] == copy["metadata"]["resourceVersion"]

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import argparse
+import os
 
 from ovnbridge_lab import Lab
+from ovnbridge_lab.processes import run
 
 
 def chart_lab(name=None, *, reason="", **options):
@@ -27,3 +29,21 @@ def _departs_from_chart(options):
     flags, _ = parser.parse_known_args(list(options.get("controller_args", ())))
     has_webhook = options["chart_defaults"] and options.get("webhook", True)
     return not has_webhook or flags.tenancy != "strict" or flags.port_security != "true"
+
+
+async def join_underlays(labs: dict[str, Lab]) -> None:
+    """A link between the clusters' routers, and routes over it."""
+    ends = {name: f"{name}-{os.getpid()}" for name in labs}
+    await run("ip", "link", "add", ends["east"], "type", "veth", "peer", "name", ends["west"])
+    for number, (name, lab) in enumerate(labs.items(), 1):
+        inside = await lab.remote.in_machine("fabric")
+        target = inside[1].removeprefix("--target=")
+        await run("ip", "link", "set", ends[name], "netns", target)
+        await run(*inside, "ip", "address", "add", f"192.0.2.{number}/30", "dev", ends[name])
+        await run(*inside, "ip", "link", "set", ends[name], "up")
+    for number, lab in enumerate(labs.values(), 1):
+        (other,) = (found for found in labs.values() if found is not lab)
+        inside = await lab.remote.in_machine("fabric")
+        await run(*inside, "ip", "route", "add", other.options.network.underlay, "via", f"192.0.2.{3 - number}")
+        inside = await lab.remote.in_machine("central")  # nodes have a default route to the router, this one has none
+        await run(*inside, "ip", "route", "add", "default", "via", lab.options.router_addresses[0])

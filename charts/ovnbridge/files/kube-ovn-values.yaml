@@ -68,6 +68,16 @@ aliases:
   controller.leaderElection.retryPeriod: kube-ovn-controller.leaderElection.retryPeriod
   central.ovnNorthdProbeInterval: networking.OVN_NORTHD_PROBE_INTERVAL
   central.ovnNorthdNThreads: networking.OVN_NORTHD_N_THREADS
+  central.hcp.enabled: ovn-central.hcp.enabled
+  central.hcp.namespace: ovn-central.hcp.namespace
+  central.hcp.replicas: ovn-central.hcp.replicas
+  central.hcp.nbAddress: ovn-central.hcp.nbAddress
+  central.hcp.sbAddress: ovn-central.hcp.sbAddress
+  central.hcp.service.type: ovn-central.hcp.service.type
+  central.hcp.service.nbNodePort: ovn-central.hcp.service.nbNodePort
+  central.hcp.service.sbNodePort: ovn-central.hcp.service.sbNodePort
+  central.hcp.storage.size: ovn-central.hcp.storage.size
+  central.hcp.storage.storageClassName: ovn-central.hcp.storage.storageClassName
   agent.mirroring.enabled: debug.ENABLE_MIRROR
   agent.mirroring.interface: debug.MIRROR_IFACE
   agent.interface: networking.IFACE
@@ -125,19 +135,11 @@ flags:
     port: pinger.metrics.port
 
 # Values for what ovnbridge lacks, each with Kube-OVN's default. Any other value stops the installation (`fail: true`) or
-# produces a warning.
+# produces a warning. `unless` names a mode of templates/_modes.tpl in which the values do have an effect.
 unsupported:
   - fail: true
     reason: ovnbridge has no DPDK datapath. Remove the value, or keep Kube-OVN on this cluster
     defaults: {HYBRID_DPDK: false, ovsOvn.dpdkHybrid.enabled: false}
-  - fail: true
-    reason: ovnbridge runs OVN's databases in the cluster that uses them. Remove the value, or keep Kube-OVN on this cluster
-    defaults: {installMode: full, ovn-central.hcp.enabled: false, central.hcp.enabled: false}
-  - fail: true
-    reason: >-
-      ovnbridge does not keep OVN's databases on a PersistentVolume. For one server with its files on the node, remove the
-      value and set ovnbridge.databases=single
-    defaults: {OVN_CENTRAL_MODE: cluster}
   - fail: true
     reason: >-
       the chart does not create this NetworkAttachmentDefinition and its Subnet. Remove the value and create both with kubectl
@@ -163,10 +165,20 @@ unsupported:
       ovsOvn.dpdkHybrid.resources:
         requests: {cpu: 200m, memory: 200Mi}
         limits: {hugepages-2Mi: 1Gi, cpu: "2", memory: 1000Mi, ephemeral-storage: 1Gi}
-  - reason: ovnbridge runs OVN's databases in the cluster that uses them, and does not expose them to other clusters
+  - reason: "it applies only with `installMode: dataPlaneOnly`, and without `hcp.enabled`"
+    unless: externalEndpoints
     defaults:
       externalOvnCentral: {nbEndpoint: "", sbEndpoint: "", nbPort: 6641, sbPort: 6642}
+  - reason: "it applies only with `installMode: dataPlaneOnly`"
+    unless: tenant
+    defaults: {ovnbridge.relayPort: 0}
+  - reason: it applies only to a release with the databases, and without `hcp.enabled`
+    unless: ordinaryServices
+    defaults:
       ovn-central.service: {type: ClusterIP, loadBalancerIP: "", externalTrafficPolicy: ""}
+  - reason: it applies only with `hcp.enabled`
+    unless: hcp
+    defaults:
       ovn-central.hcp: &hosted
         enabled: false
         namespace: hcp
@@ -176,7 +188,8 @@ unsupported:
         service: {type: NodePort, nbNodePort: 30641, sbNodePort: 30642}
         storage: {size: 5Gi, storageClassName: ""}
       central.hcp: *hosted
-  - reason: OVN's databases are files in OVN_DIR on their nodes
+  - reason: "it applies only with `OVN_CENTRAL_MODE: single`"
+    unless: volume
     defaults:
       ovn-central.storage: {storageClassName: "", size: 10Gi, accessModes: [ReadWriteOnce], existingClaim: ""}
   - reason: each node with MASTER_NODES_LABEL runs one ovn-central pod and one monitor
@@ -213,7 +226,8 @@ unsupported:
       validatingWebhook.image: {}
   - reason: the names of the chart's objects are fixed
     defaults: {nameOverride: "", fullnameOverride: ""}
-  - reason: the components do not need the cluster's DNS domain
+  - reason: only the members of `hcp.enabled` need the cluster's DNS domain
+    unless: hcp
     defaults: {clusterDomain: cluster.local}
   - reason: each pod interface is a veth pair
     defaults: {networking.POD_NIC_TYPE: veth-pair, networking.podNicType: veth-pair}

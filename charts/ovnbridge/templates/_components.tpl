@@ -79,6 +79,7 @@ control-plane label empty, and k3s and RKE2 set it to "true". The section's requ
 {{- define "masters" -}}
 {{- $given := (get (first .).Values (last .) | default dict).nodeAffinity | default dict -}}
 nodeAffinity:
+  {{- if or (first .).Values.derived.masterLabels $given.requiredDuringSchedulingIgnoredDuringExecution }}
   requiredDuringSchedulingIgnoredDuringExecution:
     nodeSelectorTerms:
       {{- range $key, $value := (first .).Values.derived.masterLabels }}
@@ -87,6 +88,7 @@ nodeAffinity:
       {{- range $given.requiredDuringSchedulingIgnoredDuringExecution }}
       - {{ toJson . }}
       {{- end }}
+  {{- end }}
   {{- with $given.preferredDuringSchedulingIgnoredDuringExecution }}
   preferredDuringSchedulingIgnoredDuringExecution:
     {{- range . }}

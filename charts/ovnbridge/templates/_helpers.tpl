@@ -106,7 +106,11 @@ ovnbridge/ovn/members.py and ovnbridge/ovn/remotes.py. In a label selector, `key
 {{- fail "ovnbridge.kubeProxyReplacement needs ovnbridge.apiServer.host: the API server's address without a Service" }}
 {{- end }}
 {{- end }}
-{{- if .Values.MASTER_NODES }}
+{{- if .Values.derived.modes.tenant }}
+- {name: OVN_DB_EXTERNAL, value: "true"}
+- {name: OVN_NB_ADDR, value: {{ .Values.derived.remotes.nb | quote }}}
+- {name: OVN_SB_ADDR, value: {{ .Values.derived.remotes.sb | quote }}}
+{{- else if .Values.MASTER_NODES }}
 - {name: OVN_DB_IPS, value: {{ .Values.MASTER_NODES | quote }}}
 {{- else if eq .Values.ovnbridge.databases "cluster" }}
 - {name: OVN_DB_NODES, value: {{ .Values.MASTER_NODES_LABEL | trimSuffix "=" | quote }}}

@@ -13,6 +13,10 @@ serviceAccountName: ovn-ovs
 {{- define "switch.environment" -}}
 {{ include "environment" . }}
 - {name: OVN_NODE_CERTIFICATE, value: "true"}
+{{- with .Values.derived.remotes }}
+- {name: OVN_DB_IPS, value: {{ quote .hosts }}}
+- {name: OVN_DB_PORT, value: {{ quote .port }}}
+{{- end }}
 {{- include "extraEnv" (list . "ovsOvn") }}
 {{- end }}
 

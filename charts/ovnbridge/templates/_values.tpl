@@ -9,15 +9,21 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
         "tables" (.Files.Get "files/kube-ovn-values.yaml" | fromYaml)
         "defaults" (.Files.Get "files/defaults.yaml" | fromYaml)) -}}
   {{- include "values.missing" . -}}
+  {{- include "modes" . -}}
   {{- include "values.unsupported" . -}}
   {{- include "values.aliases" . -}}
+  {{- include "modes.databases" . -}}
   {{- include "values.families" . -}}
   {{- include "values.resources" . -}}
   {{- $_ := set .Values.derived "switchStrategy" ((get .Values "ovs-ovn").updateStrategy).type -}}
   {{- $_ := unset (get .Values "ovs-ovn") "updateStrategy" -}}
   {{- include "values.speaker" . -}}
   {{- include "values.image" . -}}
-  {{- include "values.masters" . -}}
+  {{- if or .Values.derived.modes.tenant .Values.derived.modes.podNetwork -}}
+    {{- include "modes.anyNodes" . -}}
+  {{- else -}}
+    {{- include "values.masters" . -}}
+  {{- end -}}
   {{- include "values.leaderLabels" . -}}
   {{- include "values.tls" . -}}
   {{- if and .Values.namespace (ne (toString .Values.namespace) .Release.Namespace) -}}
@@ -30,6 +36,12 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
 {{- define "values.missing" -}}
 {{- range $key, $default := .Values.derived.defaults.ovnbridge -}}
   {{- if not (hasKey $.Values.ovnbridge $key) }}{{ $_ := set $.Values.ovnbridge $key $default }}{{ end -}}
+{{- end -}}
+{{- $defaults := .Values.derived.defaults -}}
+{{- $added := pick $defaults "installMode" "OVN_CENTRAL_MODE" "externalOvnCentral" -}}
+{{- $_ := set $added "ovn-central" (pick (get $defaults "ovn-central") "storage" "service" "hcp") -}}
+{{- range $key, $value := mergeOverwrite (deepCopy $added) .Values -}}
+  {{- if hasKey $added $key }}{{ $_ := set $.Values $key $value }}{{ end -}}
 {{- end -}}
 {{- end }}
 
@@ -102,7 +114,8 @@ Arguments: the root context, the v2 key, the target key, the value.
 
 {{- define "values.unsupported" -}}
 {{- range $entry := .Values.derived.tables.unsupported -}}
-  {{- range $path, $default := $entry.defaults -}}
+  {{- $applies := get $.Values.derived.modes ($entry.unless | default "") -}}
+  {{- range $path, $default := ternary dict $entry.defaults (eq (toString $applies) "true") -}}
     {{- with include "values.get" (list $.Values $path) | fromJson -}}
       {{- include "values.report" (list $ $entry $path .value $default) -}}
     {{- end -}}
@@ -283,7 +296,7 @@ repository with `ovnbridge` in its name is kept for such a tag, because another 
     {{- $labelled = false -}}
   {{- end -}}
 {{- end -}}
-{{- if and (not $labelled) (or (eq .Values.ovnbridge.databases "cluster") .Values.MASTER_NODES) -}}
+{{- if and (not $labelled) .Values.derived.modes.databases (or (eq .Values.ovnbridge.databases "cluster") .Values.MASTER_NODES) -}}
   {{- include "warn" (list . "the running pods of ovn-central have no leader labels, so the Services ovn-nb and ovn-sb still select all members. Run helm upgrade again after the rollout") -}}
 {{- end -}}
 {{- $_ := set .Values.derived "leaderLabels" $labelled -}}

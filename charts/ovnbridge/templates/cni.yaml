@@ -1,4 +1,5 @@
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- $port := include "port" (list . "agent" 10665) -}}
 {{- $ipsec := eq (toString .Values.func.ENABLE_OVN_IPSEC) "true" -}}
 {{- $stack := include "stack" . | fromJson -}}
@@ -120,3 +121,4 @@ spec:
         {{- if $ipsec }}
         - {name: keys, hostPath: {path: {{ .Values.OVN_IPSEC_KEY_DIR }}, type: DirectoryOrCreate}}
         {{- end }}
+{{- end }}

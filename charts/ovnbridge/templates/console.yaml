@@ -1,4 +1,5 @@
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- /* The console runs in the host network, so that it also works when the pod network does not. */ -}}
 {{- if .Values.ovnbridge.console }}
 {{- $port := .Values.ovnbridge.consolePort | int }}
@@ -79,4 +80,5 @@ spec:
         - {name: certificate, secret: {secretName: {{ quote . }}, defaultMode: 0444}}
         {{- end }}
         {{- include "tls.volume" . | indent 8 }}
+{{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- $port := include "port" (list . "controller" 10660) -}}
 {{- $stack := include "stack" . | fromJson -}}
 {{- $rules := .Files.Get "files/controller-namespace-rules.yaml" -}}
@@ -119,3 +120,4 @@ spec:
       volumes:
         - {name: tmp, emptyDir: {}}
         - {name: tls, emptyDir: {medium: Memory}}
+{{- end }}

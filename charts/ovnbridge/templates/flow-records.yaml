@@ -1,4 +1,5 @@
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- /* Agents hand flow records to a token of the account kube-ovn-flows. The Role of that name may request such tokens.
        `kubectl ko flows` runs in the controller's pod, so its account has the Role. */ -}}
 {{- if ne .Values.ovnbridge.flowRecords "none" }}
@@ -22,4 +23,5 @@
 {{ include "namespaced" (list . "kube-ovn-cni" "kube-ovn-flow-export" $token "agent") }}
 {{- else if ne $export.traffic "application" }}
 {{- fail "ovnbridge.flowExport.traffic needs a destination: set stdout, directory or otlp" }}
+{{- end }}
 {{- end }}

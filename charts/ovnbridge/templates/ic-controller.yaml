@@ -1,5 +1,6 @@
 {{- /* Joins this cluster with others, as the ConfigMap ovn-ic-config says. */ -}}
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- if eq (toString .Values.func.ENABLE_IC) "true" }}
 apiVersion: apps/v1
 kind: Deployment
@@ -37,4 +38,5 @@ spec:
         - {name: run, emptyDir: {medium: Memory}}
         - {name: tmp, emptyDir: {}}
         {{- include "tls.volume" . | indent 8 }}
+{{- end }}
 {{- end }}

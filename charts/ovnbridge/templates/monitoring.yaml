@@ -8,6 +8,12 @@
 {{- if eq (toString .Values.ovnbridge.pinger) "true" }}{{ $_ := set $apps "pinger" "kube-ovn-pinger" }}{{ end }}
 {{- if eq (toString .Values.ovnbridge.webhook) "true" }}{{ $_ := set $apps "validatingWebhook" "kube-ovn-webhook" }}{{ end }}
 {{- if .Values.ovnbridge.speaker }}{{ $_ := set $apps "bgpSpeaker" "kube-ovn-speaker" }}{{ end }}
+{{- if .Values.derived.modes.tenant }}{{ $_ := unset $apps "monitor" }}{{ end }}
+{{- $namespace := .Release.Namespace }}
+{{- if not .Values.derived.modes.network }}
+{{- $apps = pick $apps "monitor" }}
+{{- $namespace = include "hosted.namespace" . }}
+{{- end }}
 {{- range $section, $app := $apps }}
 {{- $values := get $.Values $section | default dict }}
 {{- $enabled := toString ($values.serviceMonitor).enabled }}
@@ -30,7 +36,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $app }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $namespace }}
   {{- $labels := merge (dict) ($values.labels | default dict) (include "selected" (list $ "serviceMonitorSelector") | fromJson) }}
   {{- include "metadata.fields" (list $labels $values.annotations $app) | nindent 2 }}
 spec:

@@ -1,4 +1,5 @@
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- /* Kube-OVN's chart creates these ConfigMaps, and scripts read them. An upgrade keeps their edits. The chart leaves
        out one that exists and belongs to something else. */ -}}
 {{- $defaults := dict "ovn-vpc-nat-gw-config" (dict "enable-vpc-nat-gw" "true") "ovn-vpc-nat-config" (dict) }}
@@ -14,5 +15,6 @@ metadata:
   name: {{ $name }}
   namespace: {{ $.Release.Namespace }}
 data: {{- toYaml $data | nindent 2 }}
+{{- end }}
 {{- end }}
 {{- end }}

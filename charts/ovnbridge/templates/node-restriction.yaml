@@ -1,6 +1,7 @@
 {{- /* RBAC knows kinds, not nodes: the agents' account may patch Nodes, so any agent could patch every Node. The API server
        tells here on which node the pod runs whose token is used (since Kubernetes 1.30), as NodeRestriction does for kubelets. */ -}}
-{{- if .Values.ovnbridge.nodeRestriction }}
+{{- include "values" . -}}
+{{- if and .Values.ovnbridge.nodeRestriction .Values.derived.modes.network }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -43,35 +44,7 @@ metadata:
 spec:
   policyName: kube-ovn-cni
   validationActions: [Deny]
----
-# The permission to patch pods would also allow a change of any pod's image in this namespace.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: ovn-central
-spec:
-  failurePolicy: Fail
-  matchConstraints:
-    resourceRules:
-      - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [pods]}
-    namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ .Release.Namespace }}}}
-  matchConditions:
-    - name: database-member
-      expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:ovn-central'
-  validations:
-    - expression: >-
-        oldObject.metadata.?labels.?app.orValue('') in ['ovn-central', 'ovn-ic-server'] &&
-        object.spec == oldObject.spec &&
-        object.metadata.?annotations == oldObject.metadata.?annotations &&
-        object.metadata.labels.all(key, key.endsWith('-leader') || oldObject.metadata.labels[?key] == optional.of(object.metadata.labels[key])) &&
-        oldObject.metadata.labels.all(key, key in object.metadata.labels)
-      message: a member of OVN's databases may only set the leader labels of the members' pods
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: ovn-central
-spec:
-  policyName: ovn-central
-  validationActions: [Deny]
+{{- end }}
+{{- if and .Values.ovnbridge.nodeRestriction .Values.derived.modes.databases (not .Values.derived.modes.podNetwork) }}
+{{ include "central.policy" (list "ovn-central" .Release.Namespace) }}
 {{- end }}

@@ -6,12 +6,11 @@
 {{- $central := get .Values "ovn-central" }}
 {{- $metrics := include "port" (list . "monitor" 10661) }}
 {{- $monitor := eq (toString .Values.ovnbridge.monitor) "true" }}
-{{- $parts := dict "nb" 6641 "sb" 6642 "northd" 0 }}
-{{- $controls := dict "nb" "ovnnb_db" "sb" "ovnsb_db" "northd" "ovn-northd" "relay" "ovnsb_relay" }}
-{{- if include "tls" . }}{{ $_ := set $parts "relay" 0 }}{{ end }}
 {{- $oneContainer := eq .Values.ovnbridge.centralLayout "kube-ovn" }}
 {{- $members := len (splitList "," .Values.MASTER_NODES) }}
+{{- if not .Values.derived.modes.podNetwork }}
 {{ include "account" (list . "ovn-ovs" "system:ovn-ovs" (.Files.Get "files/ovn-ovs-rules.yaml") "central") }}
+{{- if .Values.derived.modes.databases }}
 ---
 {{- /* An account of its own, because every node has a token of ovn-ovs and must not patch pods. */}}
 {{ include "account" (list . "ovn-central" "system:ovn-central" (.Files.Get "files/ovn-central-rules.yaml") "central") }}
@@ -28,26 +27,8 @@ spec:
   clusterIP: None  # all members, for clients that follow the leader themselves
   selector: {app: ovn-central}
   ports: [{name: ovn-nb, port: 6641}, {name: ovn-sb, port: 6642}]
-{{- range $name, $port := dict "ovn-nb" 6641 "ovn-sb" 6642 "ovn-northd" 6643 }}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $name }}
-  namespace: {{ $.Release.Namespace }}
-  {{- include "metadata" (list $ "central") | nindent 2 }}
-spec:
-  selector:
-    app: ovn-central
-    {{- if and $cluster $.Values.derived.leaderLabels }}
-    {{ $name }}-leader: "true"
-    {{- end }}
-  ports:
-    - {name: {{ $name }}, port: {{ $port }}}
-    {{- if and (eq $name "ovn-sb") (include "tls" $) }}
-    - {name: nodes, port: 16642}
-    {{- end }}
-{{- end }}
+{{- include "central.services" (list . (and $cluster .Values.derived.leaderLabels)) }}
+{{- include "central.claim" . }}
 {{- if $monitor }}
 ---
 apiVersion: v1
@@ -107,14 +88,7 @@ spec:
       serviceAccountName: ovn-central
       terminationGracePeriodSeconds: 10
       initContainers:
-        - name: owner
-          {{- include "container" . | nindent 10 }}
-          command: [chown, -R, "65534:65534", /etc/ovn{{ if $oneContainer }}, /run/ovn{{ end }}]
-          securityContext:
-            runAsUser: 0
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL], add: [CHOWN, DAC_READ_SEARCH]}
-          volumeMounts: [{name: databases, mountPath: /etc/ovn}{{ if $oneContainer }}, {name: run, mountPath: /run/ovn}{{ end }}]
+        {{- include "central.owner" . | nindent 8 }}
       containers:
         {{- if $oneContainer }}
         - name: ovn-central
@@ -129,34 +103,7 @@ spec:
             failureThreshold: 4
           readinessProbe: {exec: {command: [/kube-ovn/ovn-healthcheck.sh]}, periodSeconds: 5, timeoutSeconds: 150}
         {{- else }}
-        {{- range $part, $port := $parts }}
-        - name: {{ $part }}
-          command: [python3, -m, ovnbridge.ovn, {{ if $port }}db, {{ end }}{{ $part }}]
-          {{- include "central.container" $ | nindent 10 }}
-          {{- $control := printf "/run/ovn/%s.ctl" (get $controls $part) }}
-          livenessProbe:
-            exec: {command: [ovs-appctl, -T, "45", -t, {{ $control }}, version]}
-            initialDelaySeconds: 60
-            periodSeconds: 30
-            timeoutSeconds: 50
-            failureThreshold: 4
-          {{- if and $port $cluster }}
-          {{- $name := ternary "OVN_Northbound" "OVN_Southbound" (eq $part "nb") }}
-          readinessProbe:
-            exec:
-              command:
-                - sh
-                - -c
-                - "ovs-appctl -T 45 -t {{ $control }} cluster/status {{ $name }} | grep -q '^Status: cluster member'"
-            periodSeconds: 5
-            timeoutSeconds: 50
-          {{- else if $port }}
-          readinessProbe: {tcpSocket: {port: {{ $port }}}, periodSeconds: 3}
-          {{- end }}
-        {{- end }}
-        {{- if $monitor }}
-        {{- include "central.monitor" . | nindent 8 }}
-        {{- end }}
+        {{- include "central.containers" (list . $cluster) | trim | nindent 8 }}
         {{- end }}
       volumes:
         {{- include "central.volumes" . | nindent 8 }}
@@ -189,4 +136,6 @@ spec:
         {{- include "central.monitor" . | nindent 8 }}
       volumes:
         {{- include "central.volumes" . | nindent 8 }}
+{{- end }}
+{{- end }}
 {{- end }}

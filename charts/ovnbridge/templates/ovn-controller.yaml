@@ -2,6 +2,7 @@
        nodes until ovn-central is upgraded. There is no preStop hook: at SIGTERM ovn-controller leaves the node's chassis
        and flows alone, while `ovn-appctl exit` would remove them. */ -}}
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -46,3 +47,4 @@ spec:
       volumes:
         {{- include "switch.volumes" . | nindent 8 }}
         {{- include "tls.node" . | indent 8 }}
+{{- end }}

@@ -1,6 +1,7 @@
 {{- /* strongSwan on each node, where tunnels are encrypted; the agent tells it what to do. An update restarts it only where
        somebody deletes the pod: until it is back, the node is cut off from others. */ -}}
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- if eq (toString .Values.func.ENABLE_OVN_IPSEC) "true" }}
 {{- if eq .Values.ovnbridge.datapath "netdev" }}
 {{- fail "func.ENABLE_OVN_IPSEC needs ovnbridge.datapath: system, since the kernel encrypts" }}
@@ -40,4 +41,5 @@ spec:
       volumes:
         - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
         - {name: keys, hostPath: {path: {{ .Values.OVN_IPSEC_KEY_DIR }}, type: DirectoryOrCreate}}
+{{- end }}
 {{- end }}

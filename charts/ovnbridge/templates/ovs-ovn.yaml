@@ -1,5 +1,6 @@
 {{- /* Open vSwitch of each node. At SIGTERM the container `switch` saves the flows, and the next one restores them. */ -}}
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- $image := include "switch.image" . -}}
 {{- $annotations := deepCopy ((.Values.ovsOvn).annotations | default dict) -}}
 {{- with include "switch.digest" . }}{{ $_ := set $annotations "ovnbridge.io/switch-digest" . }}{{ end -}}
@@ -19,3 +20,4 @@ spec:
   selector: {matchLabels: {app: ovs}}
   template:
     {{- include "switch.template" (list . $image) | nindent 4 }}
+{{- end }}

@@ -1,5 +1,6 @@
 {{- /* What the network is like for a pod of each node: other pingers, nodes, DNS, the API server, and the node's switch. */ -}}
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- $port := include "port" (list . "pinger" 8080) -}}
 {{- if eq (toString .Values.ovnbridge.pinger) "true" }}
 {{- $stack := include "stack" . | fromJson }}
@@ -68,4 +69,5 @@ spec:
       volumes:
         - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
         - {name: tmp, emptyDir: {}}
+{{- end }}
 {{- end }}

@@ -1,5 +1,6 @@
 {{- /* Announces pods, subnets, Services and EIPs to BGP neighbours, from the nodes with the label. */ -}}
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- with .Values.ovnbridge.speaker }}
 {{ include "account" (list $ "kube-ovn-speaker" "system:kube-ovn-speaker" ($.Files.Get "files/speaker-rules.yaml") "bgpSpeaker") }}
 ---
@@ -43,4 +44,5 @@ spec:
           resources: {{ include "resources" (list $ "kube-ovn-speaker") }}
           readinessProbe: {httpGet: {path: /readyz, port: 10667, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
           {{- include "liveness" (list $ 10667) | nindent 10 }}
+{{- end }}
 {{- end }}

@@ -2,6 +2,7 @@
        keeps it in the Secret kube-ovn-webhook-serving-cert and fills in caBundle here. When it is away, objects are stored
        all the same. */ -}}
 {{- include "values" . -}}
+{{- if .Values.derived.modes.network -}}
 {{- if eq (toString .Values.ovnbridge.webhook) "true" }}
 {{- $port := .Values.ovnbridge.webhookPort | default .Values.derived.defaults.ovnbridge.webhookPort | int }}
 {{- $stack := include "stack" . | fromJson }}
@@ -145,4 +146,5 @@ webhooks:
     clientConfig:
       service: {namespace: {{ $namespace }}, name: kube-ovn-webhook, path: /validating, port: 443}
   {{- end }}
+{{- end }}
 {{- end }}
