@@ -19,14 +19,17 @@ LONG := -m "$(LONG_MARKERS)"
 SHUFFLED := --random-order $(if $(SEED),--random-order-seed=$(SEED))
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
 MATRICES := tests/unit tests/oracle
-OWN_PARTS := $(addprefix tests/,cluster conformance console emulated failures faults install kernel nat)
+OWN_PARTS := $(addprefix tests/,cluster conformance console dpdk emulated failures faults install kernel nat)
 INTEGRATIONS := tests/cluster/test_neutron.py tests/cluster/test_real_metallb.py tests/install/test_neutron_on_nodes.py
 NOT_INTEGRATIONS := $(addprefix --ignore=,$(INTEGRATIONS))
+HOSTED := tests/install/test_hosted_on_nodes.py
+DPDK_ON_NODES := tests/install/test_dpdk_on_nodes.py
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
-SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-emulated test-cluster test-cluster-real \
+SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-dpdk test-hosted \
+	test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
@@ -122,6 +125,14 @@ test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat: test-tools
 test-emulated: test-tools
 	@$(IMAGE_PYTEST) $(LONG) tests/emulated
 
+test-dpdk: test-tools nodes image
+	@$(BIN)/python image/build.py --variant dpdk
+	@VARIANT=dpdk $(IMAGE_PYTEST) $(LONG) tests/dpdk
+	@$(IMAGE_PYTEST) $(DPDK_ON_NODES)
+
+test-hosted: test-tools nodes image
+	@$(IMAGE_PYTEST) $(HOSTED)
+
 test-cluster: test-tools
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "slow and not real_kubernetes and not real_nodes" $(NOT_INTEGRATIONS) tests/cluster tests/nat
 
@@ -148,7 +159,7 @@ test-components: test-tools nodes
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) $(addprefix --ignore=,$(MATRICES) $(OWN_PARTS))
 
 test-install: test-tools nodes image
-	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) --ignore=tests/install/test_upgrade.py
+	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) $(addprefix --ignore=,tests/install/test_upgrade.py $(HOSTED) $(DPDK_ON_NODES))
 
 test-upgrade: test-tools nodes image
 	@$(IMAGE_PYTEST) -s $(LONG) tests/install/test_upgrade.py

@@ -61,6 +61,7 @@ nav:
       - guide/mirroring.md
       - guide/multus.md
       - guide/hardware-offload.md
+      - guide/dpdk.md
       - guide/bgp.md
       - guide/interconnection.md
       - guide/kubevirt.md

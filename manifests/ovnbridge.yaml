@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b618aef8c0415f91) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (74515f8a1b1358cf) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -100,6 +100,13 @@ cni_conf:
   CNI_BIN_DIR: /opt/cni/bin  # The nodes' directory of CNI plug-ins.
   NON_PRIMARY_CNI: false  # Provide only secondary interfaces, beside another CNI. See docs/guide/multus.md
 
+# Run Open vSwitch with DPDK on the nodes with the label `ovn.kubernetes.io/ovs_dp_type=userspace`. See docs/guide/dpdk.md
+HYBRID_DPDK: false
+HUGEPAGE_SIZE_TYPE: hugepages-2Mi  # The resource of its hugepages: `hugepages-2Mi` or `hugepages-1Gi`.
+HUGEPAGES: 1Gi  # The hugepages that it requests. `"0"` requests none.
+DPDK_CPU: 1000m  # The CPU that it requests. Each PMD thread uses a whole core.
+DPDK_MEMORY: 2Gi  # The limit of its other memory.
+
 OPENVSWITCH_DIR: /etc/origin/openvswitch  # The nodes' directory for Open vSwitch's database.
 OVN_DIR: /etc/origin/ovn  # The nodes' directory for OVN's databases.
 OVN_IPSEC_KEY_DIR: /etc/origin/ovs_ipsec_keys  # The nodes' directory for IPsec keys.
@@ -126,6 +133,12 @@ ovnbridge:
   datapath: system
   # With `netdev`, the interface that joins the bridge `br-phy`. Use one that does not have the node's own address.
   tunnelInterface: ""
+  dpdk:
+    image: ""  # The image of `make image VARIANT=dpdk`. Empty means the ordinary image with `-dpdk` after its tag.
+    queues: 1  # The receive queues of each DPDK NIC.
+    # Entries of Open vSwitch's `other_config` on each DPDK node, such as `{pmd-cpu-mask: "0x6"}`. A node's `config.cfg`
+    # overrides them.
+    settings: {}
   # `strict` limits pods and Services to what their namespace is entitled to. `open` lets them request any subnet or
   # address, as in Kube-OVN. See docs/operations/tenancy.md
   tenancy: strict

@@ -388,7 +388,7 @@ LABELS: Final = (
     *_of(
         "Node",
         (f"{_OVN}external-gw", _IN, "`true`: the node is a gateway chassis for external subnets"),
-        (f"{_OVN}ovs_dp_type", _IN, "`userspace`: tunnels end at `--dpdk-tunnel-iface`"),
+        (f"{_OVN}ovs_dp_type", _IN, "`userspace`: the node uses DPDK, and its tunnels end at `--dpdk-tunnel-iface`"),
         ("topology.kubernetes.io/zone", _IN, "Zone, for Services that prefer near endpoints"),
         (f"{_OVN}node-ext-gw", _MESSAGE, "`true`: `ovnext0` is configured"),
         (f"{_OVN}ic-gw", _MESSAGE, "`true`: the node is a gateway of OVN-IC"),

@@ -349,6 +349,7 @@ _OVS: Final = (
             "error",
             "link_state",
             "ingress_policing_rate",
+            "ingress_policing_burst",
         ),
         parents=(("Port", "interfaces"),),
         own_entries={
@@ -361,6 +362,8 @@ _OVS: Final = (
                 "ip",
                 "encap-ip",
                 "traffic",
+                "vhost-user",
+                "vhost-mtu",
             ),
         },
         rank=20,
@@ -377,7 +380,7 @@ _OVS: Final = (
     TableFacts(
         name="QoS",
         key=("external_ids:pod", "type"),
-        columns=("type", "queues", "external_ids"),
+        columns=("type", "queues", "external_ids", "other_config"),
         parents=(("Port", "qos"),),
         rank=25,
     ),

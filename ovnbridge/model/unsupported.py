@@ -225,13 +225,6 @@ SETTINGS: Final = (
         "Remove the field",
         lambda subnet, _: subnet.spec.enable_external_lb_address and not subnet.spec.vlan,
     ),
-    Setting(
-        "Node",
-        annotation("ovs_dp_type"),
-        "it only selects the tunnel interface, and the node does not use DPDK",
-        "Remove the label",
-        lambda node, _: node.metadata.label(annotation("ovs_dp_type")) == "userspace",
-    ),
     # Provider networks
     Setting(
         "ProviderNetwork",

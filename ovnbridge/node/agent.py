@@ -83,6 +83,7 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     cluster_issuer: str = ""
     """The ClusterIssuer of cert-manager that signs it, or "" for the controller's CA."""
     flows: FlowLimits = msgspec.field(default_factory=FlowLimits)
+    kubelet_directory: Path = Path("/var/lib/kubelet")
 
 
 class Agent:
@@ -177,6 +178,7 @@ class Agent:
             collect=lambda: self.collector.ask(),
             connected=self._connected,
             refusal=self._chain_problem,
+            kubelet_directory=options.kubelet_directory,
         )
         self.collector = Collector(
             cluster=cluster,

@@ -22,6 +22,11 @@ _SHORTEST_ID_PART: Final = 4
 _VM_LABELS: Final = ("vmi.kubevirt.io/id", "vm.kubevirt.io/name")
 _VM_ANNOTATION: Final = "kubevirt.io/domain"
 _VIRTUAL_MACHINE_SUFFIX: Final = ".kubernetes.io/virtualmachine"
+_VHOST_USER: Final = "vhost-user"
+"""The key in the external_ids of a vhost-user port. Its value is `VOLUME/NAME` of the socket."""
+_VHOST_MTU: Final = "vhost-mtu"
+_VHOST_SOCKETS: Final = "/run/openvswitch/vhost_sockets"
+"""The directory in which the pod's volume of each vhost-user port is mounted, under the port's name."""
 
 
 def nic_names(container_id: str, interface: str) -> tuple[str, str]:
@@ -66,6 +71,11 @@ def pod_ids(
         "encap-ip": encap_ip,
     }
     return {name: value for name, value in ids.items() if value}
+
+
+def _vhost_path(host: str, socket: str) -> str:
+    """Return the path at which ovs-vswitchd finds the socket `VOLUME/NAME` of a vhost-user port."""
+    return f"{_VHOST_SOCKETS}/{host}/{socket.partition('/')[2]}"
 
 
 def pod_of(ids: Mapping[str, str]) -> str:

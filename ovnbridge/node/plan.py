@@ -132,9 +132,9 @@ def encapsulation(
 
     `bridges` maps each NIC that is attached to a provider bridge to that bridge, which holds its addresses.
     """
-    wanted = node.metadata.annotation(TUNNEL_INTERFACE) or iface
-    if not wanted and node.metadata.label("ovn.kubernetes.io/ovs_dp_type") == "userspace":
-        wanted = dpdk_iface
+    # A labelled node keeps its ordinary interface until DPDK has started and created the bridge.
+    uses_dpdk = node.metadata.label("ovn.kubernetes.io/ovs_dp_type") == "userspace" and dpdk_iface in links
+    wanted = node.metadata.annotation(TUNNEL_INTERFACE) or (dpdk_iface if uses_dpdk else iface)
     if wanted:
         name = _named_link(wanted, links, bridges or {})
         preferred = frozenset(internal_ips(node).values())

@@ -134,6 +134,8 @@ def _rules() -> Iterator[str]:
 
 def _state() -> Iterator[str]:
     """Delete the contents of the state directories, including hidden lock files."""
+    for volume in (run_directory() / "vhost_sockets").glob("*"):
+        _run("umount", "--lazy", str(volume))  # the files in a pod's volume must stay
     folders = (database_directory(), directory(), run_directory(), KEYS)
     for path in (path for folder in folders if folder.is_dir() for path in folder.iterdir()):
         if path.is_dir():

@@ -29,6 +29,7 @@ PARTS: Final = {
     "kube-ovn-cni": "node agents",
     "ovn-central": "OVN databases",
     "ovs": "Open vSwitch",
+    "ovs-dpdk": "DPDK",
     "ovn-controller": "ovn-controller",
     "kube-ovn-webhook": "webhook",
     "kube-ovn-speaker": "BGP speakers",

@@ -52,6 +52,7 @@ _PINGER: Final = (DAEMON_SET, "kube-ovn-pinger")
 """Its pods use the pod network, so they can terminate only while the agents run."""
 _AGENTS: Final = tuple((DAEMON_SET, name) for name in ("kube-ovn-cni", "kube-ovn-speaker", "ovs-ipsec"))
 _SWITCH: Final = (DAEMON_SET, "ovs-ovn")
+_DPDK_SWITCH: Final = (DAEMON_SET, "ovs-ovn-dpdk")
 _OVN_CONTROLLER: Final = (DAEMON_SET, "ovn-controller")
 _CENTRAL: Final = ((DEPLOYMENT, "ovn-central"), (DAEMON_SET, "ovn-central"), (DAEMON_SET, "ovn-ic-server"))
 _MOUNTS: Final = {
@@ -144,7 +145,7 @@ class Uninstaller:
         await self._delete((_HOOK, "kube-ovn-webhook"))
         await self._stop([_PINGER])
         await self._stop(_WRITERS)
-        await self._stop([*_AGENTS, _OVN_CONTROLLER, _SWITCH])
+        await self._stop([*_AGENTS, _OVN_CONTROLLER, _SWITCH, _DPDK_SWITCH])
         await self._stop(_CENTRAL)
         if image:
             await self._clean_nodes(image)

@@ -61,6 +61,7 @@ def _fill(parser: argparse.ArgumentParser) -> None:
     add("northd", "run northd", lambda _: central.Northd().run())
     add("switch-db", "run Open vSwitch's database", lambda _: Supervisor(node.database_command).run())
     add("switch", "run ovs-vswitchd", lambda _: node.Switch().run())
+    add("dpdk-switch", "run ovs-vswitchd with DPDK", _run_dpdk_switch)
     add("controller", "run ovn-controller", lambda _: node.OvnController().run())
     add("central", "run the databases and northd in one container", lambda _: _one_container.run_central())
     add("node", "run Open vSwitch and ovn-controller in one container", lambda _: _one_container.run_node())
@@ -75,6 +76,12 @@ def _fill(parser: argparse.ArgumentParser) -> None:
         part.add_argument("file", type=Path, help=file)
     text = "bootstrap a new Raft cluster from this member's data, after a permanent loss of quorum"
     add_database(add_query("recover", text, lambda v: operate.recover(DATABASES[v.database])))
+
+
+def _run_dpdk_switch(_: argparse.Namespace) -> int:
+    from ovnbridge.ovn._dpdk.switch import DpdkSwitch  # only DPDK nodes need it
+
+    return DpdkSwitch().run()
 
 
 def _report_errors(run: Callable[[argparse.Namespace], int | None], values: argparse.Namespace) -> int:

@@ -7,6 +7,7 @@ only its own process.
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import json
 import math
 import os
@@ -15,7 +16,7 @@ import urllib.parse
 import uuid
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 from ovnbridge.ovn import versions
 from ovnbridge.ovn._sockets import kube_ovn_sockets, listens
@@ -35,6 +36,7 @@ _CHECK_SECONDS: Final = 10.0
 _COMPARE_SECONDS: Final = 60.0
 """The seconds between version comparisons while the versions match. Each opens a connection to SB."""
 _RESTORE_SECONDS: Final = 60.0
+_DPDK_SECONDS: Final = 2.0
 _RESTORING: Final = "flow-restore-wait"
 
 
@@ -46,6 +48,11 @@ def run_directory() -> Path:
 def database_directory() -> Path:
     """Return the persistent directory of the OVS database and the system-id."""
     return Path(os.environ.get("OVS_DBDIR", "/etc/openvswitch"))
+
+
+def _dpdk_record() -> Path:
+    """Return the file that exists while the pod of `ovs-ovn-dpdk` has this node (`_dpdk/record.py`)."""
+    return database_directory() / "dpdk.json"
 
 
 def _remote() -> str:
@@ -94,6 +101,14 @@ def database_command() -> Sequence[str]:
 
 def switch_command() -> Sequence[str]:
     """Write the node's identity to the database, and return ovs-vswitchd's command line. Raises ToolError."""
+    userspace = _userspace()
+    _write_identity(userspace=userspace)
+    if userspace and (interface := os.environ.get("TUNNEL_IFACE", "")):
+        tunnel_bridge(interface)
+    return [*_daemon_command("ovs-vswitchd"), *(["--disable-system"] if userspace else []), _remote()]
+
+
+def _write_identity(*, userspace: bool) -> None:
     wait_for("Open vSwitch's database", lambda: _vsctl("--no-wait", "init"))
     settings = {
         "system-id": system_id(),
@@ -103,7 +118,6 @@ def switch_command() -> Sequence[str]:
         "ovn-openflow-probe-interval": os.environ.get("OVN_REMOTE_OPENFLOW_INTERVAL", "180"),
         "ovn-match-northd-version": "true",
     }
-    userspace = _userspace()
     if userspace:
         settings["ovn-bridge-datapath-type"] = "netdev"
     else:
@@ -111,9 +125,6 @@ def switch_command() -> Sequence[str]:
         remove_stale_bridges(_vsctl)
     offload = os.environ.get("HW_OFFLOAD", "false").lower()
     _vsctl("--no-wait", "set", "Open_vSwitch", ".", f"other_config:hw-offload={offload}", *_external(settings))
-    if userspace and (interface := os.environ.get("TUNNEL_IFACE", "")):
-        tunnel_bridge(interface)
-    return [*_daemon_command("ovs-vswitchd"), *(["--disable-system"] if userspace else []), _remote()]
 
 
 def load_module() -> None:
@@ -154,18 +165,46 @@ class Switch:
     def __init__(self) -> None:
         self._flows = SavedFlows(run_directory())
         self._restoring = False
+        self._lock: IO[str] | None = None
 
     def run(self) -> int:
         """Run ovs-vswitchd and return its exit status."""
-        return Supervisor(self.command, started=self.started, stopping=self.stopping).run()
+        return Supervisor(self.command, _dpdk_record().exists, started=self.started, stopping=self.stopping).run()
 
     def command(self) -> Sequence[str]:
         """Prepare the database and return the command line. Raises ToolError."""
-        command = switch_command()
+        command = self._prepare()
         self._restoring = self._flows.usable()
         # With flow-restore-wait, ovs-vswitchd leaves the kernel's cached flows alone and accepts no controller.
         _set_or_remove("other_config", _RESTORING, "true" if self._restoring else "")
         return command
+
+    def _prepare(self) -> Sequence[str]:
+        wait_for("DPDK to leave this node", self._have_node, _DPDK_SECONDS)
+        return switch_command()
+
+    def _have_node(self) -> None:
+        """Take the lock that keeps the supervisor of DPDK out. Raises ToolError while the node uses DPDK."""
+        self._take_lock(fcntl.LOCK_SH)  # this blocks as long as that supervisor runs
+        if not _dpdk_record().exists():
+            return
+        from ovnbridge.ovn._dpdk import standby  # only DPDK nodes need it
+
+        try:
+            standby.take_back()
+        except ToolError:
+            self._take_lock(fcntl.LOCK_UN)
+            raise
+
+    def _take_lock(self, operation: int) -> None:
+        """Apply `flock` to the file that the supervisors of ovs-vswitchd share. Raises ToolError if it is busy."""
+        if self._lock is None:
+            run_directory().mkdir(parents=True, exist_ok=True)
+            self._lock = (run_directory() / "ovs-vswitchd.lock").open("a")
+        try:
+            fcntl.flock(self._lock, operation)
+        except BlockingIOError:
+            raise ToolError("another pod runs ovs-vswitchd on this node") from None
 
     def started(self) -> None:
         """Restore the flows, and the tunnel address of the userspace datapath. Raises ToolError."""
@@ -179,6 +218,9 @@ class Switch:
             self._flows.discard()
             wait_for("Open vSwitch's database", lambda: _set_or_remove("other_config", _RESTORING, ""))
             self._restoring = False
+        self._restore_address()
+
+    def _restore_address(self) -> None:
         if _userspace() and (interface := os.environ.get("TUNNEL_IFACE", "")):
             wait_for("ovs-vswitchd", lambda: _version(run_directory() / "ovs-vswitchd.ctl"))
             wait_for("br-phy", lambda: move_addresses(interface, "br-phy"), seconds=_RESTORE_SECONDS)

@@ -217,6 +217,7 @@ def agent_options(settings: argparse.Namespace) -> AgentOptions:
         plugin_directory=directory,
         cilium=settings.cni_chaining == "cilium",
         pod_ips=pod_ips,
+        kubelet_directory=Path(settings.kubelet_dir),
         mirror=settings.mirror_iface,
         mirror_all=settings.enable_mirror,
         probe_relay=PROBE_RELAY if settings.enable_tproxy else 0,

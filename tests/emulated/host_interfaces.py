@@ -86,7 +86,7 @@ assert "Slave Interface: one" in bond
 assert "Slave Interface: two" in bond
 
 # VLAN interfaces that are made for a network go with it.
-assert uplink.make_vlan("bond0.30", "net30") == "bond0.30 made on bond0"
+assert uplink.make_vlan("bond0.30", "net30") == "bond0.30 created on bond0"
 assert uplink.restore({"net30"}) == ([], True)
 found = uplink.restore(())
 assert found == (["bond0.30 removed"], True), found
@@ -95,9 +95,9 @@ assert found == (["bond0.30 removed"], True), found
 for bridge, name in (("br-nic", "nic"), ("br-bond", "bond0")):
     link_move.move(link(bridge).index, link(name).index)
     run(f"ovs-vsctl --timeout=30 del-br {bridge}")
-assert uplink.exchange("nic", "br-net1") == "nic is called br-net1"
+assert uplink.exchange("nic", "br-net1") == "nic renamed to br-net1"
 assert "10.7.0.0/16 via 198.51.100.1 dev br-net1" in run("ip route")
-assert uplink.restore(()) == (["br-net1 is called nic again"], True)
+assert uplink.restore(()) == (["br-net1 renamed back to nic"], True)
 assert "10.7.0.0/16 via 198.51.100.1 dev nic" in run("ip route")
 reached("198.51.100.1", "192.0.2.1", "203.0.113.1")
 print("as it should be")

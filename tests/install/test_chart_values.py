@@ -159,8 +159,8 @@ def test_both_layouts_render_the_same_objects(chart: Chart, v1: dict[str, Any], 
 @pytest.mark.parametrize(
     ("values", "message"),
     [
-        ({"HYBRID_DPDK": True}, "HYBRID_DPDK=true is not supported"),
-        ({"ovsOvn.dpdkHybrid.enabled": True}, "ovsOvn.dpdkHybrid.enabled=true is not supported"),
+        ({"HYBRID_DPDK": True, "func.ENABLE_OVN_IPSEC": True}, "DPDK bypasses the kernel"),
+        ({"HYBRID_DPDK": True, "ovnbridge.image": "example.com/net@sha256:0a"}, "needs ovnbridge.dpdk.image"),
         ({"networking.tunnelType": "stt"}, "tunnelType"),
         ({"features.enableLoadbalancers": False}, "enableLoadbalancers"),
         ({"func.SECURE_SERVING": True, "networking.tlsMinVersion": "TLS10"}, "networking.tlsMinVersion=TLS10"),

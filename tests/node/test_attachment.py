@@ -186,12 +186,6 @@ def test_gateway_checks_that_are_left_out() -> None:
     assert decided(pod(activation_strategy="rarp")).probes == ()
 
 
-@pytest.mark.parametrize("fields", [{"vhost_user_socket_volume": "v"}])
-def test_what_is_not_supported_is_refused(fields: dict[str, str]) -> None:
-    with pytest.raises(CniError, match="not supported yet"):
-        ask(pod(), **fields)
-
-
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 @pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM], ids=["tcp", "udp"])

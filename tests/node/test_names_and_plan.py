@@ -112,6 +112,8 @@ DPDK = {"ovn.kubernetes.io/ovs_dp_type": "userspace"}
         ({}, {}, {"iface": "bond0", "max_mtu": 1450}, ("bond0", "10.9.0.1", 1450)),
         ({}, {}, {"pod_ip": "203.0.113.7"}, ("ens3", "192.0.2.1", 1400)),  # the node's address of before
         ({}, DPDK, {}, ("br-phy", "198.51.100.1", 1500)),
+        ({}, DPDK, {"iface": "ens3"}, ("br-phy", "198.51.100.1", 1500)),
+        ({}, DPDK, {"dpdk_iface": "br-not-yet"}, ("ens3", "192.0.2.1", 1400)),
         ({}, {}, {"iface": "ens9", "bridges": {"ens9": "br-phy"}}, ("br-phy", "198.51.100.1", 1500)),
         ({plan.TUNNEL_INTERFACE: "bond0"}, DPDK, {"iface": "ens3"}, ("bond0", "10.9.0.1", 8900)),
     ],

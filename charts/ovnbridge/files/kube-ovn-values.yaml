@@ -57,6 +57,7 @@ aliases:
   cni.nonPrimaryCNI: cni_conf.NON_PRIMARY_CNI
   networkPolicies.enforcement: func.NP_ENFORCEMENT
   validatingWebhook.enabled: ovnbridge.webhook
+  ovsOvn.dpdkHybrid.enabled: HYBRID_DPDK
   ovsOvn.ovsDirectory: OPENVSWITCH_DIR
   ovsOvn.ovsIpsecKeysDirectory: OVN_IPSEC_KEY_DIR
   ovsOvn.ovnDirectory: OVN_DIR
@@ -138,9 +139,6 @@ flags:
 # produces a warning. `unless` names a mode of templates/_modes.tpl in which the values do have an effect.
 unsupported:
   - fail: true
-    reason: ovnbridge has no DPDK datapath. Remove the value, or keep Kube-OVN on this cluster
-    defaults: {HYBRID_DPDK: false, ovsOvn.dpdkHybrid.enabled: false}
-  - fail: true
     reason: >-
       the chart does not create this NetworkAttachmentDefinition and its Subnet. Remove the value and create both with kubectl
     defaults: {apiNad.enabled: false}
@@ -149,17 +147,21 @@ unsupported:
       apiNad.name: ovn-kubernetes-api
       apiNad.provider: &provider "{{ .Values.apiNad.name }}.{{ .Values.namespace }}.ovn"
       apiNad.subnet: {name: ovn-kubernetes-api, protocol: Dual, cidrBlock: "100.100.0.0/16,fd00:100:100::/112"}
-  - reason: ovnbridge has no DPDK datapath
+  - reason: DPDK nodes run a variant of ovnbridge's image. Set ovnbridge.dpdk.image
     defaults:
       DPDK_VERSION: ""
       DPDK_IMAGE_TAG: v1.16.0-dpdk
+      global.images.kubeovn.dpdkRepository: ""
+      ovsOvn.dpdkHybrid.image: {}
+      ovsOvn.dpdkHybrid.tag: v1.17.0
+  - reason: it applies only with `HYBRID_DPDK`
+    unless: dpdk
+    defaults:
       DPDK_CPU: 1000m
       DPDK_MEMORY: 2Gi
       HUGEPAGE_SIZE_TYPE: hugepages-2Mi
       HUGEPAGES: 1Gi
-      global.images.kubeovn.dpdkRepository: ""
-      ovsOvn.dpdkHybrid.image: {}
-      ovsOvn.dpdkHybrid.tag: v1.17.0
+      ovnbridge.dpdk: {image: "", queues: 1, settings: {}}
       ovsOvn.dpdkHybrid.affinity: {}
       ovsOvn.dpdkHybrid.nodeSelector: {kubernetes.io/os: linux, ovn.kubernetes.io/ovs_dp_type: userspace}
       ovsOvn.dpdkHybrid.resources:
@@ -229,7 +231,7 @@ unsupported:
   - reason: only the members of `hcp.enabled` need the cluster's DNS domain
     unless: hcp
     defaults: {clusterDomain: cluster.local}
-  - reason: each pod interface is a veth pair
+  - reason: a pod interface is a veth pair, unless its attachment asks for another kind
     defaults: {networking.POD_NIC_TYPE: veth-pair, networking.podNicType: veth-pair}
   - reason: ovnbridge sets the inactivity probe of the database servers itself
     defaults: {networking.PROBE_INTERVAL: 180000, ovsOvn.probeInterval: 180000}

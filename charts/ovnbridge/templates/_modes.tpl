@@ -13,6 +13,7 @@ Sets the booleans of .Values.derived.modes:
   tenant              the databases are in another cluster
   volume, hcp         the databases are one server on a claim; they are a StatefulSet
   podNetwork          the databases use the pod network of a management cluster
+  dpdk                labelled nodes run Open vSwitch with DPDK
 */}}
 {{- define "modes" -}}
 {{- $mode := .Values.installMode -}}
@@ -38,6 +39,7 @@ Sets the booleans of .Values.derived.modes:
       "tenant" $tenant
       "volume" $volume
       "hcp" $hcp
+      "dpdk" (has "true" (list (toString .Values.HYBRID_DPDK) (toString ((.Values.ovsOvn).dpdkHybrid).enabled)))
       "podNetwork" (and $management (or $hcp $volume))
       "externalEndpoints" (and $tenant (not $hcp))
       "ordinaryServices" (not (or $tenant $hcp))) -}}

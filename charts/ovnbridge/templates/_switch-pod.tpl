@@ -52,10 +52,7 @@ spec:
       {{- end }}
       env:
         {{- include "switch.environment" $root | nindent 8 }}
-        - {name: TUNNEL_TYPE, value: {{ $root.Values.networking.TUNNEL_TYPE }}}
-        - {name: HW_OFFLOAD, value: {{ $root.Values.func.HW_OFFLOAD | quote }}}
-        - {name: OVN_REMOTE_PROBE_INTERVAL, value: {{ $root.Values.networking.OVN_REMOTE_PROBE_INTERVAL | int | quote }}}
-        - {name: OVN_REMOTE_OPENFLOW_INTERVAL, value: {{ $root.Values.networking.OVN_REMOTE_OPENFLOW_INTERVAL | int | quote }}}
+        {{- include "switch.settings" $root | nindent 8 }}
         {{- if eq $root.Values.ovnbridge.datapath "netdev" }}
         - {name: DATAPATH, value: netdev}
         - {name: TUNNEL_IFACE, value: {{ $root.Values.ovnbridge.tunnelInterface | quote }}}

@@ -20,6 +20,14 @@ serviceAccountName: ovn-ovs
 {{- include "extraEnv" (list . "ovsOvn") }}
 {{- end }}
 
+{{/* The settings that the supervisor of ovs-vswitchd writes to the database. */}}
+{{- define "switch.settings" -}}
+- {name: TUNNEL_TYPE, value: {{ .Values.networking.TUNNEL_TYPE }}}
+- {name: HW_OFFLOAD, value: {{ .Values.func.HW_OFFLOAD | quote }}}
+- {name: OVN_REMOTE_PROBE_INTERVAL, value: {{ .Values.networking.OVN_REMOTE_PROBE_INTERVAL | int | quote }}}
+- {name: OVN_REMOTE_OPENFLOW_INTERVAL, value: {{ .Values.networking.OVN_REMOTE_OPENFLOW_INTERVAL | int | quote }}}
+{{- end }}
+
 {{/*
 A command that asks a daemon for its version. The argument is the daemon's name. A daemon answers between two iterations of
 its main loop, and one iteration can take many seconds in a large cluster.

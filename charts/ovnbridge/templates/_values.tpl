@@ -38,7 +38,7 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
   {{- if not (hasKey $.Values.ovnbridge $key) }}{{ $_ := set $.Values.ovnbridge $key $default }}{{ end -}}
 {{- end -}}
 {{- $defaults := .Values.derived.defaults -}}
-{{- $added := pick $defaults "installMode" "OVN_CENTRAL_MODE" "externalOvnCentral" -}}
+{{- $added := pick $defaults "installMode" "OVN_CENTRAL_MODE" "externalOvnCentral" "HYBRID_DPDK" "HUGEPAGE_SIZE_TYPE" "HUGEPAGES" "DPDK_CPU" "DPDK_MEMORY" -}}
 {{- $_ := set $added "ovn-central" (pick (get $defaults "ovn-central") "storage" "service" "hcp") -}}
 {{- range $key, $value := mergeOverwrite (deepCopy $added) .Values -}}
   {{- if hasKey $added $key }}{{ $_ := set $.Values $key $value }}{{ end -}}

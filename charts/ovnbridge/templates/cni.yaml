@@ -3,6 +3,7 @@
 {{- $port := include "port" (list . "agent" 10665) -}}
 {{- $ipsec := eq (toString .Values.func.ENABLE_OVN_IPSEC) "true" -}}
 {{- $stack := include "stack" . | fromJson -}}
+{{- $pods := printf "%s/pods" ((.Values.kubelet_conf).KUBELET_DIR | default "/var/lib/kubelet") | clean -}}
 {{- $export := .Values.ovnbridge.flowExport -}}
 {{- if and .Values.ovnbridge.cniChaining (eq .Values.ovnbridge.datapath "netdev") -}}
 {{- fail "ovnbridge.cniChaining needs ovnbridge.datapath: system, since the userspace datapath bypasses Cilium's egress policies" -}}
@@ -91,7 +92,13 @@ spec:
             {{- include "extraEnv" (list $ "agent") | indent 12 }}
           resources: {{ include "resources" (list $ "kube-ovn-cni") }}
           volumeMounts:
+            {{- if .Values.derived.modes.dpdk }}
+            # The agent mounts the pods' volumes with vhost-user sockets below /run/openvswitch.
+            - {name: run, mountPath: /run/openvswitch, mountPropagation: Bidirectional}
+            - {name: pods, mountPath: {{ quote $pods }}, mountPropagation: HostToContainer}
+            {{- else }}
             - {name: run, mountPath: /run/openvswitch}
+            {{- end }}
             - {name: namespaces, mountPath: /run/netns, mountPropagation: HostToContainer}
             - {name: plug-ins, mountPath: /host/opt/cni/bin}
             - {name: configuration, mountPath: /host/etc/cni/net.d}
@@ -115,6 +122,9 @@ spec:
         - {name: plug-ins, hostPath: {path: {{ .Values.cni_conf.CNI_BIN_DIR }}, type: DirectoryOrCreate}}
         - {name: configuration, hostPath: {path: {{ .Values.cni_conf.CNI_CONF_DIR }}, type: DirectoryOrCreate}}
         - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
+        {{- if .Values.derived.modes.dpdk }}
+        - {name: pods, hostPath: {path: {{ quote $pods }}, type: Directory}}
+        {{- end }}
         {{- with $export.directory }}
         - {name: flows, hostPath: {path: {{ quote . }}, type: DirectoryOrCreate}}
         {{- end }}

@@ -85,7 +85,6 @@ def decide(
         return Pending("get-pod", f"pod {request.pod_key} has uid {pod.metadata.uid}, not {request.pod_uid}")
     if pod.metadata.deleting and pod.status.phase in ("Succeeded", "Failed"):
         raise CniError(INVALID_POD, f"pod {request.pod_key} has ended", stage="get-pod")
-    _reject_unsupported(request)
     prefix = request.provider
     several = _has_long_name(request, pod)
     own = f"{prefix}.{request.interface}" if several else prefix
@@ -218,11 +217,6 @@ def _same_pod(pod: Pod, uid: str) -> bool:
     A static pod's UID is in an annotation of its mirror pod.
     """
     return uid == pod.metadata.uid or any(pod.metadata.annotation(name) == uid for name in _STATIC_POD_UIDS)
-
-
-def _reject_unsupported(request: Request) -> None:
-    if request.vhost_user_socket_volume:
-        raise CniError(INVALID_CONFIG, "vhost-user interfaces are not supported yet", stage="validate-request")
 
 
 def _split(text: str) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 from typing import Any, TypeVar
 
 from ovnbridge.node.cni import migration
@@ -31,7 +32,7 @@ from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.linux import _virtual_function, netns, packets, reachability, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.veth import Built, Interface
-from ovnbridge.node.names import localnet_patch_port, nic_names, pod_ids
+from ovnbridge.node.names import _VHOST_SOCKETS, localnet_patch_port, nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
 from ovnbridge.observe.log import logger
 
@@ -57,6 +58,19 @@ def interface_of(request: Request, attachment: Attachment, *, software_checksum:
     )
 
 
+def _is_vhost_user(request: Request) -> bool:
+    return bool(request.vhost_user_socket_volume or request.vhost_user_socket or request.vhost_user_consumption)
+
+
+def _remove_link(host: str) -> None:
+    """Remove what a pod's port has in the kernel: a veth pair, a virtual function or a mount. Blocking."""
+    if (directory := Path(_VHOST_SOCKETS, host)).exists():
+        from ovnbridge.node.linux import _socket_mounts  # only DPDK nodes need it
+
+        _socket_mounts.unmount(directory)
+    _virtual_function.remove(host)
+
+
 class Doubted(Exception):
     """The IP object does not confirm the attachment that was being connected."""
 
@@ -74,7 +88,9 @@ class Connector:
         gateway_tries: int,
         detect_conflicts: bool,
         waited: Callable[[str, float], None],
+        kubelet_directory: Path = Path("/var/lib/kubelet"),
     ) -> None:
+        self._kubelet_directory = kubelet_directory
         self._switch = switch
         self._ports = ports
         self._kernel = kernel
@@ -104,7 +120,8 @@ class Connector:
             if shared and not keep:
                 await self._drop_resets(request)
             with self._timed("interface"):
-                built = await self._build(request, attachment, wanted, doubt)
+                build = self._build_vhost_user if _is_vhost_user(request) else self._build
+                built = await build(request, attachment, wanted, doubt)
             keep = keep and not built.created
             waiting.what = f"ovn-controller has not installed the flows of interface {wanted.host}"
             with self._timed("flows"):
@@ -198,6 +215,24 @@ class Connector:
             elif not building.cancelled():
                 building.exception()
 
+    async def _build_vhost_user(
+        self, request: Request, attachment: Attachment, wanted: Interface, doubt: asyncio.Task[str] | None
+    ) -> Built:
+        """Mount the volume of the socket, and add the OVS port. The sandbox gets no link."""
+        from ovnbridge.node.cni import _vhost_user  # only DPDK nodes need it
+
+        ids = _ids(request, attachment) | _vhost_user.port_ids(request, attachment, wanted.host, self._switch)
+        if doubt is not None and await doubt:
+            raise Doubted
+        is_new = self._switch.interface(wanted.host) is None
+        await self._kernel.run(_vhost_user.share_volume, request, attachment, wanted.host, self._kubelet_directory)
+        try:
+            await self._ports.add(wanted.host, ids)
+        except SwitchError as error:
+            message = "failed to add the pod's port to Open vSwitch"
+            raise CniError(TRY_AGAIN_LATER, message, str(error), stage="configure-nic") from None
+        return Built(index=0, mac=attachment.mac, mtu=attachment.mtu, created=is_new)
+
     async def _wait_for_flows(self, attachment: Attachment, wanted: Interface) -> None:
         """Wait until ovn-controller has installed the port's flows and, for an underlay, the patch port."""
 
@@ -283,7 +318,7 @@ class Connector:
         except SwitchError as error:
             log.warning("port not removed", interface=host, error=error)
         try:
-            await self._kernel.run(_virtual_function.remove, host)
+            await self._kernel.run(_remove_link, host)
         except OSError as error:
             log.warning("link not removed", interface=host, error=error)
 

@@ -11,8 +11,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final
 
 from ovnbridge.node.cluster import PODS, ClusterView
+from ovnbridge.node.cni.connect import _remove_link
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import _virtual_function, netns
+from ovnbridge.node.linux import netns
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import pod_of
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError
@@ -134,7 +135,7 @@ class Collector:
     async def _remove(self, name: str) -> None:
         try:
             await self._ports.remove(name)
-            await self._kernel.run(_virtual_function.remove, name)
+            await self._kernel.run(_remove_link, name)
         except (SwitchError, OSError) as error:
             log.warning("orphaned interface not removed", interface=name, error=error)
             return

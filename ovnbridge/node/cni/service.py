@@ -12,7 +12,7 @@ import socket
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
+from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
@@ -94,6 +94,7 @@ class CniService:
         collect: Callable[[], None] = lambda: None,
         connected: Callable[[str], Awaitable[None]] | None = None,
         refusal: Callable[[], str] = lambda: "",
+        kubelet_directory: Path = Path("/var/lib/kubelet"),
     ) -> None:
         """Store the dependencies and the callbacks.
 
@@ -122,6 +123,7 @@ class CniService:
             gateway_tries=limits.gateway_tries,
             detect_conflicts=detect_conflicts,
             waited=waited,
+            kubelet_directory=kubelet_directory,
         )
         self._sandboxes: dict[tuple[str, str], _Sandbox] = {}
 
@@ -302,7 +304,7 @@ class CniService:
             return
         try:
             await self._ports.remove(host)
-            await self._kernel.run(_virtual_function.remove, host)
+            await self._kernel.run(connect._remove_link, host)
         except (SwitchError, OSError) as error:
             raise CniError(TRY_AGAIN_LATER, "del nic failed", str(error), stage="delete-nic") from None
 
@@ -329,9 +331,8 @@ class CniService:
             ]
             if not self._switch.installed(wanted.host):
                 found.append(f"{wanted.host} is not programmed by ovn-controller")
-        problems = partial(_virtual_function.problems, request.device_id) if request.device_id else veth.problems
         try:
-            found += await self._kernel.run(problems, wanted, request.netns)
+            found += await self._kernel.run(_link_problems, request, wanted)
         except (netns.NamespaceGone, OSError) as error:
             found.append(str(error))
         if found:
@@ -384,6 +385,17 @@ class CniService:
     def _gone(request: Request, pod: Pod | None) -> bool:
         """Return whether the request's pod was deleted or replaced, which makes a failure expected."""
         return pod is None or pod.metadata.deleting or request.pod_uid not in ("", pod.metadata.uid)
+
+
+def _link_problems(request: Request, wanted: veth.Interface) -> list[str]:
+    """Return how the kernel's part of an interface differs from what ADD configured. Blocking."""
+    if connect._is_vhost_user(request):
+        from ovnbridge.node.cni import _vhost_user  # only DPDK nodes need it
+
+        return _vhost_user.problems(wanted.host)
+    if request.device_id:
+        return _virtual_function.problems(request.device_id, wanted, request.netns)
+    return veth.problems(wanted, request.netns)
 
 
 async def _outcome(task: asyncio.Task[T]) -> T:

@@ -20,7 +20,7 @@ from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import _virtual_function, snapshot, tc
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netns import NamespaceGone
-from ovnbridge.node.names import provider_of
+from ovnbridge.node.names import _VHOST_USER, provider_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.shaping import requests
@@ -30,6 +30,7 @@ from ovnbridge.observe.log import logger
 log = logger(__name__)
 
 _RETRY_SECONDS: Final = 2.0
+_NETEM: Final = frozenset({"latency", "jitter", "limit", "loss"})
 
 
 class PodTraffic:
@@ -140,6 +141,11 @@ class PodTraffic:
         meta, before = pod.metadata, limits.from_text(port.limits or "")
         settings, problems = requests.values(meta.all_annotations(), provider_of(port.ids), before)
         caps = self._shared.caps(name)
+        is_vhost_user = _VHOST_USER in port.ids  # Open vSwitch applies the recorded rates of such a port
+        if is_vhost_user and (caps or settings.keys() & _NETEM):
+            problems.append("a vhost-user interface gets only its own rates: netem and shared rates have no effect")
+            settings = {key: text for key, text in settings.items() if key not in _NETEM}
+            caps = {}
         is_limited = bool(settings or caps)
         if is_limited and await self._kernel.run(_virtual_function.is_representor, name):
             message = "limits have no effect on a virtual function, whose packets bypass the node's qdiscs"
@@ -148,7 +154,8 @@ class PodTraffic:
         text, own = limits.to_text(settings | limits.shared(caps)), limits.to_text(settings)
         before.pop(limits.SHARED, None)
         changed = own != limits.to_text(before)
-        if caps or name in self._lost or text != (port.limits or ""):
+        is_outdated = caps or name in self._lost or text != (port.limits or "")
+        if is_outdated and not is_vhost_user:
             try:
                 await self._kernel.run(tc.shape, name, port.ids.get("pod_netns", ""), requests.shape(settings, caps))
             except tc.NetemUnavailable:

@@ -22,7 +22,7 @@ from ovnbridge.model.crd.core import Affinity, LabelSelector, Toleration
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.unsupported import SETTINGS, Setting
 from tests.support import egress, fields
-from tests.support.cluster import Cluster, Json, ip, key_of, merged, node, pod, settled, subnet, vpc
+from tests.support.cluster import Cluster, Json, ip, key_of, merged, pod, settled, subnet, vpc
 from tests.support.fields import BASE, BFD, S2, U2O, VIP, made
 from tests.support.scenarios.services import service
 
@@ -95,7 +95,6 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ("Subnet", "spec.enableEcmp"): (vpc("v1"), made(S2, vpc="v1", enableEcmp=True)),
     ("Subnet", "spec.enableExternalLBAddress"): (made(S2, enableExternalLBAddress=True),),
     ("Subnet", "spec.u2oInterconnection or spec.logicalGateway"): (U2O,),
-    ("Node", f"{OVN}/ovs_dp_type"): (node("n-3", "192.168.0.13", labels={f"{OVN}/ovs_dp_type": "userspace"}),),
     ("Service", "spec.internalTrafficPolicy"): (service(internalTrafficPolicy="Local"),),
     **{("IP", f"spec.{n}"): (S2, made(RESERVED, **{n: ["a"]})) for n in ("attachSubnets", "attachIps", "attachMacs")},
     ("IP", "spec.containerID"): (S2, made(RESERVED, containerID="a")),
