@@ -28,7 +28,7 @@ IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
-SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-dpdk test-hosted \
+SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans test-dpdk test-hosted \
 	test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
@@ -118,7 +118,8 @@ test-kernel: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py
 test-kernel-cilium: KERNEL_TESTS := tests/kernel/test_cilium_filters.py
 test-kernel-ipvs: KERNEL_TESTS := tests/kernel/test_kube_proxy_ipvs.py
 test-kernel-nat: KERNEL_TESTS := tests/nat -k kernel
-test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat: test-tools
+test-kernel-vlans: KERNEL_TESTS := tests/kernel/test_host_vlans.py
+test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans: test-tools
 	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
 	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 $(KERNEL_TESTS)
 

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (74515f8a1b1358cf) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (ca99c64babc98c33) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -1789,10 +1789,10 @@ spec:
                   type: object
                   x-kubernetes-map-type: atomic
                 preserveVlanInterfaces:
-                  description: Keep the node's own VLAN sub-interfaces of the interface working through the bridge.
+                  description: Move each VLAN interface of the node to the bridge if it has the tag of a Vlan.
                   type: boolean
                 vlanInterfaces:
-                  description: VLAN sub-interfaces to keep working; all that are found when empty.
+                  description: VLAN interfaces that move in this way even without preserveVlanInterfaces.
                   items:
                     type: string
                   type: array

@@ -102,10 +102,10 @@ spec:
                   type: object
                   x-kubernetes-map-type: atomic
                 preserveVlanInterfaces:
-                  description: Keep the node's own VLAN sub-interfaces of the interface working through the bridge.
+                  description: Move each VLAN interface of the node to the bridge if it has the tag of a Vlan.
                   type: boolean
                 vlanInterfaces:
-                  description: VLAN sub-interfaces to keep working; all that are found when empty.
+                  description: VLAN interfaces that move in this way even without preserveVlanInterfaces.
                   items:
                     type: string
                   type: array

@@ -89,7 +89,6 @@ NUMEROUS: Final = frozenset({"Pod", "IP", "Node"})
 
 _KEEP: Final = "Keep Kube-OVN if you need this"
 _PATCHED: Final = "only Kube-OVN's patched OVN reads this option"
-_VLAN_INTERFACES: Final = "the host's VLAN interfaces stay as they are and do not become ports of the bridge"
 _UNUSED: Final = "nothing reads this field"
 
 
@@ -224,21 +223,6 @@ SETTINGS: Final = (
         "the subnet has no spec.vlan, and only an underlay subnet has a provider bridge",
         "Remove the field",
         lambda subnet, _: subnet.spec.enable_external_lb_address and not subnet.spec.vlan,
-    ),
-    # Provider networks
-    Setting(
-        "ProviderNetwork",
-        "spec.preserveVlanInterfaces",
-        _VLAN_INTERFACES,
-        "Remove the field",
-        lambda network, _: network.spec.preserve_vlan_interfaces,
-    ),
-    Setting(
-        "ProviderNetwork",
-        "spec.vlanInterfaces",
-        _VLAN_INTERFACES,
-        "Remove the field",
-        lambda network, _: network.spec.vlan_interfaces,
     ),
     # Behaviour of Kube-OVN's patched OVN
     Setting(

@@ -77,10 +77,10 @@ class ProviderNetworkSpec(Value, frozen=True, kw_only=True):
         bool, doc("Create VLAN sub-interfaces (interface.tag) that are named above but do not exist.")
     ] = False
     preserve_vlan_interfaces: Annotated[
-        bool, doc("Keep the node's own VLAN sub-interfaces of the interface working through the bridge.")
+        bool, doc("Move each VLAN interface of the node to the bridge if it has the tag of a Vlan.")
     ] = False
     vlan_interfaces: Annotated[
-        tuple[str, ...], doc("VLAN sub-interfaces to keep working; all that are found when empty.")
+        tuple[str, ...], doc("VLAN interfaces that move in this way even without preserveVlanInterfaces.")
     ] = ()
 
 

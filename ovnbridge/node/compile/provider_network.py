@@ -50,6 +50,13 @@ class Uplink(msgspec.Struct, frozen=True):
     """Whether the bridge takes the interface's name (`exchangeLinkName`)."""
     made: bool = False
     """Whether the agent creates a missing VLAN subinterface (`autoCreateVlanSubinterfaces`)."""
+    preserves_all: bool = False
+    """Whether each VLAN interface of the host may move to the bridge (`preserveVlanInterfaces`)."""
+    preserved: tuple[str, ...] = ()
+    """The VLAN interfaces that may move in any case (`vlanInterfaces`)."""
+
+    def _is_preserved(self, name: str) -> bool:
+        return self.preserves_all or name in self.preserved
 
     @property
     def bridge(self) -> str:
@@ -80,7 +87,15 @@ def uplinks(
         own = (custom.interface for custom in spec.custom_interfaces if node in custom.nodes)
         interface = next(own, spec.default_interface) if member else ""
         used, exchanged = tuple(sorted(tags.get(name, {0}))), spec.exchange_link_name and bool(interface)
-        found[name] = Uplink(name, interface, used, exchanged, spec.auto_create_vlan_subinterfaces)
+        found[name] = Uplink(
+            name,
+            interface,
+            used,
+            exchanged,
+            made=spec.auto_create_vlan_subinterfaces,
+            preserves_all=spec.preserve_vlan_interfaces,
+            preserved=spec.vlan_interfaces,
+        )
     return found
 
 

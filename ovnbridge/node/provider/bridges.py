@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import re
 import time
 from functools import partial
 from pathlib import Path
@@ -232,8 +233,10 @@ class Underlay:
         holder = next((name for name, ports in _ports(switch).items() if uplink.port in ports), "")
         if holder not in ("", uplink.bridge):
             raise UnderlayError(f"interface {uplink.interface} is a port of the OVS bridge {holder}")
-        if reason := await self._kernel.run(uplink_link.attach_error, interface, uplink.tags) if not holder else "":
-            raise UnderlayError(reason)
+        if not holder:
+            tags_for_pods = set(uplink.tags) - await self._movable_tags(uplink, interface)
+            if reason := await self._kernel.run(uplink_link.attach_error, interface, tags_for_pods):
+                raise UnderlayError(reason)
         await self._check_earlier_failure(uplink, interface)
         # With a userspace datapath, the kernel also receives the interface's frames, and would reply twice if the
         # bridge had the same MAC. Open vSwitch would derive a MAC from the row's UUID, which is the same on every node.
@@ -244,7 +247,7 @@ class Underlay:
         for link in (bridge, interface):
             if not link.up:
                 await self._kernel.run(_up, link.index)
-        await self._change(uplink, tags=uplink.tags)
+        await self._trunk(uplink, interface, bridge)
         joined = self._has_joined(uplink)
         await self._restore(uplink, bridge, interface, joined)
         await self._record(uplink, bridge, interface, joined)  # first, because the bridge's link can vanish
@@ -258,6 +261,32 @@ class Underlay:
             self._kernel.later(_announce, bridge)
         await self._record(uplink, bridge, interface, joined=True)
         await self._change(uplink, served=True)
+
+    def _moves_vlans(self, uplink: Uplink) -> bool:
+        """Return whether VLAN interfaces may move. They would vanish with the link of a userspace bridge."""
+        return bool(uplink.preserves_all or uplink.preserved) and not self._switch.userspace
+
+    async def _movable_tags(self, uplink: Uplink, interface: HostLink) -> set[int]:
+        if not self._moves_vlans(uplink):
+            return set()
+        from ovnbridge.node.provider import _host_vlans  # few nodes need it
+
+        return await self._kernel.run(_host_vlans.movable_tags, interface.index, uplink._is_preserved)
+
+    async def _trunk(self, uplink: Uplink, interface: HostLink, bridge: HostLink) -> None:
+        """Attach the interface with its tags. A VLAN interface of the host is on the bridge only while its tag is."""
+        tags = tuple(sorted({*uplink.tags, *_kube_ovn_tags(self._switch, uplink.bridge)}))
+        if set(self._bridges()[uplink.network].tags) - set(tags):
+            for name in await self._kernel.run(_return_vlans, bridge, interface, tags):
+                log.info("VLAN interface moved", interface=name, parent=interface.name)
+        await self._change(uplink, tags=tags)
+        if not self._moves_vlans(uplink):
+            return
+        from ovnbridge.node.provider import _host_vlans  # few nodes need it
+
+        move = partial(_host_vlans.move_to_bridge, interface.index, bridge.index, uplink.tags, uplink._is_preserved)
+        for name in await self._kernel.run(move):
+            log.info("VLAN interface moved", interface=name, parent=bridge.name)
 
     async def _take_leases(self, uplink: Uplink, interface: HostLink, moved: list[str], joined: bool) -> None:
         """Record which addresses on the bridge need DHCP renewals. `moved` are the dynamic ones of this pass."""
@@ -422,7 +451,24 @@ def give_back(bridge: ProviderBridge) -> str:
         link_move.restore(target.index, things)
     if source is not None:
         link_move.move(source.index, target.index)
+        _return_vlans(source, target, ())
     return f"{bridge.name}: addresses and routes moved back to {target.name}"
+
+
+def _return_vlans(bridge: HostLink, interface: HostLink, staying_tags: tuple[int, ...]) -> list[str]:
+    """Move the host's VLAN interfaces from a bridge back to its interface, and return their names. Blocking."""
+    if bridge.kind != "openvswitch" or not uplink_link._has_moved_vlans():
+        return []
+    from ovnbridge.node.provider import _host_vlans  # few nodes need it
+
+    return _host_vlans.move_back(bridge.index, interface.index, staying_tags)
+
+
+def _kube_ovn_tags(switch: LocalSwitch, bridge: str) -> set[int]:
+    """Return the tags of the internal ports into which Kube-OVN has turned the host's VLAN interfaces."""
+    pattern = re.compile(rf"{re.escape(bridge)}-vlan(\d+)|kv(\d+)-[a-z2-7]+")
+    matches = map(pattern.fullmatch, _ports(switch).get(bridge, ()))
+    return {int(match[1] or match[2]) for match in matches if match}
 
 
 def _ports(switch: LocalSwitch) -> dict[str, set[str]]:

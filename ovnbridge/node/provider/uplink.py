@@ -19,6 +19,9 @@ from ovnbridge.node.plan import HostLink
 
 _NAMED: Final = "provider-name:"
 _MADE: Final = "provider-vlan:"
+_ON_BRIDGE: Final = "provider-bridged"
+_REPLACES: Final = "provider-replaces:"
+"""These two mark the VLAN interfaces of `_host_vlans.py`."""
 _LOWER_UP: Final = 0x10000
 _BRIDGES: Final = ("tun", "openvswitch")
 """The link kinds that Open vSwitch creates."""
@@ -39,7 +42,8 @@ def attach_error(interface: HostLink, tags: Collection[int]) -> str:
                 tag = info.get_attr("IFLA_INFO_DATA").get_attr("IFLA_VLAN_ID")
                 if tag in tags:
                     own = f"host VLAN interface {name} receives all frames with tag {tag}, so pods would get none"
-                    return f"{own}: remove it, or the Vlan with this id"
+                    shared = "with the kernel datapath, preserveVlanInterfaces lets both use the tag"
+                    return f"{own}: remove it, or the Vlan with this id; {shared}"
     return ""
 
 
@@ -93,6 +97,12 @@ def restore(in_use: Collection[str]) -> tuple[list[str], bool]:
                 _rename(sock, link, before, alias="")
                 done.append(f"{link.name} renamed back to {before}")
     return done, complete
+
+
+def _has_moved_vlans() -> bool:
+    with Netlink() as sock:
+        aliases = [message.get_attr("IFLA_IFALIAS") for message in sock.dump(netlink.get_links(), reply=RTM_NEWLINK)]
+    return any(alias.startswith((_ON_BRIDGE, _REPLACES)) for alias in aliases if alias)
 
 
 def _aliased(sock: Netlink) -> Iterator[HostLink]:

@@ -98,8 +98,6 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ("Service", "spec.internalTrafficPolicy"): (service(internalTrafficPolicy="Local"),),
     **{("IP", f"spec.{n}"): (S2, made(RESERVED, **{n: ["a"]})) for n in ("attachSubnets", "attachIps", "attachMacs")},
     ("IP", "spec.containerID"): (S2, made(RESERVED, containerID="a")),
-    ("ProviderNetwork", "spec.preserveVlanInterfaces"): (made(NETWORK, preserveVlanInterfaces=True),),
-    ("ProviderNetwork", "spec.vlanInterfaces"): (made(NETWORK, vlanInterfaces=["eth1.10"]),),
     ("Vip", "spec.attachSubnets"): (S2, made(VIP, attachSubnets=["a"])),
 }
 
