@@ -41,8 +41,10 @@ def _ask(path: Path, command: str, arguments: tuple[str, ...], seconds: float) -
     """Make the request of `ovs.unixctl.client`, which has no timeout, with a deadline."""
     deadline = time.monotonic() + seconds
     failure, stream = ovs.stream.Stream.open(f"unix:{path}")
-    if failure not in (0, errno.EAGAIN):
-        raise ControlError(f"{path.name} does not answer: {os.strerror(failure)}")
+    if stream is None:
+        # A daemon that hangs accepts nothing, so its queue of connections fills.
+        reason = "it accepts no connection" if failure == errno.EAGAIN else os.strerror(failure)
+        raise ControlError(f"{path.name} does not answer: {reason}")
     connection = ovs.jsonrpc.Connection(stream)
     try:
         request = ovs.jsonrpc.Message.create_request(command, list(arguments))

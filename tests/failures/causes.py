@@ -44,7 +44,7 @@ def hung(name, program=""):
         container = cluster.containers[name]
         pid = container.pid(program)
         container.send(pid, signal.SIGSTOP)
-        container.hung = True
+        container.hung = program != "bgpd"  # the speaker's probe does not ask bgpd
         try:
             yield
         finally:
@@ -90,6 +90,16 @@ async def silent_api_server(cluster):
         yield
     finally:
         os.kill(pid, signal.SIGCONT)
+        await _start_control_plane(cluster.lab)
+
+
+@asynccontextmanager
+async def stopped_api_server(cluster):
+    await cluster.lab.component("kube-apiserver").kill()
+    try:
+        yield
+    finally:
+        await cluster.lab.component("kube-apiserver").start()
         await _start_control_plane(cluster.lab)
 
 
@@ -292,3 +302,23 @@ async def gateway_without_uplink(cluster):
         yield
     await lab.kubectl(*ready, timeout=210)
     await lab.kubectl("delete", "iptables-snat-rules,iptables-dnat-rules,iptables-eips,vpc-nat-gateways", "--all")
+
+
+@asynccontextmanager
+async def provider_network_without_link(cluster):
+    """The physical switch shuts down the port of node2's external interface."""
+    lab = cluster.lab
+    network = {"kind": "ProviderNetwork", "metadata": {"name": "net1"}, "spec": {"defaultInterface": "eth1"}}
+    await lab.apply(json.dumps({"apiVersion": "kubeovn.io/v1", **network}))
+    await lab.kubectl("wait", "provider-network/net1", "--for=jsonpath={.status.ready}=true", "--timeout=100s")
+    await lab.node_exec("fabric", "ip", "link", "set", "x-node2", "down")
+    try:
+        yield
+    finally:
+        await lab.node_exec("fabric", "ip", "link", "set", "x-node2", "up")
+
+    async def has_ended():
+        return "OvnbridgeUplinkDown" not in await cluster.prometheus.alerts("firing")
+
+    await eventually(has_ended, "the alert ends while the network exists")
+    await lab.kubectl("delete", "provider-network", "net1")

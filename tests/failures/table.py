@@ -34,6 +34,15 @@ class Failure:
         return list(dict.fromkeys(alert.split()[0] for alert in self.alerts))
 
 
+def dead_and_hung(name, text, container, *, program="", hung_is_ready=False, **expected):
+    """Return the two rows of a process. A container without a readiness probe stays ready while it hangs."""
+    when_hung = expected | {"unready": ()} if hung_is_ready else expected
+    return (
+        Failure(f"{name}-dead", f"{text} is dead", dead(container), **expected),
+        Failure(f"{name}-hung", f"{text} hangs", hung(container, program), **when_hung),
+    )
+
+
 _DOWN = "OvnbridgeProcessDown"
 _OTHERS = ("webhook", "monitor", "pinger-node2", "speaker-node2")
 _OTHERS_DOWN = tuple(f"{_DOWN} kube-ovn-{role}" for role in ("webhook", "monitor", "pinger", "speaker"))
@@ -45,17 +54,15 @@ _NO_API = {
 _NO_NB = {"alerts": ("OvnbridgeDatabaseLost", "OvnMemberDown", "OvnNoLeader"), "error": "OVN NB cannot be read"}
 
 FAILURES = (
-    Failure(
-        "controller-dead",
-        "The only controller is dead",
-        dead("controller"),
-        ("OvnbridgeControllerGone", _DOWN),
-        ("pod-without-lease",),
-        ("kube-ovn-controller",),
+    *dead_and_hung(
+        "controller",
+        "The only controller",
+        "controller",
+        alerts=("OvnbridgeControllerGone", _DOWN),
+        findings=("pod-without-lease",),
+        unready=("kube-ovn-controller",),
     ),
-    Failure(
-        "agent-hung", "An agent hangs", hung("cni-node2"), ("OvnbridgeAgentDown", _DOWN), unready=("kube-ovn-cni",)
-    ),
+    *dead_and_hung("agent", "An agent", "cni-node2", alerts=("OvnbridgeAgentDown", _DOWN), unready=("kube-ovn-cni",)),
     Failure(
         "others-dead",
         "The webhook, the monitor, a pinger and a speaker are dead",
@@ -65,33 +72,77 @@ FAILURES = (
         ("kube-ovn-webhook", "ovn-central", "kube-ovn-pinger", "kube-ovn-speaker"),
         new_pods=True,
     ),
+    Failure(
+        "others-hung",
+        "The webhook, the monitor, a pinger and a speaker hang",
+        causes.together(*map(hung, _OTHERS)),
+        _OTHERS_DOWN,
+        ("not-observed",),
+        ("kube-ovn-webhook", "kube-ovn-pinger", "kube-ovn-speaker"),
+        new_pods=True,
+    ),
+    Failure("nb-dead", "NB is dead, and refuses connections", dead("nb"), **_NO_NB),
     Failure("nb-hung", "NB hangs, and is silent", hung("nb", "ovsdb-server"), **_NO_NB),
-    Failure(
-        "sb-dead",
-        "SB is dead, and refuses connections",
-        dead("sb"),
-        ("OvnbridgeDatabaseLost", "OvnMemberDown", "OvnNoLeader"),
-        ("database-unreachable",),
-        ("ovn-central",),
+    *(
+        Failure(
+            name,
+            text,
+            cause,
+            ("OvnbridgeDatabaseLost", "OvnMemberDown", "OvnNoLeader"),
+            ("database-unreachable",),
+            ("ovn-central",),
+        )
+        for name, text, cause in (
+            ("sb-dead", "SB is dead, and refuses connections", dead("sb")),
+            ("sb-hung", "SB hangs, and is silent", hung("sb", "ovsdb-server")),
+        )
     ),
-    Failure(
-        "northd-hung", "ovn-northd hangs", hung("northd", "ovn-northd"), ("OvnNorthdInactive",), ("northd-behind",)
+    *dead_and_hung(
+        "relay",
+        "The SB relay",
+        "relay",
+        program="ovsdb-server",
+        alerts=("OvnbridgeNodeDisconnected",),
+        findings=("ovn-controller-disconnected",),
+        unready=("ovn-central",),
+        hung_is_ready=True,
     ),
-    Failure(
-        "ovn-controller-dead",
-        "A node's ovn-controller is dead",
-        dead("ovn-controller-node2"),
-        ("OvnbridgeNodeDisconnected", "OvnbridgeSwitchDown"),
-        ("ovn-controller-disconnected",),
-        ("ovn-controller",),
+    *dead_and_hung(
+        "northd",
+        "ovn-northd",
+        "northd",
+        program="ovn-northd",
+        alerts=("OvnNorthdInactive",),
+        findings=("northd-behind",),
+        unready=("ovn-central",),
+        hung_is_ready=True,
     ),
-    Failure(
-        "vswitchd-dead",
-        "A node's ovs-vswitchd is dead",
-        dead("switch-node2"),
-        ("OvnbridgeSwitchDown", "OvnbridgeNodeUnreachable"),
-        ("ovs-down",),
-        ("ovs",),
+    *dead_and_hung(
+        "ovn-controller",
+        "A node's ovn-controller",
+        "ovn-controller-node2",
+        program="ovn-controller",
+        alerts=("OvnbridgeNodeDisconnected", "OvnbridgeSwitchDown"),
+        findings=("ovn-controller-disconnected",),
+        unready=("ovn-controller",),
+    ),
+    *dead_and_hung(
+        "ovsdb",
+        "A node's ovsdb-server",
+        "switch-db-node2",
+        program="ovsdb-server",
+        alerts=("OvnbridgeSwitchDown",),
+        findings=("ovs-down",),
+        unready=("ovs",),
+    ),
+    *dead_and_hung(
+        "vswitchd",
+        "A node's ovs-vswitchd",
+        "switch-node2",
+        program="ovs-vswitchd",
+        alerts=("OvnbridgeSwitchDown", "OvnbridgeNodeUnreachable"),
+        findings=("ovs-down",),
+        unready=("ovs",),
         traffic=False,
     ),
     Failure(
@@ -104,6 +155,14 @@ FAILURES = (
         ("OvnbridgeNodeDisconnected",),
         ("ovn-controller-disconnected",),
     ),
+    Failure(
+        "node-without-api",
+        "A firewall rejects a node's connections to the API server",
+        filtered("central", "iifname node2 tcp dport 6443", "reject"),
+        ("OvnbridgeApiServerUnreachable", "OvnbridgeWatchLost"),
+        ("probe-failed",),
+    ),
+    Failure("api-dead", "The API server refuses connections", causes.stopped_api_server, **_NO_API),
     Failure("api-hung", "The API server is silent", causes.silent_api_server, **_NO_API),
     Failure("etcd-restored", "etcd is restored from a backup", causes.restored_etcd, **_NO_API),
     Failure(
@@ -151,11 +210,26 @@ FAILURES = (
         new_pods=True,
     ),
     Failure(
+        "bgpd-hung",
+        "A speaker's bgpd hangs",
+        hung("speaker-node2", "bgpd"),
+        ("OvnbridgeBgpSessionDown",),
+        new_pods=True,
+    ),
+    Failure(
         "gateway-without-uplink",
         "A NAT gateway loses its uplink",
         causes.gateway_without_uplink,
         ("OvnbridgeGatewayNotReady",),
         ("gateway-not-ready",),
+        new_pods=True,
+    ),
+    Failure(
+        "uplink-down",
+        "A provider network's interface loses its link",
+        causes.provider_network_without_link,
+        ("OvnbridgeUplinkDown",),
+        ("uplink-down",),
         new_pods=True,
     ),
     Failure(

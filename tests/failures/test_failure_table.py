@@ -28,5 +28,5 @@ async def cluster(tmp_path_factory):
 
 @pytest.mark.parametrize("failure", FAILURES, ids=lambda failure: failure.name)
 async def test_a_failure_is_reported_and_ends_with_its_cause(cluster, failure):
-    assert not await cluster.prometheus.alerts("firing"), "an earlier row has not recovered"
+    await all_is_well(cluster)  # a row that fails ends before its alerts do
     await check(cluster, failure)
