@@ -26,8 +26,12 @@ TO_UNDERLAY: Final = 29400
 """Packets to a `u2oInterconnection` subnet follow the routing table."""
 UNDERLAY_TO_SERVICE: Final = 29400
 """Packets from an underlay subnet without load balancers to a Service go to the pod's node."""
+_POD_TO_NEIGHBOUR: Final = 29251
+"""Packets from a pod with the annotation `eip` or `snat` to the external subnet follow the routing table."""
 POD_EGRESS: Final = 29250
 """Egress of a pod with the annotation `eip`, `snat` or `north_gateway`."""
+_NAT_TO_NEIGHBOUR: Final = 29234
+"""Packets of NAT rules in the default VPC to their external subnet follow the routing table."""
 NAT_EGRESS: Final = 29210
 """The lowest of 24 priorities that send the packets of NAT rules in the default VPC to the external gateway."""
 NAT_GATEWAY: Final = 29200

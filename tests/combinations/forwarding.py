@@ -65,6 +65,8 @@ class Route:
     """False where the documents promise nothing: the packet may then arrive this way, or be lost."""
     state: tuple = ()
     """What decides where the connection is tracked. An open connection may end when this changes."""
+    source_rule: Snat | Fip | None = None
+    """The rule with which OVN translates the sender."""
 
     def then(self, hop, *, certain=True, state=(), **changes):
         hops = (*self.hops, hop)
@@ -92,7 +94,8 @@ def ways_out(cluster, pod, family):
     ways = [*_through_egress_gateway(cluster, pod, family), *_through_nat_gateway(cluster, pod, family)]
     attachment = cluster.first(Attachment, vpc=subnet.vpc)
     if attachment and (rule := _source_rule(cluster, attachment, pod)):
-        ways.append(_through_ovn(cluster, Route((), _only(cluster.address_of(cluster[rule.eip], family))), rule))
+        translated = Route((), _only(cluster.address_of(cluster[rule.eip], family)), source_rule=rule)
+        ways.append(_through_ovn(cluster, translated, rule))
     if len(ways) > 1:
         # The manual does not rank the three kinds of gateway.
         return [replace(way, state=tuple(ways), certain=all(way.certain for way in ways)) for way in ways]
@@ -161,6 +164,26 @@ def _through_ovn(cluster, route, rule, **changes):
         works = False
     hop = {Snat: Hop.OVN_SNAT, Fip: Hop.OVN_FIP, Dnat: Hop.OVN_DNAT}[type(rule)]
     return route.then(hop, certain=works, state=(attachment, gateway_nodes, frozenset(lost), rule), **changes)
+
+
+def _translating_nodes(cluster, rule):
+    """Return the nodes that may translate for a rule of OVN."""
+    gateway_nodes = set(cluster.first(GatewayNodes).nodes)
+    if not isinstance(rule, Fip) or rule.type == "centralized":
+        return gateway_nodes
+    own_node = {cluster[rule.internal].node}
+    others = [*cluster.all(Snat, eip=rule.eip), *cluster.all(Dnat, eip=rule.eip)]
+    others += cluster.all(Dnat, internal=rule.internal)
+    return own_node | gateway_nodes if others else own_node
+
+
+def _may_exceed_recirculations(cluster, route, rule):
+    """Return whether one node may translate both ends, which takes more steps than the userspace datapath allows."""
+    if route.source_rule is None:
+        return False
+    server_leaves_translated = _source_rule(cluster, cluster.holder_of(rule), cluster[rule.internal]) is not None
+    same_node = _translating_nodes(cluster, route.source_rule) & _translating_nodes(cluster, rule)
+    return server_leaves_translated and bool(same_node)
 
 
 def _gateway_forwards(cluster, gateway, family):
@@ -330,8 +353,12 @@ class _Packet:
         to_servers = []
         for rule in self._inbound_rules(eip):
             if isinstance(holder, Attachment):
-                sources = anywhere if rule.internal == client.name else start.sources
-                to_servers.append(start.then(Hop.HAIRPIN, receiver=rule.internal, sources=sources, state=(rule,)))
+                to_itself = rule.internal == client.name
+                sources = anywhere if to_itself else start.sources
+                # The manual lists this limit of OVN.
+                is_ambiguous = to_itself and any(fip.internal != client.name for fip in cluster.all(Fip, eip=eip.name))
+                arrival = start.then(Hop.HAIRPIN, receiver=rule.internal, sources=sources, state=(rule,))
+                to_servers.append(replace(arrival, certain=not is_ambiguous))
                 continue
             # The server sees an EIP of the gateway, or the address with which the client left on another way.
             ways = ways_out(cluster, client, self.family)
@@ -357,9 +384,9 @@ class _Packet:
         if isinstance(holder, Attachment):
             # Replies follow the server's way out, so a gateway pod may take them.
             arrival = _through_ovn(cluster, route, rule, receiver=server.name)
-            return replace(
-                arrival, certain=arrival.certain and ways_back.isdisjoint({Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY})
-            )
+            replies_return = ways_back.isdisjoint({Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY})
+            may_be_dropped = _may_exceed_recirculations(cluster, route, rule)
+            return replace(arrival, certain=arrival.certain and replies_return and not may_be_dropped)
         certain = ways_back == {Hop.NAT_GATEWAY} and _gateway_forwards(cluster, holder, self.family)
         forwarded_ports = cluster.all(Dnat, internal=server.name, protocol=self.protocol)
         if any(isinstance(cluster.holder_of(other), Attachment) for other in forwarded_ports):
@@ -369,6 +396,8 @@ class _Packet:
             # With Kube-OVN, a floating IP takes all ports of its address.
             certain = False
         routed = [subnet for subnet in cluster.all(Subnet, vpc=cluster.vpc_of(holder)) if subnet.u2o]
+        if cluster.vpc_of(holder) != DEFAULT_VPC and cluster.first(Attachment, vpc=cluster.vpc_of(holder)):
+            routed.append(cluster["external"])
         if any(source.network_address in subnet.block for source in route.sources for subnet in routed):
             # The VPC reaches such a client without the gateway, so the server sees the EIP.
             route = replace(route, sources=_only(self.address))

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from tests.combinations.forwarding import Hop
-from tests.combinations.model import Cluster, Subnet
+from tests.combinations.model import Cluster, Eip, Subnet
 from tests.combinations.violations import Symptom, Violation
 
 
@@ -34,7 +34,10 @@ def _crosses(violation, *hops):
 def _u2o_host_and_eip(violation, cluster):
     if not _is_unanswered(violation) or not _crosses(violation, Hop.OVN_FIP, Hop.OVN_DNAT):
         return False
-    return violation.probe.sender == "host-plant" and bool(cluster.all(Subnet, u2o=True))
+    address = violation.probe.address
+    vpcs = {subnet.vpc for subnet in cluster.all(Subnet, u2o=True)}
+    own_eips = {cluster.address_of(eip, address.version) for eip in cluster.all(Eip) if cluster.vpc_of(eip) in vpcs}
+    return violation.probe.sender == "host-plant" and address in own_eips
 
 
 KNOWN_FAULTS = (KnownFault("a host of a U2O network does not reach the EIPs of that VPC", 11, _u2o_host_and_eip),)

@@ -2,8 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
-from nat_lab import INSIDE, OUTSIDE, condition, dnat, eip, external, fip, private, public, settle, status, vpc
+from nat_lab import (
+    INSIDE,
+    OUTSIDE,
+    active_node,
+    condition,
+    dnat,
+    eip,
+    external,
+    fip,
+    private,
+    public,
+    settle,
+    status,
+    vpc,
+)
 from ovnbridge_lab import LabError
 from ovnbridge_lab.processes import SLOWDOWN
 
@@ -16,6 +32,7 @@ from tests.support.traffic import (
     background,
     custom,
     expect,
+    open_connection,
     output,
     server,
     wait_for_rows,
@@ -51,6 +68,18 @@ async def udp_answer_size(lab, place, host, port, *, request, answer):
 async def forget_path_mtus(lab, place):
     for family in ("-4", "-6"):
         await output(lab, place, "ip", family, "route", "flush", "cache")
+
+
+@contextlib.asynccontextmanager
+async def gateway_without_hairpin(lab, family):
+    """The physical gateway routes no packet back into the external network, as a firewall does not."""
+    ip_rule = ("ip", ("-4", "-6")[family], "rule")
+    rule = ("iif", "external", "to", ("172.31.0.0/24", "fd00:172:31::/64")[family], "blackhole")
+    await lab.node_exec("fabric", *ip_rule, "add", *rule)
+    try:
+        yield
+    finally:
+        await lab.node_exec("fabric", *ip_rule, "delete", *rule)
 
 
 # -- Translations
@@ -269,6 +298,29 @@ async def test_a_deleted_snat_rule_stops_translating(lab, edits):
 
 
 @features
+@pytest.mark.parametrize("client", ["outside", "blue/web"])
+async def test_deleting_a_floating_ip_ends_its_connections_while_its_eip_has_other_rules(lab, edits, client):
+    rule = fip("db", "db.blue", ovnEip="ports")
+    await edits.apply(rule)
+    await expect(lab, client, public(23)[0], ["db", OUTSIDE[0] if client == "outside" else private(10)[0]])
+    async with open_connection(lab, client, public(23)[0]) as round_trip:
+        await edits.delete(rule)
+        await wait_for_rows(lab, "NAT", f"external_ip={public(23)[0]}", present=False)
+        assert not await round_trip()
+    assert await ask(lab, "outside", public(23)[0], 8080) == ["db", OUTSIDE[0]]
+
+
+@features
+async def test_the_first_datagram_passes_when_one_gateway_node_translates_both_ends(lab, edits):
+    if lab.options.datapath == "userspace":
+        pytest.skip("the userspace datapath recirculates a packet at most eight times")
+    await edits.apply(fip("web", "web.blue", type="centralized"))
+    await expect(lab, "red/twin", public(22)[0], ["web", public(21)[0]])
+    assert await active_node(lab, "blue-external") == await active_node(lab, "red-external")
+    assert await ask(lab, "red/twin", public(22)[0], protocol="udp") == ["web", public(21)[0]]
+
+
+@features
 async def test_a_second_external_network_leaves_the_first_working(lab, edits):
     await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
     await edits.apply(
@@ -317,6 +369,20 @@ async def test_the_default_vpc_uses_rules(lab, edits, family):
     await expect(lab, "node1", public(32)[family], ["plain", lab.options.node_addresses(1)[family]], 8080)
     await edits.apply(custom("OvnSnatRule", "plain", ovnEip="plain", ipName="plain.plain"))
     await expect(lab, "plain/plain", OUTSIDE[family], [public(32)[family]])
+
+
+@features
+@FAMILIES
+@pytest.mark.parametrize("translated_by", ["rule", "annotation"])
+async def test_another_vpc_reaches_a_floating_ip_of_the_default_vpc(lab, edits, family, translated_by):
+    """The request does not cross the physical gateway, so the reply must not either."""
+    if translated_by == "rule":
+        await edits.apply(DEFAULT_GATEWAY, eip("plain", 35), fip("plain", "plain.plain"))
+    else:
+        await edits.apply(DEFAULT_GATEWAY, server("plain/floating", "node3", eip=",".join(public(35))))
+    name = "plain" if translated_by == "rule" else "floating"
+    async with gateway_without_hairpin(lab, family):
+        await expect(lab, "red/twin", public(35)[family], [name, public(21)[family]])
 
 
 @features

@@ -72,11 +72,11 @@ def _global(world: World) -> Iterator[Row]:
 
 def _balancers(world: World) -> Iterator[Row]:
     for vpc in world.of("vpcs") if world.flags.enable_lb else ():
-        for protocol, called in vpcs.eip_balancers(name(vpc), world).items():
+        for called, protocol in vpcs.eip_balancers(name(vpc), world).items():
             options = {"prefer_local_backend": str(world.flags.enable_ovn_lb_prefer_local).lower()}
             options |= {
                 "hairpin_snat_ip": "169.254.169.5 fd69::5",
-                **({"ct_flush": "true"} if protocol == "udp" else {}),
+                **({} if "-eipservices-" in called else {"ct_flush": "true"}),
             }
             yield row("Load_Balancer", name=called, protocol=protocol, options=options)
         for kind, called in vpcs.balancer_names(name(vpc), world).items():

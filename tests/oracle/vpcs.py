@@ -32,10 +32,13 @@ def external_subnets(vpc: Json) -> list[str]:
 
 
 def eip_balancers(vpc: str, world: World) -> dict[str, str]:
-    """Protocol → name of the load balancers for hairpin NAT, which Kube-OVN lacks: docs/reference/differences.md."""
+    """Name → protocol of the load balancers for hairpin NAT, which Kube-OVN lacks: docs/reference/differences.md."""
     found = world.one("vpcs", vpc)
     attached = found is not None and external_subnets(found) and world.flags.enable_lb
-    return {protocol: f"vpc-{vpc}-eips-{protocol}-load" for protocol in ("tcp", "udp", "sctp")} if attached else {}
+    if not attached:
+        return {}
+    of_rules = {f"vpc-{vpc}-eips-{protocol}-load": protocol for protocol in ("tcp", "udp", "sctp")}
+    return of_rules | {f"vpc-{vpc}-eipservices-tcp-load": "tcp"}
 
 
 def bfd_nodes(vpc: Json, world: World) -> tuple[list[str], int]:

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.compile.options import options
-from ovnbridge.compile.vpcs.load_balancers import EIPS, ROUTER, eip_balancers
+from ovnbridge.compile.vpcs.load_balancers import _EIPS_OF_SERVICES, EIPS, ROUTER, eip_balancers
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Annotations, Event, Item
 from ovnbridge.engine.reader import Reader, Unit
@@ -114,7 +114,9 @@ def _router_balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str,
 
 
 def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
-    return str(key), frozenset(map(_host, row["vips"])) if _vpc_of(str(key), EIPS) else None
+    name = str(key)
+    serves_eips = _vpc_of(name, EIPS) or _vpc_of(name, _EIPS_OF_SERVICES)
+    return name, frozenset(map(_host, row["vips"])) if serves_eips else None
 
 
 UNIT: Final = Unit("eips-for-nodes", "Options", _eips_for_nodes)

@@ -69,6 +69,7 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
             yield router_policy(view.vpc, priorities.POD_EGRESS, match, "drop", ids=ids)
             continue
         yield router_policy(view.vpc, priorities.POD_EGRESS, match, "reroute", {link.gateway(version)}, ids)
+        yield from uplinks._to_neighbours(reader, link, version, match, priorities._POD_TO_NEIGHBOUR)
         rank = _sources.Rank(is_snat=host not in floating, user=contention.user_of(pod))
         source = _sources.source_of(view.vpc, link.subnet, own)
         if conflict := _sources.conflict(reader, rank, source, (f"name {target.port}",)):

@@ -14,7 +14,7 @@ from ovnbridge.compile.nat.targets import Target
 from ovnbridge.compile.nat.uplinks import Uplink
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
-from ovnbridge.compile.vpcs.load_balancers import HAIRPIN_SOURCES, eip_balancers
+from ovnbridge.compile.vpcs.load_balancers import _EIPS_OF_SERVICES, EIPS, HAIRPIN_SOURCES, eip_balancers
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
@@ -81,13 +81,17 @@ def egress(reader: Reader, one: Translation) -> Iterator[Item]:
         )
 
 
-def hairpin(reader: Reader, one: Translation, protocol: str, vip: str, backends: str) -> Iterator[Item]:
+def hairpin(
+    reader: Reader, one: Translation, protocol: str, vip: str, backends: str, purpose: str = EIPS
+) -> Iterator[Item]:
     """Yield the entry with which the VPC's switches translate connections from inside the VPC.
 
     The router cannot do that for a client in the backend's subnet, because the reply does not cross the router.
     """
-    for balancer in eip_balancers(reader, one.target.vpc) if backends else ():
-        if balancer.protocol == protocol:
+    if not backends:
+        return
+    for balancer in eip_balancers(reader, one.target.vpc):
+        if (balancer.purpose, balancer.protocol) == (purpose, protocol):
             yield Member("Load_Balancer", balancer.name, "vips", vip, entry=backends)
 
 
@@ -97,7 +101,8 @@ def forwarded(reader: Reader, name: str, translations: list[Translation], ports:
     for one in translations:
         vip, backends = str(Backend(one.external, ports.external)), _backends(reader, one, ports)
         vips[vip] = ",".join(map(str, backends))
-        yield from hairpin(reader, one, ports.protocol, vip, vips[vip])
+        drains = ports.protocol == "tcp" and served_port(reader, one, ports) is not None
+        yield from hairpin(reader, one, ports.protocol, vip, vips[vip], _EIPS_OF_SERVICES if drains else EIPS)
         if one.link is not None:
             for backend in backends:
                 replies = f" && {ports.protocol}.src == {backend.port}"

@@ -23,6 +23,7 @@ NODE_PORTS: Final = "node-ports"
 AFFINITY: Final = "affinity"
 OUTER: Final = "outer"
 EIPS: Final = "eips"
+_EIPS_OF_SERVICES: Final = "eipservices"
 HAIRPIN_SOURCES: Final = ("169.254.169.5", "fd69::5")
 """Source addresses of hairpin connections, in which a pod reaches itself through a VIP. No host has them.
 
@@ -77,6 +78,7 @@ class OtherBalancer(NamedTuple):
     - NODE_PORTS: VIPs on node addresses.
     - OUTER: `externalIPs` and LoadBalancer addresses.
     - EIPS: the addresses of NAT rules, for connections from inside the VPC.
+    - _EIPS_OF_SERVICES: the same for TCP ports that lead to a Service, whose connections outlive their endpoint.
     - AFFINITY: Services whose session affinity expires after `seconds`.
     """
     protocol: str
@@ -94,6 +96,9 @@ class OtherBalancer(NamedTuple):
         more = {} if self.purpose == ROUTER else {**_HAIRPIN}
         if self.seconds:
             more["affinity_timeout"] = str(self.seconds)
+        if self.purpose == EIPS:
+            # OVN then ends a deleted rule's connections in every conntrack zone, so also those from outside.
+            more["ct_flush"] = "true"
         # With a source hash, a client would return to the same endpoint even after the timeout.
         by_hash = self.session and not self.seconds
         return _row(reader, self.vpc, self.name, self.protocol, more, session=by_hash)
@@ -101,8 +106,10 @@ class OtherBalancer(NamedTuple):
 
 def eip_balancers(reader: Reader, vpc: str) -> list[OtherBalancer]:
     """Return the load balancers with which the switches of a VPC with an external port serve its EIPs."""
-    wanted = options(reader).enable_lb and reader.query(attached_subnets, vpc)
-    return [OtherBalancer(vpc, EIPS, protocol, session=False) for protocol in PROTOCOLS] if wanted else []
+    if not options(reader).enable_lb or not reader.query(attached_subnets, vpc):
+        return []
+    of_rules = [OtherBalancer(vpc, EIPS, protocol, session=False) for protocol in PROTOCOLS]
+    return [*of_rules, OtherBalancer(vpc, _EIPS_OF_SERVICES, "tcp", session=False)]
 
 
 class NearBalancer(NamedTuple):
