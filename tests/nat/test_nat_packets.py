@@ -377,12 +377,13 @@ async def test_the_default_vpc_uses_rules(lab, edits, family):
 async def test_another_vpc_reaches_a_floating_ip_of_the_default_vpc(lab, edits, family, translated_by):
     """The request does not cross the physical gateway, so the reply must not either."""
     if translated_by == "rule":
+        name, address = "plain", public(35)
         await edits.apply(DEFAULT_GATEWAY, eip("plain", 35), fip("plain", "plain.plain"))
     else:
-        await edits.apply(DEFAULT_GATEWAY, server("plain/floating", "node3", eip=",".join(public(35))))
-    name = "plain" if translated_by == "rule" else "floating"
+        name, address = "floating", public(36)
+        await edits.apply(DEFAULT_GATEWAY, server("plain/floating", "node3", eip=",".join(address)))
     async with gateway_without_hairpin(lab, family):
-        await expect(lab, "red/twin", public(35)[family], [name, public(21)[family]])
+        await expect(lab, "red/twin", address[family], [name, public(21)[family]])
 
 
 @features

@@ -187,6 +187,7 @@ ROUTES = [
 ]
 U2O = subnet("plant", vpc="v", cidrBlock="203.0.113.0/24", vlan="v", u2oInterconnection=True)
 EXTERNAL = subnet("external", cidrBlock="172.31.0.0/24", vlan="v")
+GATEWAY_NODE = node_object("gw", "192.168.0.20", chassis="gw", labels={"ovn.kubernetes.io/external-gw": "true"})
 ROUTED_WAN = subnet(
     "wan", vpc="v", vlan="v", cidrBlock="198.51.100.0/24", provider="wan.kube-system.ovn", u2oInterconnection=True
 )
@@ -199,7 +200,7 @@ ROUTED_WAN = subnet(
         ("v", [vpc("v", staticRoutes=ROUTES)], ("192.0.2.0/24",)),
         ("v", [*underlay(), ROUTED_WAN], ("198.51.100.0/24",)),
         ("v", [*underlay(), U2O], ("203.0.113.0/24",)),
-        ("v", [*underlay(), EXTERNAL, vpc("v", enableExternal=True)], ("172.31.0.0/24",)),
+        ("v", [*underlay(), EXTERNAL, GATEWAY_NODE, vpc("v", enableExternal=True)], ("172.31.0.0/24",)),
         ("ovn-cluster", [], ("192.168.0.11/32", "192.168.0.12/31")),
     ],
     ids=["none", "another route", "a routed external subnet", "a U2O subnet", "an external port", "nodes"],
