@@ -85,7 +85,7 @@ class Secrets:
 
         The metadata of `old` is kept, because Helm and operators find their Secrets by it.
         """
-        metadata: dict[str, Any] = dict(old["metadata"]) if old else {"name": name, "namespace": self._namespace}
+        metadata: dict[str, Any] = {**(old["metadata"] if old else {}), "name": name, "namespace": self._namespace}
         metadata["annotations"] = {**(metadata.get("annotations") or {}), _MADE: made or _timestamp()}
         body: dict[str, Any] = {
             **(old or {}),
