@@ -365,6 +365,7 @@ FEATURE = Feature(
     units=(
         Unit("network-policy", NETWORK_POLICY.kind, _policy),
         Unit("pod-policies", "Pod", pod_sets, needed=any_policy),
+        Unit("subnet-policies", "Subnet", network_policy_sets._subnet_sets, network_policy_sets._has_wide_peer),
         Unit("node-access", "Node", network_policy_nodes.node_access),
         Unit("node-access-group", "Options", network_policy_nodes.shared_group),
         Unit("node-access-switch", "Subnet", network_policy_nodes.switch_membership, network_policy_nodes.shares_group),

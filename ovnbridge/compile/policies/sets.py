@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
+from ovnbridge.compile.policies._wide_peers import EVERY_POD, cidrs_of_pods, is_in_cidrs
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.selector import Selection, Terms, memberships
 from ovnbridge.compile.workloads._gateway_pods import is_egress_pod, is_nat_pod
@@ -200,11 +201,35 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
         port = Ref("Logical_Switch_Port", owner)
         for name in _names(targets, net, ports, (place.vpc,)):
             items.append(Member("Port_Group", name, "ports", port))
-        for name in _names(peers, net, ports, reader.query(_audiences, place.vpc)):
-            for version, text in ((4, lease.spec.v4_ip_address), (6, lease.spec.v6_ip_address)):
-                if text:
-                    items.append(Member("Address_Set", address_set_of(name, version), "addresses", text))
+        for version, host in ((4, lease.spec.v4_ip_address), (6, lease.spec.v6_ip_address)):
+            if not host:
+                continue
+            listing = _listing(reader, peers, lease.spec.subnet, host)
+            for name in _names(listing, net, ports, reader.query(_audiences, place.vpc)):
+                items.append(Member("Address_Set", address_set_of(name, version), "addresses", host))
     return items
+
+
+def _listing(reader: Reader, peers: tuple[Selection, ...], subnet: str, host: str) -> tuple[Selection, ...]:
+    """Return the peers whose address sets must list a pod's address, because no CIDR there includes it."""
+    if EVERY_POD in peers and is_in_cidrs(reader, subnet, host):
+        return tuple(selected for selected in peers if selected != EVERY_POD)
+    return peers
+
+
+def _has_wide_peer(reader: Reader) -> bool:
+    """Return whether a policy has the peer "all pods of all namespaces". Memoised query."""
+    return EVERY_POD in reader.query(memberships, PEERS, "", ())
+
+
+def _subnet_sets(reader: Reader, subnet: str) -> Iterator[Item]:
+    """Yield a subnet's CIDRs as members of the address sets of all pods."""
+    place = reader.query(subnet_place, subnet)
+    for version in place.families:
+        cidrs = cidrs_of_pods(reader, subnet, version)
+        for vpc in reader.query(_audiences, place.vpc):
+            name = address_set_of(set_of(EVERY_POD, vpc), version)
+            yield from (Member("Address_Set", name, "addresses", cidr) for cidr in cidrs)
 
 
 def _is_namespace_default(selected: Selection) -> bool:

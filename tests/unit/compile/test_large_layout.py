@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address, ip_network
+
 import msgspec
 import pytest
 
 from ovnbridge.compile.options import LARGE, STANDARD, Options
+from tests.support.addresses import vip
 from tests.support.cluster import Cluster, Json, namespace, node, pod, subnet, underlay, vpc
 from tests.support.scenarios.policies import policy
 from tests.support.scenarios.services import READY, endpoints, service, vips
@@ -133,3 +136,58 @@ def test_ovn_sends_egress_through_the_own_node_and_admits_only_that_node(layout:
                     f"node-n-{number}", f"{packet} && ip4.src == 192.168.0.1{number} && ip4.dst == {host}"
                 )
                 assert verdict.reaches(f"{place}-2.app") is (number == 2), place
+
+
+FROM_ALL_PODS = policy("wide", "app", {"podSelector": {}, "ingress": [{"from": [{"namespaceSelector": {}}]}]})
+NOT_ONLY_PODS = (
+    subnet("mixed", cidrBlock="10.27.0.0/24,fd27::/120", excludeIps=["10.27.0.10..10.27.0.19"]),
+    pod("app/dynamic", "n-1", logical_switch="mixed", phase="Running"),
+    pod("app/static", "n-1", logical_switch="mixed", ip_address="10.27.0.11,fd27::11", phase="Running"),
+    vip("shared", "mixed", v4ip="10.27.0.77", v6ip="fd27::77"),
+)
+
+
+def peer_entries(cluster: Cluster) -> dict[str, set[str]]:
+    return {name: entries for name, entries in address_sets(cluster).items() if name.startswith("sel") and ".v" in name}
+
+
+def included(entries: set[str], hosts: set[str]) -> set[str]:
+    return {host for host in hosts if any(ip_address(host) in ip_network(entry) for entry in entries)}
+
+
+def test_cidrs_for_all_pods_include_the_same_addresses_in_use() -> None:
+    standard, large = (cluster_of(layout, FROM_ALL_PODS, *NOT_ONLY_PODS) for layout in (STANDARD, LARGE))
+    of_pods = set().union(*peer_entries(standard).values())
+    gateways = {"10.16.0.1", "fd00:10:16::1", "10.24.0.1", "10.27.0.1", "fd27::1"}
+    nodes_vips_and_hosts = {"100.64.0.2", "10.27.0.77", "fd27::77", "10.27.0.12", "10.25.0.200"}
+    assert {"10.27.0.11", "10.24.0.2", "10.25.0.2"} <= of_pods
+    for name, entries in peer_entries(large).items():
+        assert included(entries, of_pods | gateways | nodes_vips_and_hosts) == peer_entries(standard)[name], name
+    assert peer_entries(large).keys() == peer_entries(standard).keys()
+
+
+def test_a_new_pod_of_an_overlay_subnet_adds_no_entry_for_all_pods() -> None:
+    cluster = cluster_of(LARGE, FROM_ALL_PODS)
+    before = peer_entries(cluster)
+    cluster.apply(pod("app/late", "n-1", phase="Running")).run()
+    assert peer_entries(cluster) == before
+
+
+@pytest.mark.parametrize("edit", ["layout", "excludeIps", "invalid subnet"])
+def test_all_pods_stay_peers_while_the_entries_change(edit: str) -> None:
+    cluster = cluster_of(LARGE, FROM_ALL_PODS)
+    of_pods = peer_entries(cluster_of(STANDARD, FROM_ALL_PODS))
+
+    def all_are_peers() -> None:
+        for name, entries in peer_entries(cluster).items():
+            assert included(entries, of_pods[name]) == of_pods[name]
+
+    if edit == "layout":
+        cluster.options = options(STANDARD)
+        cluster.start()
+    elif edit == "excludeIps":
+        cluster.apply(subnet("second", cidrBlock="10.22.0.0/24", excludeIps=["10.22.0.1..10.22.0.9"]))
+    else:
+        cluster.apply(subnet("second", cidrBlock="10.22.0.0"))
+    cluster.run(batch=1, each=all_are_peers)
+    all_are_peers()
