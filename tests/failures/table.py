@@ -51,6 +51,7 @@ _NO_API = {
     "error": "the Kubernetes API does not answer",
     "new_pods": None,
 }
+_NO_SWITCH_DB = {"alerts": ("OvnbridgeSwitchDown",), "findings": ("ovs-down",), "unready": ("ovs",)}
 _NO_NB = {"alerts": ("OvnbridgeDatabaseLost", "OvnMemberDown", "OvnNoLeader"), "error": "OVN NB cannot be read"}
 
 FAILURES = (
@@ -126,15 +127,9 @@ FAILURES = (
         findings=("ovn-controller-disconnected",),
         unready=("ovn-controller",),
     ),
-    *dead_and_hung(
-        "ovsdb",
-        "A node's ovsdb-server",
-        "switch-db-node2",
-        program="ovsdb-server",
-        alerts=("OvnbridgeSwitchDown",),
-        findings=("ovs-down",),
-        unready=("ovs",),
-    ),
+    # ovs-vswitchd loses its lock in the database then, and stops running the userspace datapath.
+    Failure("ovsdb-dead", "A node's ovsdb-server is dead", dead("switch-db-node2"), traffic=False, **_NO_SWITCH_DB),
+    Failure("ovsdb-hung", "A node's ovsdb-server hangs", hung("switch-db-node2", "ovsdb-server"), **_NO_SWITCH_DB),
     *dead_and_hung(
         "vswitchd",
         "A node's ovs-vswitchd",
