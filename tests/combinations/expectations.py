@@ -245,7 +245,9 @@ def _leaving(cluster, probe, route):
         # The frame is addressed to the router, even if the server is in the same subnet.
         if not firewall.subnet_lets_out_to_router(cluster, pod, destination, probe.protocol):
             return {False}
-    verdicts = _pod_verdicts(cluster, pod, Direction.EGRESS, destination, probe.protocol)
+    # A generated rule with a protocol also has the server's port. The switch does not translate other forwarded ports.
+    has_servers_port = route.hops in _BALANCED_ON_SWITCH or probe.port == SERVER_PORTS[probe.protocol]
+    verdicts = _pod_verdicts(cluster, pod, Direction.EGRESS, destination, probe.protocol if has_servers_port else None)
     if firewall.admits(cluster.subnet_of(pod), destination):
         return verdicts
     return verdicts | {False} if route.receiver in NODES else {False}
