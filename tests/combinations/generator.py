@@ -86,6 +86,7 @@ class _Generator:
         self._features = features
         self._cluster = Cluster()
         self._edits = []
+        self._attached_before_step = set()
         # Every item has its own number, and EgressGateways and probes use the next one too.
         self._numbers = itertools.count(addresses.FIRST_GENERATED, 2)
         self._families = self._draw.choice((BOTH_FAMILIES, BOTH_FAMILIES, BOTH_FAMILIES, (4,), (6,)))
@@ -129,6 +130,7 @@ class _Generator:
 
     def _finish_step(self, **fields):
         edits, self._edits = tuple(self._edits), []
+        self._attached_before_step = {attachment.vpc for attachment in self._cluster.all(Attachment)}
         return Step(edits, **fields)
 
     # Drawing
@@ -257,6 +259,8 @@ class _Generator:
             self._choose_gateway_nodes()
         vpc = self._choose(self._overlays()).vpc
         attachment = self._cluster.first(Attachment, vpc=vpc)
+        if attachment is None and vpc in self._attached_before_step:
+            raise _NoCandidate  # The new OvnEip of the router's port would be an edit of the former one's address.
         if attachment is None:
             name, number = self._name("attachment")
             attachment = self._put(Attachment(name, vpc, number, bfd=vpc != DEFAULT_VPC and self._chance(0.5)))
