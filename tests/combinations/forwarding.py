@@ -163,18 +163,21 @@ def _through_ovn(cluster, route, rule, **changes):
     if isinstance(rule, Fip) and rule.type != "centralized" and cluster[rule.internal].node in lost:
         works = False
     hop = {Snat: Hop.OVN_SNAT, Fip: Hop.OVN_FIP, Dnat: Hop.OVN_DNAT}[type(rule)]
-    return route.then(hop, certain=works, state=(attachment, gateway_nodes, frozenset(lost), rule), **changes)
+    state = (attachment, gateway_nodes, frozenset(lost), rule, _is_on_pods_node(cluster, rule))
+    return route.then(hop, certain=works, state=state, **changes)
+
+
+def _is_on_pods_node(cluster, rule):
+    """Return whether the pod's node translates. Other rules of the EIP or the pod move that to a gateway node."""
+    if not isinstance(rule, Fip) or rule.type == "centralized":
+        return False
+    shares_eip = cluster.all((Snat, Dnat), eip=rule.eip)
+    return not shares_eip and not cluster.all(Dnat, internal=rule.internal)
 
 
 def _translating_nodes(cluster, rule):
     """Return the nodes that may translate for a rule of OVN."""
-    gateway_nodes = set(cluster.first(GatewayNodes).nodes)
-    if not isinstance(rule, Fip) or rule.type == "centralized":
-        return gateway_nodes
-    own_node = {cluster[rule.internal].node}
-    others = [*cluster.all(Snat, eip=rule.eip), *cluster.all(Dnat, eip=rule.eip)]
-    others += cluster.all(Dnat, internal=rule.internal)
-    return own_node | gateway_nodes if others else own_node
+    return {cluster[rule.internal].node} if _is_on_pods_node(cluster, rule) else set(cluster.first(GatewayNodes).nodes)
 
 
 def _may_exceed_recirculations(cluster, route, rule):
