@@ -253,8 +253,11 @@ class _Packet:
         if subnet.routed and (inside := self._inside_vpc(start, subnet)):
             return inside
         eip = self._at_address(Eip)
-        if eip and not subnet.underlay and cluster.vpc_of(eip) == subnet.vpc:
-            return self._hairpin(start, eip, pod)
+        if eip and cluster.vpc_of(eip) == subnet.vpc:
+            # The switch of a U2O subnet has the load balancers for OVN's EIPs too.
+            is_on_switch = subnet.u2o and isinstance(cluster[eip.holder], Attachment)
+            if is_on_switch or not subnet.underlay:
+                return self._hairpin(start, eip, pod)
         ways = [way for way in ways_out(cluster, pod, self.family) if way.sources]
         if self._is_on_attached_network(subnet) and _nat_gateway_of(cluster, pod):
             # The route to the router's own network is more specific than the one to the gateway.
