@@ -274,7 +274,7 @@ async def test_a_private_subnet(cluster: Cluster) -> None:
         done = await cluster.lab.node_exec("node1", "ping", "-I", join, "-c1", "-W1", found["a"], check=False)
         return bool(done.returncode == 0)
 
-    await until(joined, timeout=5, what="a node's join address reaches private pods (ACL priority 3000)")
+    await until(joined, timeout=5, what="a node's join address reaches private pods")
 
 
 async def test_statefulsets_keep_addresses(cluster: Cluster) -> None:

@@ -135,7 +135,7 @@ def private(subnet: Json, world: World) -> Iterator[Row]:
         yield acl(*place, 1001, f"{ip}.src == {cidr} && {ip}.dst == {cidr}", "allow-related")
         for other in cidrs(join):
             if family(other) == family(cidr):
-                yield acl(*place, 3000, f"{ip}.src == {other}", "allow-related")
+                yield acl(*place, 1001, f"{ip}.src == {other}", "allow-related")
         for other in spec(subnet).get("allowSubnets") or ():
             if family(other) == family(cidr):
                 ways = [f"({ip}.src == {a} && {ip}.dst == {b})" for a, b in ((cidr, other), (other, cidr))]

@@ -86,7 +86,8 @@ def _private(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[_En
         yield "to-lport", 1001, f"{source} == {cidr} && {target} == {cidr}", "allow-related", {}, {}
         for nodes in joins:
             if family(nodes) == version:
-                yield "to-lport", 3000, f"{source} == {nodes}", "allow-related", {}, {}
+                # Kube-OVN's priority is 3000, at which all node ports bypass the pods' policies.
+                yield "to-lport", 1001, f"{source} == {nodes}", "allow-related", {}, {}
         for allowed in spec.allow_subnets:
             if family(allowed) == version:
                 both = f"({source} == {cidr} && {target} == {allowed}) || ({source} == {allowed} && {target} == {cidr})"

@@ -315,7 +315,7 @@ def test_a_private_subnet() -> None:
         ("to-lport", 1000, "ip"): ("drop", 2),
         ("to-lport", 1001, "ip4.src == 10.17.0.0/24 && ip4.dst == 10.17.0.0/24"): related,
         ("to-lport", 1001, "ip6.src == fd17::/64 && ip6.dst == fd17::/64"): related,
-        ("to-lport", 3000, "ip4.src == 100.64.0.0/16"): related,
+        ("to-lport", 1001, "ip4.src == 100.64.0.0/16"): related,
         (
             "to-lport",
             1001,

@@ -166,7 +166,8 @@ def ipv6_alone(site: Built) -> None:
     site.distributed("v6", joins={node: [] for node in JOINS})
 
 
-def private_with_acls(site: Built) -> None:
+def private_with_acls(site: Built, join_priority: int = 1001) -> None:
+    """Kube-OVN's own `join_priority` is a documented difference, and has a test of its own."""
     acl = {"direction": "from-lport", "priority": 1111, "match": "ip4.dst == 10.9.0.0/16", "action": "drop"}
     site.subnet(
         "pr", [V4, V6], private=True, allowSubnets=["10.88.0.0/16", "fd88::/64"], allowEWTraffic=True, acls=[acl]
@@ -178,7 +179,7 @@ def private_with_acls(site: Built) -> None:
     site.rule(31000, ALLOW6, subnet="pr")
     site.distributed("pr", joins=ONLY_V4)
     site.switch_acl("pr", "to-lport", 1000, "ip", "drop", log=True, severity="warning", name="pr")
-    site.switch_acl("pr", "to-lport", 3000, "ip4.src == 100.64.0.0/16", "allow-related")
+    site.switch_acl("pr", "to-lport", join_priority, "ip4.src == 100.64.0.0/16", "allow-related")
     for version, cidr, other in ((4, "10.70.0.0/24", "10.88.0.0/16"), (6, "fd70::/112", "fd88::/64")):
         source, target = f"ip{version}.src", f"ip{version}.dst"
         own = f"{source} == {cidr} && {target} == {cidr}"
@@ -476,6 +477,15 @@ def test_what_kube_ovn_wrote_needs_nothing(
     site = Built()
     feature(site)
     assert plan(site, tmp_path, capsys) == []
+
+
+def test_a_private_subnet_admits_the_join_subnet_after_the_policies(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    site = Built()
+    private_with_acls(site, join_priority=3000)
+    changes = sorted((o["table"], o["operation"]) for o in plan(site, tmp_path, capsys))
+    assert changes == [("ACL", "delete"), ("ACL", "insert")]
 
 
 def test_an_external_port_is_adopted_with_the_documented_differences(
