@@ -127,7 +127,7 @@ class StepTraffic:
             return
         expectation = self._expected.get(probe, Expectation())
         message = self._prober.new_message()
-        if route in expectation.routes and not faults.may_end_connections(fault, route):
+        if route in expectation.routes and not faults.may_end_connections(fault, probe.sender, route):
             violation = _violation(Symptom.CONNECTION_BROKEN, probe, [route])
             await self._prober.send_again(connection.client, message, self._patience(violation))
             if not message.answered:
