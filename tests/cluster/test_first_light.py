@@ -211,6 +211,7 @@ print(json.dumps(printed))
 """
 WITHOUT_RESULT = {
     *(f"ovn {daemon}" for daemon in ("db", "ic-db", "relay", "northd", "switch-db", "switch", "controller")),
+    "ovn dpdk-switch",
     *(f"ovn {container}" for container in ("central", "node")),
     *(f"lab {verb}" for verb in ("up", "down", "run", "load", "exec", "logs", "node", "outside", "kubectl")),
     "lab kubevirt",

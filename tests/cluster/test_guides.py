@@ -114,6 +114,7 @@ def test_the_objects_in_a_guide_are_those_of_its_example(page):
 
 
 def test_every_example_has_a_guide():
-    """`make demo` runs first-light, and test_interconnection.py applies the example that needs two clusters."""
+    """`make demo` runs first-light. Tests of their own apply the examples that need two clusters or DPDK."""
     unused = set((ROOT / "examples").glob("*.yaml")) - {example for page in GUIDES for example in applied(page)}
-    assert {example.stem for example in unused} == {"first-light", "first-light-policy", "interconnection"}
+    elsewhere = {"first-light", "first-light-policy", "interconnection", "vhost-user"}
+    assert {example.stem for example in unused} == elsewhere
