@@ -74,7 +74,7 @@ async def check(lab):
 
 
 async def test_a_change_of_the_image_name_gives_a_working_network():
-    async with bare_nodes("kube-ovn-manifests", nodes=3) as lab:
+    async with bare_nodes("manifests", nodes=3) as lab:
         await lab.kubectl("apply", "--server-side", "-f", str(ROOT / "manifests" / "crds"), timeout=300)
         await lab.kubectl("create", "namespace", NAMESPACE)
         await install(lab)
