@@ -93,6 +93,8 @@ async def test_the_doctor_names_the_setting_that_the_maintenance_worker_changes(
         return await has_run() or "require a database lock" in neutron.log("maintenance")
 
     async def has_run():
+        # NB may still be starting, and a socket file appears only then.
+        await until((lab.remote.paths.node("central") / "run/ovnnb_db.sock").exists, "NB's socket", PATIENCE)
         options = await lab.nbctl("get", "NB_Global", ".", "options")
         return "ignore_lsp_down" in options and "bfd-mult" in options
 
