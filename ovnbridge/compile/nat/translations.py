@@ -99,9 +99,10 @@ def forwarded(reader: Reader, name: str, translations: list[Translation], ports:
     """Yield the load balancer of an OvnDnatRule, which has the rule's name and serves both families."""
     vpc, vips = translations[0].target.vpc, {}
     for one in translations:
-        vip, backends = str(Backend(one.external, ports.external)), _backends(reader, one, ports)
+        served = served_port(reader, one, ports)
+        vip, backends = str(Backend(one.external, ports.external)), _backends(reader, one, ports, served)
         vips[vip] = ",".join(map(str, backends))
-        drains = ports.protocol == "tcp" and served_port(reader, one, ports) is not None
+        drains = ports.protocol == "tcp" and served is not None
         yield from hairpin(reader, one, ports.protocol, vip, vips[vip], _EIPS_OF_SERVICES if drains else EIPS)
         if one.link is not None:
             for backend in backends:
@@ -134,12 +135,13 @@ def served_port(reader: Reader, one: Translation, ports: Forward) -> tuple[str, 
     return None
 
 
-def _backends(reader: Reader, one: Translation, ports: Forward) -> list[Backend]:
+def _backends(
+    reader: Reader, one: Translation, ports: Forward, served: tuple[str, ServicePort] | None
+) -> list[Backend]:
     """Return the internal address, or the endpoints if a Service or SwitchLBRule has that address and port.
 
     A switch does not load-balance the packets that come from its router.
     """
-    served = served_port(reader, one, ports)
     if served is None:
         return [Backend(one.internal, ports.internal)]
     key, port = served

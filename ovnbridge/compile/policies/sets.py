@@ -201,11 +201,12 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
         port = Ref("Logical_Switch_Port", owner)
         for name in _names(targets, net, ports, (place.vpc,)):
             items.append(Member("Port_Group", name, "ports", port))
+        audiences = reader.query(_audiences, place.vpc)
         for version, host in ((4, lease.spec.v4_ip_address), (6, lease.spec.v6_ip_address)):
             if not host:
                 continue
             listing = _listing(reader, peers, lease.spec.subnet, host)
-            for name in _names(listing, net, ports, reader.query(_audiences, place.vpc)):
+            for name in _names(listing, net, ports, audiences):
                 items.append(Member("Address_Set", address_set_of(name, version), "addresses", host))
     return items
 
