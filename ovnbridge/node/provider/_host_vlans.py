@@ -17,7 +17,7 @@ from ovnbridge.node.linux import link_move, netlink
 from ovnbridge.node.linux.netlink import Netlink
 from ovnbridge.node.linux.veth import read_link, to_link
 from ovnbridge.node.plan import HostLink
-from ovnbridge.node.provider.uplink import _ON_BRIDGE, _REPLACES, _rename
+from ovnbridge.node.provider.uplink import _ON_BRIDGE, _REPLACES, _rename, _vlan_tag
 
 
 class _Vlan(NamedTuple):
@@ -57,10 +57,9 @@ def move_back(bridge: int, interface: int, staying_tags: Collection[int] = ()) -
 
 def _vlans(sock: Netlink, parent: int) -> Iterator[_Vlan]:
     for message in sock.dump(netlink.get_links(), reply=RTM_NEWLINK):
-        link = to_link(message)
-        if link.kind == "vlan" and message.get_attr("IFLA_LINK") == parent:
-            tag = message.get_attr("IFLA_LINKINFO").get_attr("IFLA_INFO_DATA").get_attr("IFLA_VLAN_ID")
-            yield _Vlan(link, tag, bool(message.get_attr("IFLA_MASTER")))
+        tag = _vlan_tag(message, parent)
+        if tag is not None:
+            yield _Vlan(to_link(message), tag, bool(message.get_attr("IFLA_MASTER")))
 
 
 def _create_replacement(sock: Netlink, vlan: _Vlan, parent: int) -> None:

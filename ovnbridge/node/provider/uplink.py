@@ -27,6 +27,14 @@ _BRIDGES: Final = ("tun", "openvswitch")
 """The link kinds that Open vSwitch creates."""
 
 
+def _vlan_tag(message: Any, parent: int) -> int | None:
+    """Return the tag of the link in a netlink message, or None unless it is a VLAN interface of `parent`."""
+    info = message.get_attr("IFLA_LINKINFO")
+    if not info or info.get_attr("IFLA_INFO_KIND") != "vlan" or message.get_attr("IFLA_LINK") != parent:
+        return None
+    return int(info.get_attr("IFLA_INFO_DATA").get_attr("IFLA_VLAN_ID"))
+
+
 def attach_error(interface: HostLink, tags: Collection[int]) -> str:
     """Return why an interface cannot be attached to an OVS bridge, or "" if it can.
 
@@ -34,16 +42,14 @@ def attach_error(interface: HostLink, tags: Collection[int]) -> str:
     """
     with Netlink() as sock:
         for message in sock.dump(netlink.get_links(), reply=RTM_NEWLINK):
-            name, info = message.get_attr("IFLA_IFNAME"), message.get_attr("IFLA_LINKINFO")
             if message["index"] == interface.index and message.get_attr("IFLA_MASTER"):
                 return f"interface {interface.name} is a member of a host bond or bridge: specify that instead"
-            kind = info.get_attr("IFLA_INFO_KIND") if info else ""
-            if kind == "vlan" and message.get_attr("IFLA_LINK") == interface.index:
-                tag = info.get_attr("IFLA_INFO_DATA").get_attr("IFLA_VLAN_ID")
-                if tag in tags:
-                    own = f"host VLAN interface {name} receives all frames with tag {tag}, so pods would get none"
-                    shared = "with the kernel datapath, preserveVlanInterfaces lets both use the tag"
-                    return f"{own}: remove it, or the Vlan with this id; {shared}"
+            tag = _vlan_tag(message, interface.index)
+            if tag in tags:
+                name = message.get_attr("IFLA_IFNAME")
+                own = f"host VLAN interface {name} receives all frames with tag {tag}, so pods would get none"
+                shared = "with the kernel datapath, preserveVlanInterfaces lets both use the tag"
+                return f"{own}: remove it, or the Vlan with this id; {shared}"
     return ""
 
 
