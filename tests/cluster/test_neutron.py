@@ -93,8 +93,6 @@ async def test_the_doctor_names_the_setting_that_the_maintenance_worker_changes(
         return await has_run() or "require a database lock" in neutron.log("maintenance")
 
     async def has_run():
-        # NB may still be starting, and a socket file appears only then.
-        await until((lab.remote.paths.node("central") / "run/ovnnb_db.sock").exists, "NB's socket", PATIENCE)
         options = await lab.nbctl("get", "NB_Global", ".", "options")
         return "ignore_lsp_down" in options and "bfd-mult" in options
 
@@ -103,6 +101,7 @@ async def test_the_doctor_names_the_setting_that_the_maintenance_worker_changes(
     # The worker requests its lock in one thread and reads the reply in another, which can drop an early reply.
     # It requests the lock again on a new connection.
     await lab.component("nb").restart()
+    await until((lab.remote.paths.node("central") / "run/ovnnb_db.sock").exists, "NB's socket", PATIENCE)
     await until(has_run, "Neutron's options in NB_Global", PATIENCE)
     await settle(lab)
     actions = [finding["action"] for finding in await findings(lab) if finding["check"] == "neutron-setting"]
