@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import pytest
@@ -13,6 +14,7 @@ from tests.support import neutron as openstack
 from tests.support.commands import command, only_network
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply
+from tests.support.relay import Proxy
 from tests.support.traffic import custom
 from tests.support.waiting import until
 
@@ -25,6 +27,20 @@ pytestmark = [
 PATIENCE = 300
 
 
+class DistantDatabase(Proxy):
+    """Delays the replies, as a network does.
+
+    The maintenance worker requests a lock in one thread, and reads the reply in another. It drops a reply that comes
+    before the first thread has noted the request, and then writes nothing.
+    """
+
+    async def _replies(self, reader, writer):
+        while data := await reader.read(1 << 20):
+            await asyncio.sleep(0.1)
+            writer.write(data)
+        writer.close()
+
+
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
     async with chart_lab(nodes=1, controller_args=["--enable-external-vpc"]) as lab:
@@ -34,9 +50,16 @@ async def lab():
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def neutron(lab, tmp_path_factory):
+async def northbound(lab, tmp_path_factory):
+    socket = lab.remote.paths.central / "run" / "ovnnb_db.sock"
+    async with DistantDatabase(tmp_path_factory.mktemp("nb") / "nb.sock", socket, records=False) as proxy:
+        yield proxy.remote
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def neutron(lab, northbound, tmp_path_factory):
     settings = {
-        "ovn": {"ovn_nb_connection": lab.options.remotes(6641), "ovn_sb_connection": lab.options.remotes(6642)},
+        "ovn": {"ovn_nb_connection": northbound, "ovn_sb_connection": lab.options.remotes(6642)},
         "ml2_type_vlan": {"network_vlan_ranges": "net1"},
     }
     prefix = await only_network(lab, "central")
@@ -60,6 +83,7 @@ async def uuids(lab, table, *conditions):
 
 async def findings(lab):
     report = await command(lab, "doctor", "-o", "json")
+    assert report.stdout, report.stderr
     return json.loads(report.stdout)["findings"]
 
 
@@ -89,19 +113,11 @@ async def test_neutron_manages_the_gateway_and_the_interfaces_of_a_router_with_a
 
 
 async def test_the_doctor_names_the_setting_that_the_maintenance_worker_changes(lab, neutron, tenant):
-    async def has_started():
-        return await has_run() or "require a database lock" in neutron.log("maintenance")
-
     async def has_run():
         options = await lab.nbctl("get", "NB_Global", ".", "options")
         return "ignore_lsp_down" in options and "bfd-mult" in options
 
     await neutron.start_maintenance()
-    await until(has_started, "the maintenance worker", PATIENCE)
-    # The worker requests its lock in one thread and reads the reply in another, which can drop an early reply.
-    # It requests the lock again on a new connection.
-    await lab.component("nb").restart()
-    await until((lab.remote.paths.node("central") / "run/ovnnb_db.sock").exists, "NB's socket", PATIENCE)
     await until(has_run, "Neutron's options in NB_Global", PATIENCE)
     await settle(lab)
     actions = [finding["action"] for finding in await findings(lab) if finding["check"] == "neutron-setting"]
