@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from bench import burst, change, cni, committer, gateways, hosts, restart, rollout, services
+from bench.cluster import ovn_settings
 from bench.cluster import scenario as cluster
 from bench.processes import BenchError, calibrate
 from bench.report import Figure, Report
@@ -61,14 +62,16 @@ SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Figure]]]] = {
     "hosts": hosts.run,
     "cni": cni.run,
     "cluster": cluster.run,
+    "ovn-settings": ovn_settings.run,
 }
+_ONLY_BY_NAME = ("cluster", "ovn-settings")
 
 
 def main() -> int:
     """Run the scenarios. Returns status 1 if one failed; a missed target is reported but is not a failure."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     parser.add_argument(
-        "names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; by default all but cluster"
+        "names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; by default all but the last two"
     )
     parser.add_argument("--scale", choices=("small", "full"), default="full", help="small finishes within a minute")
     parser.add_argument("--api", choices=("auto", "embedded", "real"), default="auto", help="API server to measure on")
@@ -81,6 +84,8 @@ def main() -> int:
         help="another controller; {kubeconfig}, {nb}, {sb} and {port} (of /metrics) are filled in",
     )
     parser.add_argument("--reference", default="", help="a commit whose controller `cluster` measures first")
+    parser.add_argument("--reference-flags", default="", help="more flags for the controller of --reference")
+    parser.add_argument("--wide-peers", action="store_true", help="`cluster` has policies that admit all namespaces")
     parser.add_argument("--subnets", type=int, default=10, help="subnets of `cluster`, and of a large `restart`")
     parser.add_argument("--ready-marker", default=None, help="text that the controller logs when it starts to write")
     parser.add_argument("--profile", type=Path, help="sample our controller's stacks into this file (see bench.hook)")
@@ -105,9 +110,12 @@ def main() -> int:
         counts_wanted=tuple(int(count) for count in arguments.counts.split(",") if count),
         output=arguments.output,
         reference=arguments.reference,
+        reference_flags=arguments.reference_flags,
         subnets=arguments.subnets,
+        wide_peers=arguments.wide_peers,
     )
-    return asyncio.run(_run(settings, arguments.names or [n for n in SCENARIOS if n != "cluster"], keep=arguments.keep))
+    names = arguments.names or [name for name in SCENARIOS if name not in _ONLY_BY_NAME]
+    return asyncio.run(_run(settings, names, keep=arguments.keep))
 
 
 async def _run(settings: Settings, names: list[str], *, keep: bool) -> int:

@@ -38,6 +38,8 @@ class Cluster:
     """The number of /16 subnets. It must divide the number of namespaces."""
     services: int = 0
     """The number of Services. Each has ten pods of one namespace."""
+    wide_peers: bool = False
+    """Whether each namespace with policies also admits all pods of all namespaces, on one port."""
 
     @property
     def node_count(self) -> int:
@@ -354,6 +356,9 @@ def policy(cluster: Cluster, index: int) -> Object:
             "podSelector": {"matchLabels": {"app": f"app-{draw % 50}"}},
             "namespaceSelector": {"matchLabels": {"team": f"team-{draw // 50 % 10}"}},
         }
+    rules = [{"from": [peer], "ports": [{"protocol": "TCP", "port": 8080}]}]
+    if cluster.wide_peers and index % 3 == 0:
+        rules.append({"from": [{"namespaceSelector": {}}], "ports": [{"protocol": "TCP", "port": 9090}]})
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
@@ -363,7 +368,7 @@ def policy(cluster: Cluster, index: int) -> Object:
         "spec": {
             "podSelector": selected,
             "policyTypes": ["Ingress"],
-            "ingress": [{"from": [peer], "ports": [{"protocol": "TCP", "port": 8080}]}],
+            "ingress": rules,
         },
     }
 

@@ -23,7 +23,9 @@ class Settings:
     counts_wanted: tuple[int, ...] = ()
     output: Path = Path("build/bench.json")
     reference: str = ""
+    reference_flags: str = ""
     subnets: int = 10
+    wide_peers: bool = False
 
     @property
     def apis(self) -> tuple[str, ...]:
@@ -60,6 +62,10 @@ class Settings:
             parts.append(f"--subnets {self.subnets}")
         if self.reference:
             parts.append(f"--reference {self.reference}")
+        if self.reference_flags:
+            parts.append(f"--reference-flags={shlex.quote(self.reference_flags)}")
+        if self.wide_peers:
+            parts.append("--wide-peers")
         if self.command != DEFAULT_COMMAND:
             parts.append("--controller-command " + shlex.quote(self.command).replace("{", "{{").replace("}", "}}"))
         return " ".join(parts)

@@ -55,6 +55,11 @@ class Meter:
                 return
         raise BenchError(f"the cluster is still busy after {self._deadline:g} s")
 
+    async def settled(self) -> None:
+        """Wait until a long change has ended. Between two of its steps, all processes can be idle for a moment."""
+        for _ in range(3):
+            await self.idle()
+
     async def cost(self, work: Awaitable[object]) -> Cost:
         """Return what some work costs, until all processes are idle again."""
         before, offset = self.cpu(), self._log.stat().st_size

@@ -35,6 +35,7 @@ class Probe(NamedTuple):
     network: str
     """The path of its network namespace, for this process."""
     uid: str
+    namespace: str = NAMESPACE
 
 
 def policy(name: str, role: str, port: int) -> Object:
@@ -71,34 +72,36 @@ class Probes:
                 raise BenchError(done.stderr)
         self._sandboxes += names
 
-    async def start(self, node: str, role: str) -> Probe:
+    async def start(self, node: str, role: str, namespace: str = NAMESPACE) -> Probe:
         """Create a pod, and call the CNI plug-in at once."""
         name = self._sandboxes.pop()
         pod = {
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": {"name": name, "namespace": NAMESPACE, "labels": {"role": role}},
+            "metadata": {"name": name, "namespace": namespace, "labels": {"role": role}},
             "spec": {"nodeName": node, "containers": [{"name": "main", "image": "x"}]},
         }
         async with rest.connection(self._api) as client:
             uid = orjson.loads(await rest.create(client, "", "v1", "pods", pod))["metadata"]["uid"]
-        result = json.loads(await self._call("ADD", node, name, uid))
+        result = json.loads(await self._call("ADD", node, name, uid, namespace))
         root = f"/proc/{self._lab.component(f'cni-{node}').pid}/root"
-        return Probe(name, node, result["ips"][0]["address"].partition("/")[0], root + _sandbox(node, name), uid)
+        address = result["ips"][0]["address"].partition("/")[0]
+        return Probe(name, node, address, root + _sandbox(node, name), uid, namespace)
 
     async def delete(self, pod: Probe) -> None:
-        await self._call("DEL", pod.node, pod.name, pod.uid)
+        await self._call("DEL", pod.node, pod.name, pod.uid, pod.namespace)
         async with rest.connection(self._api) as client:
-            await client.request("DELETE", rest.path("", "v1", "pods", NAMESPACE, pod.name) + "?gracePeriodSeconds=0")
+            path = rest.path("", "v1", "pods", pod.namespace, pod.name)
+            await client.request("DELETE", f"{path}?gracePeriodSeconds=0")
 
-    async def _call(self, command: str, node: str, name: str, uid: str) -> str:
+    async def _call(self, command: str, node: str, name: str, uid: str, namespace: str) -> str:
         """Call the CNI plug-in until it succeeds, as a kubelet does."""
         environment = {
             "CNI_COMMAND": command,
             "CNI_CONTAINERID": uid.replace("-", ""),
             "CNI_NETNS": _sandbox(node, name),
             "CNI_IFNAME": "eth0",
-            "CNI_ARGS": f"K8S_POD_NAMESPACE={NAMESPACE};K8S_POD_NAME={name};K8S_POD_UID={uid}",
+            "CNI_ARGS": f"K8S_POD_NAMESPACE={namespace};K8S_POD_NAME={name};K8S_POD_UID={uid}",
             "CNI_PATH": "/opt/cni/bin",
         }
         agent = str(self._lab.remote.paths.cni_socket(node))

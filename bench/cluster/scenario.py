@@ -1,6 +1,6 @@
 """Measures a cluster of each size: single changes, the latencies under churn, and a Service with a local policy.
 
-With `--reference`, that commit's controller runs first in the same cluster, and its figures are the floors.
+With `--reference`, that commit's controller first runs in a cluster of its own, and its figures are the baselines.
 """
 
 from __future__ import annotations
@@ -9,11 +9,13 @@ import asyncio
 import dataclasses
 import itertools
 import shlex
+import statistics
 import subprocess
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
+from bench.cluster import southbound_clients
 from bench.cluster.meter import Cost
 from bench.cluster.site import Site, site
 from bench.generate import Cluster
@@ -25,6 +27,12 @@ from bench.stack import DEFAULT_COMMAND, ROOT
 RATE = 10
 """New pods a second."""
 LARGE_CLUSTER_FLAGS = " --nb-layout=large"
+_PATIENT_FLAGS = (
+    " --ovn-sb-addr={sb} --ovsdb-inactivity-timeout=600"
+    " --leader-elect-lease-duration=600s --leader-elect-renew-deadline=500s"
+)
+_STAGES = ("api", "controller", "nb", "northd", "sb", "agent", "ovn_controller", "vswitchd", "other_ovn_controller")
+"""The processes that work on a new pod until a pod on the other node answers it."""
 _FIRST_PACKET_TARGETS = {10_000: 1.0, 100_000: 5.0}
 _ROLLOUT_STEPS = 20
 _MOST_PORTS = 30_000
@@ -35,31 +43,54 @@ _SHOWN_SHARE = 0.02
 async def run(settings: Settings, directory: Path) -> list[Figure]:
     """Measure all cluster sizes."""
     figures: list[Figure] = []
-    common = " --ovn-sb-addr={sb} --ovsdb-inactivity-timeout=600 --leader-elect-lease-duration=600s"
-    common += " --leader-elect-renew-deadline=500s"
-    own = settings.command + common + (LARGE_CLUSTER_FLAGS if settings.command == DEFAULT_COMMAND else "")
     for pods in settings.sizes_wanted or ((1000,) if settings.small else (1000, 10_000, 100_000)):
-        place = directory / str(pods)
-        place.mkdir()
-        cluster = Cluster(pods, policies=pods // 100, services=pods // 10, subnets=settings.subnets, seed=settings.seed)
-        if cluster.namespace_count % cluster.subnets or pods > _MOST_PORTS * cluster.subnets:
-            raise BenchError(
-                f"--subnets must divide {cluster.namespace_count}, and leave each at most {_MOST_PORTS} pods"
-            )
-        commands = [_reference(settings.reference, place) + common] if settings.reference else []
-        runs: list[list[Figure]] = []
-        async with site(cluster, place) as found:
-            for command in (*commands, own):
-                async with found.controller(command):
-                    if not runs:
-                        await found.workload.start()
-                    runs.append(await _measure(found, pods, seconds=5 if settings.small else 30))
-        floors = {figure.name: figure.value for figure in runs[0]} if commands else {}
-        figures += [
-            dataclasses.replace(one, name=f"cluster_{pods // 1000}k_{one.name}", floor=floors.get(one.name))
-            for one in runs[-1]
-        ]
+        baselines = {}
+        if settings.reference:
+            command = _reference(settings.reference, _made(directory / f"{pods}-source"))
+            command += f"{_PATIENT_FLAGS} {settings.reference_flags}"
+            # Releases up to 0.2.0 leave the cache on.
+            measured = await _run_cluster(settings, pods, command, directory / f"{pods}-reference", flow_cache=True)
+            baselines = {figure.name: figure.value for figure in measured}
+        for figure in await _run_cluster(settings, pods, controller_command(settings), directory / str(pods)):
+            name = f"cluster_{pods // 1000}k_{figure.name}"
+            figures.append(dataclasses.replace(figure, name=name, floor=baselines.get(figure.name)))
     return figures
+
+
+def generated(settings: Settings, pods: int) -> Cluster:
+    """Return the cluster that the scenario measures."""
+    cluster = Cluster(
+        pods,
+        policies=pods // 100,
+        services=pods // 10,
+        subnets=settings.subnets,
+        seed=settings.seed,
+        wide_peers=settings.wide_peers,
+    )
+    if cluster.namespace_count % cluster.subnets or pods > _MOST_PORTS * cluster.subnets:
+        raise BenchError(f"--subnets must divide {cluster.namespace_count}, and leave each at most {_MOST_PORTS} pods")
+    return cluster
+
+
+def controller_command(settings: Settings) -> str:
+    """Return the command of the measured controller. Ours gets the layout of a new installation."""
+    layout = LARGE_CLUSTER_FLAGS if settings.command == DEFAULT_COMMAND else ""
+    return settings.command + _PATIENT_FLAGS + layout
+
+
+def _made(directory: Path) -> Path:
+    directory.mkdir()
+    return directory
+
+
+async def _run_cluster(
+    settings: Settings, pods: int, command: str, directory: Path, *, flow_cache: bool = False
+) -> list[Figure]:
+    cluster = generated(settings, pods)
+    async with site(cluster, _made(directory), flow_cache=flow_cache) as running, running.controller(command):
+        await running.workload.start()
+        async with southbound_clients.connected(running.lab):
+            return await _measure(running, pods, seconds=5 if settings.small else 30)
 
 
 def _reference(commit: str, directory: Path) -> str:
@@ -69,52 +100,74 @@ def _reference(commit: str, directory: Path) -> str:
     return f"env -C {shlex.quote(str(directory))} PYTHONPATH= {DEFAULT_COMMAND}"
 
 
-async def _measure(found: Site, pods: int, seconds: int) -> list[Figure]:
-    await found.meter.idle()
-    figures = [Figure(name="openflow_rules", value=await found.openflow_rules())]
-    figures += [
-        Figure(name=f"{name}_mib", value=round(size), unit="MiB") for name, size in found.meter.memory().items()
-    ]
-    figures += await _single_changes(found, 5 if pods < 50_000 else 2)
-    figures += await _churn(found, seconds, _FIRST_PACKET_TARGETS.get(pods))
-    return figures + await _local_policy(found)
+async def _measure(running: Site, pods: int, seconds: int) -> list[Figure]:
+    await running.meter.idle()
+    figures = [Figure(name="openflow_rules", value=await running.openflow_rules())]
+    memory = running.meter.memory()
+    memory["node"] = memory["ovn_controller"] + memory["vswitchd"]
+    figures += [Figure(name=f"{name}_mib", value=round(size), unit="MiB") for name, size in memory.items()]
+    rounds = 5 if pods < 50_000 else 2
+    figures += await _stages(running, rounds)
+    figures += await _single_changes(running, rounds)
+    figures += await _churn(running, seconds, _FIRST_PACKET_TARGETS.get(pods))
+    return figures + await _local_policy(running)
 
 
-async def _single_changes(found: Site, rounds: int) -> list[Figure]:
+async def _stages(running: Site, rounds: int) -> list[Figure]:
+    """Measure each process's CPU from a pod's creation to its first answered packet, in an idle cluster."""
+    await running.workload.probes.prepare(rounds)
+    samples = []
+    for _ in range(rounds):
+        await running.meter.idle()
+        before = running.meter.cpu()
+        await running.workload.first_packet("node1")
+        after = running.meter.cpu()
+        samples.append({stage: after[stage] - before[stage] for stage in _STAGES})
+    await running.meter.cost(running.workload.delete_started())
+    medians = {stage: statistics.median(sample[stage] for sample in samples) for stage in _STAGES}
+    medians["sum"] = sum(medians.values())
+    return [Figure(name=f"stage_{stage}_ms", value=1000 * seconds, unit="ms") for stage, seconds in medians.items()]
+
+
+async def _single_changes(running: Site, rounds: int) -> list[Figure]:
     """Measure each kind of change in an idle cluster."""
-    work, figures = found.workload, list[Figure]()
+    work, figures = running.workload, list[Figure]()
     services = [work.next_service() for _ in range(rounds)]
 
     async def each(change: Callable[[int], Awaitable[object]]) -> None:
         for service in services:
             await change(service)
-            await found.meter.idle()
+            await running.meter.idle()
 
     retired: dict[int, int] = {}
 
     async def publish(service: int) -> None:
         retired[service] = await work.publish(service)
 
+    async def delete(service: int) -> None:
+        await work.delete_pod(retired[service])
+        await work.wait_for_deletions()
+
     changes: dict[str, Callable[[int], Awaitable[object]]] = {
         "pod": work.add_pod,
         "endpoint": publish,
-        "deletion": lambda service: work.delete_pod(retired[service]),
+        "deletion": delete,
         "label": work.relabel,
     }
     for name, change in changes.items():
-        figures += _cpu(name, await found.meter.cost(each(change)), rounds)
+        figures += _cpu(name, await running.meter.cost(each(change)), rounds)
     waits = []
     for _ in range(rounds):
         await work.close_policy()
-        await found.meter.idle()
+        await running.meter.idle()
         waits.append(await work.open_policy())
-        await found.meter.idle()
+        await running.meter.idle()
     return [*figures, *_percentiles("policy_effect", waits, (50,))]
 
 
-async def _churn(found: Site, seconds: int, target: float | None) -> list[Figure]:
+async def _churn(running: Site, seconds: int, target: float | None) -> list[Figure]:
     """Create `RATE` pods a second. Every third is on a real node, and each other one replaces a pod of a Service."""
-    work, count = found.workload, seconds * RATE
+    work, count = running.workload, seconds * RATE
     await work.probes.prepare(count // 3 + 1)
     first: list[asyncio.Task[float]] = []
     moves: list[float] = []
@@ -126,7 +179,7 @@ async def _churn(found: Site, seconds: int, target: float | None) -> list[Figure
                 await asyncio.sleep(1)
 
     async def create() -> None:
-        began, nodes = time.monotonic(), itertools.cycle(found.lab.node_names)
+        began, nodes = time.monotonic(), itertools.cycle(running.lab.node_names)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(move_endpoints(began + seconds))
             for number in range(count):
@@ -136,8 +189,8 @@ async def _churn(found: Site, seconds: int, target: float | None) -> list[Figure
                 else:
                     first.append(tasks.create_task(work.first_packet(next(nodes))))
 
-    cost = await found.meter.cost(create())
-    await found.meter.cost(work.delete_started())
+    cost = await running.meter.cost(create())
+    await running.meter.cost(work.delete_started())
     return [
         *_percentiles("first_packet", [task.result() for task in first], (50, 99), target),
         *_percentiles("endpoint_effect", moves, (50, 99)),
@@ -145,13 +198,13 @@ async def _churn(found: Site, seconds: int, target: float | None) -> list[Figure
     ]
 
 
-async def _local_policy(found: Site) -> list[Figure]:
+async def _local_policy(running: Site) -> list[Figure]:
     """Compare northd's CPU for five endpoint changes a second, with and without `internalTrafficPolicy: Local`."""
-    work, used = found.workload, {}
+    work, used = running.workload, {}
     service = work.next_service()
     for policy in ("Cluster", "Local"):
-        await found.meter.cost(work.set_traffic_policy(service, policy))
-        cost = await found.meter.cost(work.roll(service, _ROLLOUT_STEPS, 0.2))
+        await running.meter.cost(work.set_traffic_policy(service, policy))
+        cost = await running.meter.cost(work.roll(service, _ROLLOUT_STEPS, 0.2))
         used[policy] = 1000 * cost.cpu["northd"] / _ROLLOUT_STEPS
     # The Service stays local. Release 0.1.0 would delete its template variables, and ovn-controller abort at the next.
     return [

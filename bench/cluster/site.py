@@ -20,7 +20,7 @@ from bench.generate import Cluster
 from bench.ovsdb import LIMIT, Raw
 from bench.processes import BenchError
 from bench.rest import Address
-from bench.stack import Api, Controller, api_server
+from bench.stack import Api, Controller, EmbeddedApi, api_server
 from ovnbridge.model.resource import NODE
 
 _COMPONENTS = {
@@ -56,8 +56,7 @@ class Site:
         try:
             self.meter.pids["controller"] = controller.child.pid
             await controller.ready(1800)
-            for _ in range(3):  # Between two steps of the chain, all processes can be idle for a moment.
-                await self.meter.idle()
+            await self.meter.settled()
             yield controller
         finally:
             del self.meter.pids["controller"]
@@ -71,7 +70,7 @@ class Site:
 
 
 @contextlib.asynccontextmanager
-async def site(cluster: Cluster, directory: Path) -> AsyncIterator[Site]:
+async def site(cluster: Cluster, directory: Path, *, flow_cache: bool = False) -> AsyncIterator[Site]:
     """Start everything but the controller. The agents leave Services to kube-proxy, which does not run."""
     deadline = 120 + cluster.pods / 50
     async with contextlib.AsyncExitStack() as stack:
@@ -80,6 +79,9 @@ async def site(cluster: Cluster, directory: Path) -> AsyncIterator[Site]:
         for name in ("controller", "cni-node1", "cni-node2", "api"):
             await lab.component(name).stop()
         await _make_patient(lab)
+        cache_setting = f"external_ids:ovn-enable-lflow-cache={str(flow_cache).lower()}"
+        for node in lab.node_names:
+            await lab.vsctl(node, "set", "Open_vSwitch", ".", cache_setting)
         network = f"/proc/{lab.component('nb').pid}/ns/net"
         api = await stack.enter_async_context(api_server("embedded", directory, network))
         await api.seed(cluster)
@@ -94,6 +96,8 @@ async def site(cluster: Cluster, directory: Path) -> AsyncIterator[Site]:
         pids = {name: lab.component(component).pid or 0 for name, component in _COMPONENTS.items()}
         if not all(pids.values()):
             raise BenchError(f"a daemon of the lab has exited: {pids}")
+        assert isinstance(api, EmbeddedApi)
+        pids["api"] = api.child.pid
         probes = Probes(lab, Address(api.kubeconfig), deadline)
         stack.callback(probes.close)
         meter = Meter(pids, lab.remote.paths.log("northd"), deadline)

@@ -15,6 +15,7 @@ from bench.cluster.chassis import SimulatedChassis
 from bench.cluster.probes import NAMESPACE, PORT, VIP, Probe, Probes
 from bench.generate import Cluster, Object
 from bench.rest import Address
+from ovnbridge.controller import _port_deletions
 
 _SLICES = ("discovery.k8s.io", "v1", "endpointslices")
 _POLICIES = ("networking.k8s.io", "v1", "networkpolicies")
@@ -59,6 +60,14 @@ class Workload:
         await self._create(("", "v1", "services"), generate.service("echo", NAMESPACE, VIP, "UDP"))
         await self._create(_SLICES, probes.endpoint_slice(servers[0]))
         await self.probes.until(self.client, VIP, servers[0].name)
+        await self._start_selected_pods()
+
+    async def _start_selected_pods(self) -> None:
+        """Give node1 a pod in each of ten namespaces with policies. A node installs only the ACLs of its own pods."""
+        count = min(10, self._cluster.policies // 3)
+        await self.probes.prepare(count)
+        namespaces = [generate.namespace_name(self._cluster, index) for index in range(count)]
+        await asyncio.gather(*(self.probes.start("node1", "idle", namespace) for namespace in namespaces))
 
     def next_service(self) -> int:
         return next(self._services)
@@ -133,6 +142,11 @@ class Workload:
         """Delete the pods of `first_packet`."""
         started, self._started = self._started, []
         await asyncio.gather(*map(self.probes.delete, started))
+        await self.wait_for_deletions()
+
+    async def wait_for_deletions(self) -> None:
+        """Wait for as long as the controller collects the deleted ports of a large subnet."""
+        await asyncio.sleep(_port_deletions.SECONDS_PER_PORT * self._cluster.pods / self._cluster.subnets)
 
     async def move_endpoint(self, node: str) -> float:
         """Point the Service at the server of a node."""
