@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (ca99c64babc98c33) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (c33c4ee3b0f8f491) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -7105,6 +7105,9 @@ spec:
           command: [python3, -m, ovnbridge.ovn, controller]
           securityContext: {privileged: true}
           env:
+            - {name: OVN_ENABLE_LFLOW_CACHE, value: "false"}
+            - {name: OVN_MONITOR_ALL, value: "false"}
+            - {name: OVN_TRIM_TIMEOUT_MS, value: "30000"}
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
@@ -7371,6 +7374,7 @@ spec:
             - --non-primary-cni-mode=false
             - --tenancy=strict
             - --port-security=true
+            - --nb-layout=auto
             - --image=localhost/ovnbridge/ovnbridge:0.2.0
             - --secure-serving=false
             - --enable-metrics=true

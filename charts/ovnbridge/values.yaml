@@ -155,9 +155,13 @@ ovnbridge:
     traffic: application  # `all` also exports kubelet probes and ovnbridge's own checks.
   # A ClusterIssuer of cert-manager that signs the IPsec certificates. See docs/operations/encrypted-tunnels.md
   ipsecIssuer: ""
-  # `large` writes rows that cost OVN less from a few thousand pods on. `standard` writes Kube-OVN's rows. See
-  # docs/operations/sizing.md
-  nbLayout: standard
+  # `large` writes rows that cost OVN less, and `standard` writes Kube-OVN's. `auto` is `large` in a new cluster, and keeps
+  # an existing cluster's layout. See docs/operations/sizing.md
+  nbLayout: auto
+  ovnController:
+    logicalFlowCache: false  # ovn-controller caches parsed logical flows. The cache takes a third of its memory.
+    monitorAll: false  # ovn-controller reads all of SB. That relieves SB if nearly all pods are in one VPC.
+    trimTimeoutSeconds: 30  # With the cache, the idle time after which ovn-controller returns free memory.
   nodeRestriction: true  # An agent can update only its own Node, and a database member only the leader labels.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.
   kubeProxyReplacement: false

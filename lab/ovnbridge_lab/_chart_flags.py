@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-CONTROLLER_DEFAULTS: Final = ("--tenancy=strict", "--port-security=true", "--default-vlan-id=100")
+CONTROLLER_DEFAULTS: Final = ("--tenancy=strict", "--port-security=true", "--default-vlan-id=100", "--nb-layout=auto")
 """The chart's default values that differ from the controller's own."""
 
 SHARED_WITH_WEBHOOK: Final = frozenset(

@@ -234,6 +234,7 @@ class Daemons:
             "ovn-remote-probe-interval": f"{10000 * SLOWDOWN:.0f}",
             "ovn-openflow-probe-interval": "180",
             "ovn-match-northd-version": "true",
+            "ovn-enable-lflow-cache": "false",
             "ovn-encap-type": self._options.tunnel,
         }
         if self._options.datapath == "userspace":

@@ -28,6 +28,7 @@ PER_SUBNET: Final = "subnet"
 PER_NODE: Final = "node"
 STANDARD: Final = "standard"
 LARGE: Final = "large"
+_AUTO: Final = "auto"
 HASH: Final = "hash"
 TIMEOUT: Final = "timeout"
 TOPOLOGY_ALL: Final = "all"
@@ -101,8 +102,9 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         str,
         Option(
             "rows for nodes and Services: Kube-OVN's, or ones that cost OVN less in a large cluster; large implies"
-            " --gateway-groups=node (ovnbridge only; see docs/operations/sizing.md)",
-            choices=(STANDARD, LARGE),
+            " --gateway-groups=node; auto is large in a new cluster, and keeps an existing cluster's layout"
+            " (ovnbridge only; see docs/operations/sizing.md)",
+            choices=(STANDARD, LARGE, _AUTO),
         ),
     ] = STANDARD
     vpc_source_routes: Annotated[

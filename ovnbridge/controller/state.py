@@ -10,11 +10,13 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile import _layout
 from ovnbridge.compile._ovn_defects import Deletions
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
 from ovnbridge.compile.vpcs import egress_events as gateway_edits
+from ovnbridge.controller._port_deletions import PortDeletions
 from ovnbridge.controller._session_timers import SessionTimers
 from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.samples import with_acl
@@ -61,6 +63,7 @@ class ControllerState:
         self.replica = Replica(database, NORTHBOUND)
         self.memberships = Memberships(self.engine, self.replica)
         self._deletions = Deletions(self.replica, new_token=partial(secrets.token_hex, 8))
+        self._port_deletions = PortDeletions(self.world, self.replica, self.reactor._touch_rows)
         self._touched: set[RowKey] = set()
         self._schema: DatabaseSchema | None = None
         self._database = database
@@ -83,7 +86,7 @@ class ControllerState:
         self.southbound: Southbound | None = None
         if southbound is not None:
             self.southbound = Southbound(southbound, self.world, self.engine.desired, self._southbound_changed)
-        self.reactor.checks.compare = self.compare
+        self.reactor.checks.compare = self._drift
 
     def _observe_ip(self, name: str, ip: Any | None) -> Any | None:
         self.overdue._observe_ip(name, ip)
@@ -92,7 +95,8 @@ class ControllerState:
     async def start(self, options: Options) -> None:
         """Compile everything. Call this once all sources have synced."""
         self.describe_schema()
-        self.world.put("Options", "", options)
+        default_vpc = self.world.get("Vpc", options.cluster_router)
+        self.world.put("Options", "", _layout.decided(options, default_vpc))
         self.session_timers.sessions_changed()
         await self.reactor.settled()
         log.info("state complete", evaluations=self.engine.evaluations)
@@ -152,19 +156,22 @@ class ControllerState:
         for table, rows in changes.items():
             for uuid, change in rows.items():
                 key = self.replica.key_of(table, uuid) if change.new is not None else None
-                if key is None:
-                    continue
-                if change.old is None:
-                    if self._own(table, key, uuid):  # This is our insert. The engine reports any later change.
-                        whole.discard((table, key))
-                        continue
-                    for member in self.memberships.lacking(table, key):
-                        self.reactor.members_changed((member.table, member.key), {(member.column, member.value)})
-                elif (members := self._members(table, key, change.old)) is not None:
+                if key is not None and not self._needs_whole_comparison(table, key, uuid, change.old):
                     whole.discard((table, key))
-                    if members:
-                        self.reactor.members_changed((table, key), members)
         self.reactor.rows_changed(whole)
+
+    def _needs_whole_comparison(self, table: str, key: Key, uuid: str, old: Mapping[str, Any] | None) -> bool:
+        """Queue the members that an insert or update affects, and return whether the rest can differ too."""
+        if old is None:
+            if self._own(table, key, uuid):  # The engine reports any later change.
+                return False
+            for member in self.memberships.lacking(table, key):
+                self.reactor.members_changed((member.table, member.key), {(member.column, member.value)})
+            return True
+        members = self._members(table, key, old)
+        if members:
+            self.reactor.members_changed((table, key), members)
+        return members is None
 
     def _own(self, table: str, key: Key, uuid: str) -> bool:
         """Return whether a new row is this controller's pending insert. OVSDB sends the update before the reply."""
@@ -221,9 +228,13 @@ class ControllerState:
             return changes
         if table != "Logical_Switch_Port":
             return self._deletions.rewritten(changes)
+        changes = self._port_deletions.rewritten(key, changes)
         if self.engine.desired.early(table, key):
             changes = [change for change in changes if not isinstance(change, Insert)]
         return self.memberships.with_port(changes)
+
+    def _drift(self, table: str, key: Key) -> list[Change]:
+        return [] if self._port_deletions.waits(table, key) else self.compare(table, key)
 
     def compare(self, table: str, key: Key, members: Set[tuple[str, Atom]] | None = None) -> list[Change]:
         """Return the changes for a row, or only for some of its members (`Differ.diff`), without recording anything."""

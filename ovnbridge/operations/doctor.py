@@ -169,7 +169,7 @@ async def gather(
     reader = Reader(state.engine)
     usage = {name: state.world.get("SubnetUsage", name) for name in state.world.keys("SubnetUsage")}
     return Facts(
-        options=options,
+        options=state.world.get("Options", "") or options,  # The dry run decides `--nb-layout=auto`.
         objects=objects,
         rows=rows,
         wanted=frozenset(desired.row_keys()),

@@ -234,6 +234,15 @@ class Switch:
                 log_line(f"cannot save the flows of {BRIDGE}: {error}")
 
 
+def _controller_settings() -> dict[str, str]:
+    """Return the settings that only ovn-controller reads. A change of them does not restart ovs-vswitchd."""
+    return {
+        "ovn-enable-lflow-cache": os.environ.get("OVN_ENABLE_LFLOW_CACHE", "false"),
+        "ovn-monitor-all": os.environ.get("OVN_MONITOR_ALL", "false"),
+        "ovn-trim-timeout-ms": os.environ.get("OVN_TRIM_TIMEOUT_MS", "30000"),
+    }
+
+
 class OvnController:
     """Supervises ovn-controller and updates its SB remotes when the members change."""
 
@@ -255,6 +264,7 @@ class OvnController:
         """Wait for ovs-vswitchd, the certificate and the SB address, and return ovn-controller's command line."""
         self._release = versions.release(run("ovn-controller", "--version"))
         wait_for("ovs-vswitchd", self._have_switch, 0.5)
+        _vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external(_controller_settings()))
         if tls.of_node():
             self._certificate = NodeCertificate(system_id())
             wait_for("this node's certificate, which ovnbridge's controller signs", self._certificate.have, 1.0)

@@ -82,7 +82,7 @@ async def uuids(lab, table, *conditions):
 
 
 async def findings(lab):
-    report = await command(lab, "doctor", "-o", "json")
+    report = await command(lab, "doctor", "--output=json")
     assert report.stdout, report.stderr
     return json.loads(report.stdout)["findings"]
 

@@ -24,6 +24,11 @@ spec:
           command: [python3, -m, ovnbridge.ovn, controller]
           securityContext: {privileged: true}
           env:
+            {{- with mergeOverwrite (deepCopy .Values.derived.defaults.ovnbridge.ovnController) .Values.ovnbridge.ovnController }}
+            - {name: OVN_ENABLE_LFLOW_CACHE, value: {{ .logicalFlowCache | quote }}}
+            - {name: OVN_MONITOR_ALL, value: {{ .monitorAll | quote }}}
+            - {name: OVN_TRIM_TIMEOUT_MS, value: {{ mul .trimTimeoutSeconds 1000 | quote }}}
+            {{- end }}
             {{- include "switch.environment" . | nindent 12 }}
           resources: {{ include "resources" (list $ "ovs-ovn") }}
           volumeMounts:

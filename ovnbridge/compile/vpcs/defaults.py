@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ovnbridge.compile import _ovn_defects
+from ovnbridge.compile import _layout, _ovn_defects
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.vpcs.interconnection import interconnection
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
-from ovnbridge.engine.items import Item, Member, Object, Row
+from ovnbridge.engine.items import Annotations, Item, Member, Object, Row
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import default_gateway, protocol
 from ovnbridge.model.crd.subnet import Subnet
@@ -39,8 +39,12 @@ def _cluster(reader: Reader, key: str) -> Iterator[Item]:
 
 def _objects(opts: Options) -> Iterator[Item]:
     # The default Vpc of an upgraded cluster exists without the annotation, so its routed setups keep working.
-    metadata = {"name": opts.cluster_router, "annotations": {DEFAULT_ISOLATION: "true"}}
+    annotations = {DEFAULT_ISOLATION: "true"}
+    if opts.large:
+        annotations[_layout.ANNOTATION] = opts.nb_layout
+    metadata = {"name": opts.cluster_router, "annotations": annotations}
     yield Object("Vpc", opts.cluster_router, {**_body("Vpc", opts.cluster_router, {}), "metadata": metadata})
+    yield Annotations("Vpc", opts.cluster_router, {_layout.ANNOTATION: annotations.get(_layout.ANNOTATION)})
     gateway = default_gateway(opts.node_switch_cidr, opts.node_switch_gateway)
     yield Object(
         "Subnet",

@@ -191,3 +191,25 @@ def test_all_pods_stay_peers_while_the_entries_change(edit: str) -> None:
         cluster.apply(subnet("second", cidrBlock="10.22.0.0"))
     cluster.run(batch=1, each=all_are_peers)
     all_are_peers()
+
+
+def layout_of(cluster: Cluster) -> str:
+    return STANDARD if "node.n.1" in keys(cluster, "Port_Group") else LARGE
+
+
+def test_auto_gives_a_new_cluster_the_large_layout_and_keeps_it() -> None:
+    cluster = cluster_of("auto")
+    assert layout_of(cluster) == LARGE
+    cluster.start()
+    assert cluster.run() == []
+
+
+@pytest.mark.parametrize("history", [(STANDARD,), (LARGE,), ("auto", STANDARD), (STANDARD, LARGE)])
+def test_auto_keeps_the_layout_that_a_cluster_has(history: tuple[str, ...]) -> None:
+    cluster = cluster_of(history[0])
+    for layout in (*history[1:], "auto"):
+        cluster.options = options(layout)
+        cluster.start()
+        changes = cluster.run()
+    assert changes == []
+    assert layout_of(cluster) == history[-1]
