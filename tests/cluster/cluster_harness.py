@@ -18,12 +18,14 @@ from ovnbridge_lab import Lab, _webhook
 from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
-LARGE_LAYOUT = pytest.param("large layout", marks=pytest.mark.slow)
+STANDARD_LAYOUT = pytest.param("standard layout", marks=pytest.mark.slow)
 
 
 def lab_options(variant: str) -> dict[str, Any]:
-    """The arguments of a Lab for a kind of API server, or for `LARGE_LAYOUT`."""
-    return {"controller_args": ["--nb-layout=large"]} if variant == "large layout" else {"kubernetes": variant}
+    """The arguments of a Lab for a kind of API server, or for `STANDARD_LAYOUT`, which an upgraded cluster keeps."""
+    if variant == "standard layout":
+        return {"controller_args": ["--nb-layout=standard"]}
+    return {"kubernetes": variant}
 
 
 def has_sampling() -> bool:

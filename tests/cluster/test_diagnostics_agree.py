@@ -198,7 +198,7 @@ def u2o(request: pytest.FixtureRequest) -> bool:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab(u2o: bool) -> AsyncIterator[Lab]:
-    async with chart_lab(nodes=2, controller_args=["--nb-layout=large"] if u2o else []) as lab:
+    async with chart_lab(nodes=2, controller_args=[] if u2o else ["--nb-layout=standard"]) as lab:
         names = ("inner", "flat", "blue", "green")
         spaces = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in names]
         await lab.apply(listed(spaces))

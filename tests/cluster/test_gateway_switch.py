@@ -13,14 +13,27 @@ from contextlib import asynccontextmanager
 
 import msgspec
 import pytest
+import pytest_asyncio
 from cluster_harness import ROOT, Cluster, tell
 from ovnbridge_lab.role_processes import controller
 
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 PLACES = ("ovn-default", "other")
+
+
+@pytest_asyncio.fixture(
+    scope="module",
+    loop_scope="module",
+    params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes)],
+)
+async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
+    """A lab with the rows of Kube-OVN, as after a takeover."""
+    async with chart_lab(nodes=3, kubernetes=request.param, controller_args=["--nb-layout=standard"]) as lab:
+        yield Cluster(lab, counts_requests=request.param == "embedded")
 
 
 async def pods(cluster: Cluster) -> dict[str, tuple[str, str]]:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from cluster_harness import LARGE_LAYOUT, Cluster, lab_options, settle
+from cluster_harness import STANDARD_LAYOUT, Cluster, lab_options, settle
 
 from tests.support import manifests
 from tests.support.labs import chart_lab
@@ -73,7 +73,7 @@ WEB = "10.16.7.7"
 @pytest_asyncio.fixture(
     scope="module",
     loop_scope="module",
-    params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes), LARGE_LAYOUT],
+    params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes), STANDARD_LAYOUT],
 )
 async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
     async with chart_lab(nodes=3, **lab_options(request.param)) as lab:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from address_servers import ASK, SERVER, pod, server
-from cluster_harness import LARGE_LAYOUT, Cluster, grant, lab_options, settle
+from cluster_harness import STANDARD_LAYOUT, Cluster, grant, lab_options, settle
 from ovnbridge_lab import Network
 
 from tests.support.labs import chart_lab
@@ -57,7 +57,7 @@ def service(name: str, selector: dict[str, str], node_port: int = 0, **spec: Any
 @pytest_asyncio.fixture(
     scope="module",
     loop_scope="module",
-    params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes), LARGE_LAYOUT],
+    params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes), STANDARD_LAYOUT],
 )
 async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
     """A dual-stack lab."""

@@ -31,6 +31,7 @@ def parse_arguments():
         choices=list(generator.Feature),
         help="use these features in place of those that each seed draws",
     )
+    parser.add_argument("--nb-layout", choices=("large", "standard"), default="large", help="the layout of NB")
     parser.add_argument("--reduce-minutes", type=float, default=3, help="the time for reducing each failure")
     parser.add_argument(
         "--recovery-seconds", type=float, default=RECOVERY_SECONDS, help="how long allowed traffic may fail"
@@ -52,7 +53,7 @@ async def search(options):
         return bool(is_known) or violation.signature in reported
 
     first_seed = random.randrange(10**9) if options.seed is None else options.seed
-    async with Runner(options.hold) as runner:
+    async with Runner(options.hold, options.nb_layout) as runner:
         for seed in itertools.count(first_seed):
             features = tuple(options.feature) or generator.features_of(seed)
             print(f"seed {seed}: {', '.join(features)}", flush=True)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from ovnbridge_lab.errors import LabError
 
+from ovnbridge.compile.options import LARGE
 from tests.combinations import capture, convergence, faults, truth
 from tests.combinations.commands import Commands
 from tests.combinations.deployment import Deployment
@@ -42,9 +43,10 @@ class Failure:
 class Runner:
     """An async context manager. It starts a lab when it needs one, and replaces a lab in an unknown state."""
 
-    def __init__(self, hold_at=None):
+    def __init__(self, hold_at=None, nb_layout=LARGE):
         """At the first violation whose signature contains `hold_at`, the runner waits for ever, with the lab up."""
         self._hold_at = hold_at
+        self._nb_layout = nb_layout
         self._lab_stack = None
         # Each probe of a step has a socket.
         _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -94,7 +96,7 @@ class Runner:
 
     async def _start_lab(self):
         self._lab_stack = stack = contextlib.AsyncExitStack()
-        self._testbed = await stack.enter_async_context(Testbed.started())
+        self._testbed = await stack.enter_async_context(Testbed.started(self._nb_layout))
         self._lab = self._testbed.lab
         self._commands = await stack.enter_async_context(Commands.started(self._lab))
         self._deployment = Deployment(self._testbed)

@@ -36,13 +36,14 @@ class Testbed:
 
     @classmethod
     @contextlib.asynccontextmanager
-    async def started(cls):
+    async def started(cls, nb_layout):
         network = Network(
             pods=_dual_stack(addresses.DEFAULT_SUBNET),
             join=_dual_stack(addresses.JOIN),
             services=_dual_stack(addresses.SERVICES),
         )
-        async with chart_lab(nodes=len(NODES), network=network, controller_args=_SLOW_BFD, cni_args=_FAST_START) as lab:
+        flags = [*_SLOW_BFD, f"--nb-layout={nb_layout}"]
+        async with chart_lab(nodes=len(NODES), network=network, controller_args=flags, cni_args=_FAST_START) as lab:
             testbed = cls(lab)
             try:
                 await testbed._wire()
