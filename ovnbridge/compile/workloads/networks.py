@@ -158,48 +158,94 @@ def _requested_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fa
     primary = () if options(reader).non_primary_cni_mode else _PRIMARY
     if NETWORKS not in annotations and DEFAULT_NETWORK not in annotations:
         return primary, ()
-    faults: list[Fault] = []
-    wanted: list[tuple[str, Element]] = []
-    unreadable = False
-    for name in (DEFAULT_NETWORK, NETWORKS):
-        try:
-            wanted += [(name, found) for found in elements(annotations.get(name, ""), pod.metadata.namespace, name)]
-        except ValueError as error:
-            faults.append(annotation_fault(name, str(error)))
-            unreadable = True
-        if name == DEFAULT_NETWORK and annotations.get(name, "").strip():
-            primary = ()
-            if not wanted and not faults:
-                faults.append(annotation_fault(name, f"annotation {name} names no network"))
-    if len(wanted) > MOST_NETWORKS:
-        faults.append(annotation_fault(NETWORKS, f"more than {MOST_NETWORKS} networks are requested"))
-        wanted = wanted[:MOST_NETWORKS]
+    if annotations.get(DEFAULT_NETWORK, "").strip():
+        primary = ()
+    parsed = _parse_annotations(annotations, pod.metadata.namespace)
+    faults = list(parsed.faults)
     macs: dict[tuple[str, str], dict[str, str]] = {}
-    for _, element in wanted:
+    for _, element in parsed.entries:
         macs.setdefault((element.namespace, element.name), {})[element.interface] = element.mac
     nets = {net.provider: net for net in primary}
-    held = allocated_providers(annotations)
-    for name, element in wanted:
-        attachment = f"{element.name}.{element.namespace}"
-        kind = reader.query(attachment_kind, f"{element.namespace}/{element.name}")
-        if isinstance(kind, str):
-            # The attachment may come later in the manifest, or its CRD may just have been installed.
-            is_missing = reader.get(NetworkAttachmentDefinition, f"{element.namespace}/{element.name}") is None
-            faults.append(msgspec.structs.replace(annotation_fault(name, kind), yields=is_missing))
-            kind = next((p != attachment for p in held if p == attachment or p.startswith(f"{attachment}.ovn")), None)
-        if kind is None:
-            continue
-        provider = f"{attachment}.{OVN_PROVIDER}" if kind else attachment
-        if kind and element.interface != with_short_name(reader, pod, provider, macs[element.namespace, element.name]):
-            if not element.interface:
-                message = f"attachment {element.namespace}/{element.name} is listed twice: name each interface"
-                faults.append(annotation_fault(name, message))
-                continue
-            provider = f"{provider}.{element.interface}"
-        nets[provider] = Net(provider, attachment, element.interface, element.ips, element.mac, kind)
-    if unreadable:
-        nets |= {p: net for p in held if p not in nets and (net := _held_net(p)) is not None}
+    allocated = allocated_providers(annotations)
+    for name, element in parsed.entries:
+        net = _attached_net(reader, pod, name, element, macs[element.namespace, element.name], allocated, faults)
+        if net is not None:
+            nets[net.provider] = net
+    if parsed.is_malformed:
+        for provider in allocated:
+            net = _allocated_net(provider)
+            if net is not None:
+                nets.setdefault(provider, net)
     return tuple(nets.values()), tuple(faults)
+
+
+class _ParsedAnnotations(msgspec.Struct, frozen=True):
+    """The entries of a pod's two network annotations, each with the name of its annotation, and their errors."""
+
+    entries: list[tuple[str, Element]]
+    faults: list[Fault]
+    is_malformed: bool
+
+
+def _parse_annotations(annotations: Mapping[str, str], namespace: str) -> _ParsedAnnotations:
+    entries: list[tuple[str, Element]] = []
+    faults: list[Fault] = []
+    is_malformed = False
+    for name in (DEFAULT_NETWORK, NETWORKS):
+        text = annotations.get(name, "")
+        try:
+            entries += [(name, element) for element in elements(text, namespace, name)]
+        except ValueError as error:
+            faults.append(annotation_fault(name, str(error)))
+            is_malformed = True
+            continue
+        if name == DEFAULT_NETWORK and text.strip() and not entries:
+            faults.append(annotation_fault(name, f"annotation {name} names no network"))
+    if len(entries) > MOST_NETWORKS:
+        faults.append(annotation_fault(NETWORKS, f"more than {MOST_NETWORKS} networks are requested"))
+    return _ParsedAnnotations(entries[:MOST_NETWORKS], faults, is_malformed)
+
+
+def _attached_net(
+    reader: Reader,
+    pod: Pod,
+    annotation_name: str,
+    element: Element,
+    macs: Mapping[str, str],
+    allocated: tuple[str, ...],
+    faults: list[Fault],
+) -> Net | None:
+    """Return the network for one entry, or None if the controller does not serve it. Add its errors to `faults`.
+
+    `macs` has the pod's interfaces on the same attachment, and `allocated` the pod's allocated providers.
+    """
+    key = f"{element.namespace}/{element.name}"
+    attachment = f"{element.name}.{element.namespace}"
+    is_ovn = reader.query(attachment_kind, key)
+    if isinstance(is_ovn, str):
+        # The attachment may come later in the manifest, or its CRD may just have been installed.
+        is_missing = reader.get(NetworkAttachmentDefinition, key) is None
+        faults.append(msgspec.structs.replace(annotation_fault(annotation_name, is_ovn), yields=is_missing))
+        is_ovn = _allocated_kind(attachment, allocated)
+    if is_ovn is None:
+        return None
+    provider = f"{attachment}.{OVN_PROVIDER}" if is_ovn else attachment
+    if is_ovn and element.interface != with_short_name(reader, pod, provider, macs):
+        if not element.interface:
+            faults.append(annotation_fault(annotation_name, f"attachment {key} is listed twice: name each interface"))
+            return None
+        provider = f"{provider}.{element.interface}"
+    return Net(provider, attachment, element.interface, element.ips, element.mac, is_ovn)
+
+
+def _allocated_kind(attachment: str, allocated: tuple[str, ...]) -> bool | None:
+    """Return whether an attachment was allocated as an OVN network, or None if it was not allocated."""
+    for provider in allocated:
+        if provider == attachment:
+            return False
+        if provider.startswith(f"{attachment}.{OVN_PROVIDER}"):
+            return True
+    return None
 
 
 def _renamed_requests(pod: Pod, net: Net, nets: Iterable[Net]) -> dict[str, str]:
@@ -242,7 +288,7 @@ def pod_annotation(pod: Pod, suffix: str) -> str:
     return pod.metadata.annotation(annotation(suffix, provider)) if provider else ""
 
 
-def _held_net(provider: str) -> Net | None:
+def _allocated_net(provider: str) -> Net | None:
     """Reconstruct an allocated network from its provider name, for a pod whose networks annotation is malformed."""
     parts = provider.split(".")
     if provider == OVN_PROVIDER or len(parts) < 2:
