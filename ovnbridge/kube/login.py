@@ -1,8 +1,8 @@
 """Loads the credentials of a kubeconfig user with kubernetes-asyncio: tokens, passwords, exec plug-ins and OIDC.
 
-The library takes about 37 MiB, so it is imported on first use; a pod with a service account never imports it.
-It receives one context, which `kubeconfig` has selected. Its own merging lets the last file choose the context,
-where kubectl lets the first.
+The library takes about 37 MiB, so it is imported on first use; a service account, and a user with only a token or a
+certificate, do not need it. It receives one context, which `kubeconfig` has selected. Its own merging lets the last
+file choose the context, where kubectl lets the first.
 """
 
 from __future__ import annotations
@@ -58,11 +58,14 @@ class Login:
 
     async def identity(self) -> Identity:
         """Load the user's current credentials. Raises CredentialsError."""
+        user = self._user
+        if not (user.exec or user.auth_provider or user.token_file or user.username):
+            return self._with_certificate(bearer(user.token) if user.token else "", math.inf)
         from kubernetes_asyncio.client import Configuration
         from kubernetes_asyncio.config import load_kube_config_from_dict
 
         logging.getLogger("kubernetes_asyncio").setLevel(logging.CRITICAL)  # it logs the errors that it raises
-        user, loaded = self._user, Configuration()
+        loaded = Configuration()
         try:
             async with asyncio.timeout(_TIMEOUT_SECONDS):
                 loader = await load_kube_config_from_dict(

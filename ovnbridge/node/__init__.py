@@ -4,3 +4,7 @@
 them into desired rows, which `dataplane/` reconciles. `cni/` serves the container runtime. `linux/` holds the blocking
 system calls. `agent` starts all of these.
 """
+
+from ovnbridge.node import _pyroute2
+
+_pyroute2.postpone_package_import()

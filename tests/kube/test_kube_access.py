@@ -184,6 +184,9 @@ def test_pods_do_not_import_what_they_do_not_need(tmp_path: Path, authority: Cer
         "from ovnbridge.kube import credentials\n"
         "credentials.SERVICE_ACCOUNT = pathlib.Path(sys.argv[1])\n"
         "asyncio.run(credentials.load_credentials(kubeconfig=None, context=None, server=None))\n"
-        "assert 'kubernetes_asyncio' not in sys.modules\n"
+        "from ovnbridge.kube import kubeconfig, login\n"
+        "asyncio.run(login.Login(kubeconfig.Cluster(), kubeconfig.User(token='secret')).identity())\n"
+        "assert not {'kubernetes_asyncio', 'pyroute2.ndb', 'sqlite3', 'cryptography'} & set(sys.modules)\n"
+        "from pyroute2 import IPRoute\n"
     )
     subprocess.run([sys.executable, "-c", program, tmp_path], env={"KUBERNETES_SERVICE_HOST": "127.0.0.1"}, check=True)
