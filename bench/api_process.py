@@ -33,7 +33,7 @@ class Control:
     def __init__(self, server: ApiServer) -> None:
         self._server = server
 
-    def seed(self, **sizes: int) -> dict[str, int]:
+    def seed(self, **sizes: Any) -> dict[str, int]:
         """Write a generated cluster directly into the store."""
         registry, count, size = self._server._registry, 0, 0
         gc.disable()
