@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import find_spec
 
-from ovnbridge import __version__
+from ovnbridge import __version__, _completion
 from ovnbridge.observe.log import configure, logger
 from ovnbridge.roles import Role, Shared
 from ovnbridge.settings import KLOG_FLAGS, Flag, comma_list, parse, with_unsupported, without_effect
@@ -57,6 +57,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if arguments[:1] == ["lab"]:
             print(_NO_LAB, file=sys.stderr)
             return 2
+    _completion.add_command(commands, parser)
     for name in sorted(points):
         points[name].load()(commands)
     values, rest = parser.parse_known_args(arguments)

@@ -1,4 +1,4 @@
-"""Finds the manifests of `lab run`: the user's files, and the examples that come with the package."""
+"""The examples that come with the package: `lab run` finds them, and `lab examples` copies them."""
 
 from __future__ import annotations
 
@@ -27,3 +27,19 @@ def locate(file: str) -> str:
         names = ", ".join(sorted(other.name for other in directory().glob("*.yaml")))
         raise LabError(f"there is no file {file}. The package has these examples: {names}")
     return str(example)
+
+
+def copy_to(target: Path) -> list[Path]:
+    """Copy the examples that a directory lacks. Returns its files that differ from an example. Raises LabError."""
+    edited = []
+    try:
+        target.mkdir(parents=True, exist_ok=True)
+        for example in sorted(directory().glob("*.yaml")):
+            copy = target / example.name
+            if not copy.exists():
+                copy.write_bytes(example.read_bytes())
+            elif copy.read_bytes() != example.read_bytes():
+                edited.append(copy)
+    except OSError as error:
+        raise LabError(f"cannot copy the examples: {error}. Name another directory") from error
+    return edited

@@ -96,6 +96,10 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     )
     kubevirt.set_defaults(run=_sync(_kubevirt))
 
+    examples = commands.add_parser("examples", help="copy the manual's example manifests into a directory")
+    examples.add_argument("directory", nargs="?", type=Path, default="examples", help="(default: %(default)s)")
+    examples.set_defaults(run=_sync(_copy_examples))
+
     run = commands.add_parser("run", help="start a lab, apply manifests, check their connectivity, and stop the lab")
     _add_options(run)
     run.add_argument("files", nargs="+", metavar="FILE", help="manifests, or `examples/NAME` for one of the package")
@@ -404,6 +408,15 @@ def _become(prefix: tuple[str, ...], command: list[str]) -> int:
     command = [*prefix, *(command or ["sh"])]
     sys.stdout.flush()
     os.execvp(command[0], command)
+
+
+async def _copy_examples(values: argparse.Namespace) -> int:
+    from ovnbridge_lab._examples import copy_to
+
+    for file in copy_to(values.directory):
+        print(f"kept {file}, which differs from the package's example", file=sys.stderr)
+    print(f"the examples are in {values.directory}")
+    return 0
 
 
 async def _run(values: argparse.Namespace) -> int:

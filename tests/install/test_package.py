@@ -109,6 +109,51 @@ def test_a_missing_manifest_starts_no_lab(tmp_path: Path, file: str, hint: str) 
     assert hint in done.stderr
 
 
+def copy_examples(directory: Path) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "ovnbridge", "lab", "examples"]
+    return subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
+
+
+def test_lab_examples_copies_each_example_and_keeps_an_edited_one(tmp_path: Path) -> None:
+    originals = {path.name: path.read_text() for path in (ROOT / "examples").glob("*.yaml")}
+    (tmp_path / "examples").mkdir()
+    (tmp_path / "examples/subnet.yaml").write_text("edited")
+    done = copy_examples(tmp_path)
+    assert done.returncode == 0
+    assert done.stderr == "kept examples/subnet.yaml, which differs from the package's example\n"
+    copies = {path.name: path.read_text() for path in (tmp_path / "examples").iterdir()}
+    assert copies == originals | {"subnet.yaml": "edited"}
+
+
+def test_lab_examples_reports_a_directory_that_it_cannot_create(tmp_path: Path) -> None:
+    (tmp_path / "examples").touch()
+    done = copy_examples(tmp_path)
+    assert done.returncode == 1
+    assert done.stderr.startswith("ovnbridge lab: cannot copy the examples")
+
+
+@pytest.fixture(scope="module")
+def bash_completion() -> str:
+    command = [sys.executable, "-m", "ovnbridge", "completion", "bash"]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+
+@pytest.mark.parametrize(
+    ("typed", "completed"),
+    [("doc", "doctor"), ("policy sug", "suggest"), ("lab up --chart", "--chart-defaults"), ("lab up --ovn r", "raft3")],
+)
+def test_bash_completes_commands_options_and_choices(bash_completion: str, typed: str, completed: str) -> None:
+    press_tab = f"""
+        COMP_WORDS=(ovnbridge {typed})
+        COMP_CWORD={len(typed.split())}
+        function=$(complete -p ovnbridge | sed -E 's/.*-F ([^ ]+).*/\\1/')
+        $function
+        echo "${{COMPREPLY[@]}}"
+    """
+    done = subprocess.run(["bash"], input=bash_completion + press_tab, capture_output=True, text=True, check=True)
+    assert done.stdout.split() == [completed]
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_lab_runs_an_example_after_pip_install_from_git() -> None:
