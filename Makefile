@@ -35,7 +35,7 @@ SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-n
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-packages test-tools scheduled-parts $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image console manifests install-demo bench lock crds references annotations docs clean
+.PHONY: help system bytecode demo test test-full test-live test-packages test-tools scheduled-parts $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image release console manifests install-demo bench lock crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -46,6 +46,7 @@ help:
 	@echo "make lint       ruff, shellcheck, mypy --strict, layer contract, generated files, the manual's links"
 	@echo "make kube       build a real Kubernetes control plane from the Go module registry (cached)"
 	@echo "make image      the container image, without a container engine      make manifests  render the chart"
+	@echo "make release    all that a version tag publishes, in build/release"
 	@echo "make nodes      also containerd, the real kubelet and container images, for \`lab up --nodes-run containers\`"
 	@echo "make conformance  run Kubernetes' own network tests on a cluster of real nodes, with kube-proxy"
 	@echo "make conformance KUBE_PROXY=none  the same without it (also: iptables; default: nftables)"
@@ -250,6 +251,10 @@ install-demo: system $(VENV)/.installed $(SHIM) image
 # ARCH=arm64 for the other kind of processor; needs gcc-aarch64-linux-gnu. VARIANT=dpdk for DPDK nodes.
 image: $(VENV)/.installed
 	@$(BIN)/python image/build.py $(if $(ARCH),--arch $(ARCH)) $(if $(VARIANT),--variant $(VARIANT))
+
+# The images for amd64 and arm64, the chart, the wheels and the plug-in. CONTRIBUTING.md lists the variables that it needs.
+release: $(VENV)/.installed
+	@PYTHONPATH=image $(BIN)/python tools/build_release.py
 
 # What `kubectl apply` takes is the chart with its default values. tools/helm builds helm once.
 manifests: $(VENV)/.installed

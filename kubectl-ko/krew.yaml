@@ -1,14 +1,12 @@
-# For `kubectl krew install --manifest=krew.yaml --archive=kubectl-ko.tar.gz`; the archive holds this folder.
+# `make release` adds the version, the homepage, and the archive's URL and digest, and writes the result to ko.yaml.
 apiVersion: krew.googlecontainertools.github.com/v1alpha2
 kind: Plugin
 metadata:
   name: ko
 spec:
-  version: v0.2.0
-  homepage: https://github.com/ovnbridge/ovnbridge
-  shortDescription: See and repair a cluster's OVN network
+  shortDescription: Inspect and repair a cluster's OVN network
   description: Runs ovn-nbctl, ovs-vsctl, tcpdump, traces and the doctor in the pods where they belong.
   platforms:
     - selector: {matchExpressions: [{key: os, operator: In, values: [darwin, linux]}]}
-      files: [{from: kubectl-ko, to: .}]
+      files: [{from: kubectl-ko, to: .}, {from: LICENSE, to: .}]
       bin: kubectl-ko

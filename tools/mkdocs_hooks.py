@@ -14,6 +14,7 @@ ROOT = Path(__file__).resolve().parent.parent
 PUBLISHED = (
     "CHANGELOG.md",
     "CONTRIBUTING.md",
+    "SECURITY.md",
     "bench/README.md",
     "charts/ovnbridge/examples/*.yaml",
     "cni-shim/README.md",
