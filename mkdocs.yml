@@ -8,6 +8,9 @@ theme:
   name: material
   font: false
   features: [navigation.sections, content.code.copy]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
 
 markdown_extensions:
   - toc: {permalink: true}
@@ -26,9 +29,12 @@ validation:
 
 nav:
   - Overview: index.md
+  - concepts.md
+  - tutorial.md
   - Install:
       - install/requirements.md
       - install/install.md
+      - install/command.md
       - install/distributions.md
       - install/hosted.md
       - install/upgrade.md
@@ -53,6 +59,7 @@ nav:
       - guide/load-balancers.md
       - guide/vpc-services.md
       - guide/network-policies.md
+      - guide/domain-names.md
       - guide/flow-records.md
       - guide/flow-export.md
       - guide/console.md
@@ -84,6 +91,7 @@ nav:
       - operations/controller.md
       - operations/webhook.md
       - operations/security.md
+      - SECURITY.md
       - operations/tenancy.md
       - operations/encrypted-tunnels.md
   - Reference:
