@@ -207,7 +207,7 @@ def crds_page() -> Iterator[str]:
     yield """# Custom resources
 
 This page lists the fields of each kind in `kubeovn.io/v1`, as `kubectl explain` does. It does not expand Kubernetes'
-own types: conditions, label selectors, affinities and resource requirements. Some kinds and fields [have no
+own types: conditions, label selectors, affinities and resource requirements. Some fields [have no
 effect](unsupported.md).
 """
     definitions = (
