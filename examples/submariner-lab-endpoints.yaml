@@ -1,4 +1,4 @@
-# Only for a lab: on a cluster, Submariner's gateways write these objects. See docs/guide/submariner.md.
+# Only for a lab: the Endpoints that Submariner's gateways write, and a client. See docs/guide/submariner.md.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -23,3 +23,14 @@ spec:
   cluster_id: east
   hostname: gateway
   subnets: [10.170.0.0/16]
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: client
+  namespace: default
+spec:
+  nodeName: node2
+  containers:
+    - name: web
+      image: nginx:1.29

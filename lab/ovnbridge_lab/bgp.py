@@ -16,6 +16,8 @@ from ovnbridge_lab.processes import Component
 
 CLUSTER_AS: Final = 65000
 ROUTER_AS: Final = 65001
+_GATEWAY_AS: Final = 65002
+"""The AS of NAT and egress gateways, whose pods connect from the external network."""
 
 
 def router(options: LabOptions, paths: LabPaths, holder: Holder) -> Iterator[Component]:
@@ -28,6 +30,11 @@ def router(options: LabOptions, paths: LabPaths, holder: Holder) -> Iterator[Com
     nodes = (options.node_addresses(number)[0] for number in range(1, options.nodes + 1))
     lines = [f"router bgp {ROUTER_AS}", " no bgp ebgp-requires-policy"]
     lines += [f" neighbor {address} remote-as {CLUSTER_AS}" for address in nodes]
+    lines += [
+        " neighbor gateways peer-group",
+        f" neighbor gateways remote-as {_GATEWAY_AS}",
+        f" bgp listen range {options.network.external} peer-group gateways",
+    ]
     (directory / "bgpd.conf").write_text("\n".join(lines) + "\n")
     (directory / "zebra.conf").touch()
     for daemon in ("zebra", "bgpd"):
