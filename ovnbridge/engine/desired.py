@@ -82,22 +82,33 @@ class DesiredStore:
             self._items.pop(unit, None)
         objects: dict[ObjectKey, list[ObjectItem]] = {}
         if old:
-            before, after = identified(old), identified(items)
-            for about, item in before.items():
-                if after.get(about) != item:
-                    self._remove(unit, item, objects, replaced=about in after)
-            for about, item in after.items():
-                if before.get(about) != item:
-                    self._add(unit, item, objects)
-            objects = {key: [] for key in objects}  # Collect all items of these objects, including unchanged ones.
-            for item in items if objects else ():
-                if isinstance(item, OBJECT_ITEMS) and (mine := objects.get(_about(item))) is not None:
-                    mine.append(item)
+            objects = self._replace(unit, old, items)
         else:
             for item in items:
                 self._add(unit, item, objects)
-        for key, mine in objects.items():
-            self._put_objects(key, unit, tuple(mine))
+        for key, object_items in objects.items():
+            self._put_objects(key, unit, tuple(object_items))
+
+    def _replace(
+        self, unit: UnitKey, old: tuple[Item, ...], items: tuple[Item, ...]
+    ) -> dict[ObjectKey, list[ObjectItem]]:
+        """Apply the difference of a unit's items. Return all its items for each object that has a changed one."""
+        before = identified(old)
+        after = identified(items)
+        changed: dict[ObjectKey, list[ObjectItem]] = {}
+        for about, item in before.items():
+            if after.get(about) != item:
+                self._remove(unit, item, changed, replaced=about in after)
+        for about, item in after.items():
+            if before.get(about) != item:
+                self._add(unit, item, changed)
+        if not changed:
+            return {}
+        objects: dict[ObjectKey, list[ObjectItem]] = {key: [] for key in changed}
+        for item in items:
+            if isinstance(item, OBJECT_ITEMS) and _about(item) in objects:
+                objects[_about(item)].append(item)
+        return objects
 
     def _put_objects(self, key: ObjectKey, unit: UnitKey, items: tuple[ObjectItem, ...]) -> None:
         if items:
@@ -139,21 +150,9 @@ class DesiredStore:
     def _remove(self, unit: UnitKey, item: Item, objects: dict[ObjectKey, list[ObjectItem]], *, replaced: bool) -> None:
         if isinstance(item, Row):
             if not replaced:  # Otherwise `_add` detects the change.
-                key = (item.table, item.key)
-                wanted = self._rows.first(key)
-                self._rows.discard(key, unit)
-                if self._rows.first(key) != wanted:
-                    self._touched.rows[key] = None
+                self._remove_row(unit, item)
         elif isinstance(item, Member):
-            key = (item.table, item.key)
-            columns = self._members.get(key, {})
-            if item.column in columns:
-                columns[item.column].discard(item.value, unit)
-                if not columns[item.column]:
-                    del columns[item.column]
-                    if not columns:
-                        del self._members[key]
-            self._touch_member(key, item)
+            self._remove_member(unit, item)
         elif isinstance(item, Claim):
             if not replaced:
                 self._claims.discard(item.owner, unit)
@@ -162,13 +161,34 @@ class DesiredStore:
             self._pools.pop(item.name, None)
             self._touched.pools[item.name] = None
         elif isinstance(item, Hold):
-            self._holds.discard(item.scope, unit)
-            if isinstance(item.scope, Ref):
-                self._touched.rows[item.scope.table, item.scope.key] = None
-            elif item.scope not in self._holds:
-                self._touched.released.add(item.scope)
+            self._remove_hold(unit, item)
         else:
             objects.setdefault(_about(item), [])
+
+    def _remove_row(self, unit: UnitKey, row: Row) -> None:
+        key = (row.table, row.key)
+        wanted = self._rows.first(key)
+        self._rows.discard(key, unit)
+        if self._rows.first(key) != wanted:
+            self._touched.rows[key] = None
+
+    def _remove_member(self, unit: UnitKey, member: Member) -> None:
+        key = (member.table, member.key)
+        columns = self._members.get(key, {})
+        if member.column in columns:
+            columns[member.column].discard(member.value, unit)
+            if not columns[member.column]:
+                del columns[member.column]
+                if not columns:
+                    del self._members[key]
+        self._touch_member(key, member)
+
+    def _remove_hold(self, unit: UnitKey, hold: Hold) -> None:
+        self._holds.discard(hold.scope, unit)
+        if isinstance(hold.scope, Ref):
+            self._touched.rows[hold.scope.table, hold.scope.key] = None
+        elif hold.scope not in self._holds:
+            self._touched.released.add(hold.scope)
 
     def _touch_member(self, key: RowKey, item: Member) -> None:
         partial = self._touched.rows.setdefault(key, set())

@@ -49,10 +49,10 @@ def terms(selector: Selector) -> Terms:
     excluded: dict[str, set[str]] = {}
     present: dict[str, bool] = {}
     """Whether each key must exist (True) or must not exist (False)."""
-    every: list[tuple[str, str, tuple[str, ...]]]
-    every = [("In", key, (value,)) for key, value in (selector.match_labels or {}).items()]
-    every += [(r.operator, r.key, tuple(r.values or ())) for r in selector.match_expressions or ()]
-    for operator, key, values in every:
+    requirements: list[tuple[str, str, tuple[str, ...]]]
+    requirements = [("In", key, (value,)) for key, value in (selector.match_labels or {}).items()]
+    requirements += [(r.operator, r.key, tuple(r.values or ())) for r in selector.match_expressions or ()]
+    for operator, key, values in requirements:
         if operator == "In":
             allowed[key] = allowed.get(key, set(values)) & set(values)
         elif operator == "NotIn":
@@ -62,21 +62,26 @@ def terms(selector: Selector) -> Terms:
                 return NOTHING
         else:
             return NOTHING
-    found: list[Term] = []
+    canonical: list[Term] = []
     for key in sorted({*allowed, *excluded, *present}):
-        if key in allowed:
-            left = tuple(sorted(allowed[key] - excluded.get(key, set())))
-            if not left or present.get(key) is False:
-                return NOTHING
-            found.append(Term(key, "In", left))
-        elif present.get(key) is False:
-            found.append(Term(key, "DoesNotExist"))
-        else:
-            if present.get(key):
-                found.append(Term(key, "Exists"))
-            if excluded.get(key):
-                found.append(Term(key, "NotIn", tuple(sorted(excluded[key]))))
-    return tuple(found)
+        key_terms = _terms_of_key(key, allowed.get(key), excluded.get(key, set()), present.get(key))
+        if key_terms is None:
+            return NOTHING
+        canonical += key_terms
+    return tuple(canonical)
+
+
+def _terms_of_key(key: str, allowed: set[str] | None, excluded: set[str], must_exist: bool | None) -> list[Term] | None:
+    """Return the terms for all requirements of one key, or None if they contradict each other."""
+    if allowed is not None:
+        values = tuple(sorted(allowed - excluded))
+        return [Term(key, "In", values)] if values and must_exist is not False else None
+    if must_exist is False:
+        return [Term(key, "DoesNotExist")]
+    key_terms = [Term(key, "Exists")] if must_exist else []
+    if excluded:
+        key_terms.append(Term(key, "NotIn", tuple(sorted(excluded))))
+    return key_terms
 
 
 def matches(selector: Selector, labels: Mapping[str, str]) -> bool:

@@ -217,22 +217,15 @@ class Writer:
     async def _write(self, entry: Entry) -> None:
         """Plan and write one object, and always leave its entry in a valid next state."""
         kind, key = entry.key
-        conflicts, wrote, loop = 0, False, asyncio.get_running_loop()
+        conflicts = 0
+        wrote = False
+        loop = asyncio.get_running_loop()
         started = loop.time()
         try:
             for attempt in range(ROUNDS):
                 now = timestamp(self._now())
-                try:
-                    writes = self._plan(kind, key, now)
-                    if entry.refusal is not None and entry.due is not None:  # touched before its retry is due
-                        refusal = entry.refusal
-                        if self._plan(kind, key, refusal.now) == refusal.writes:
-                            self._lanes.still_refused(entry, asyncio.get_running_loop().time())
-                            return
-                    if writes and not attempt and self._postponed(entry, started):
-                        return
-                except PlanError as error:
-                    self._rejected(entry, Refusal((), now), ApiError(0, "PlanFailed", str(error)))
+                writes = self._writes_to_send(entry, now, started=None if attempt else started)
+                if writes is None:
                     return
                 try:
                     again = False
@@ -240,15 +233,10 @@ class Writer:
                         again |= await self._send(kind, key, write)
                         wrote = True
                 except ApiError as error:
-                    if not await self._conflict(kind, key, writes, error):
-                        self._failed(entry, Refusal(writes, now), error)
-                        return
                     conflicts += 1
-                    if conflicts >= CONFLICTS:
-                        self.stats.retries += 1
-                        self._lanes.retry(entry, asyncio.get_running_loop().time())
-                        return
-                    continue
+                    if await self._may_repeat(entry, Refusal(writes, now), error, conflicts):
+                        continue
+                    return
                 if not again:
                     break
         except _Gone:
@@ -261,6 +249,37 @@ class Writer:
             raise
         self._repeats.finished(entry.key, started, loop.time(), wrote=wrote)
         self._lanes.done(entry)
+
+    async def _may_repeat(self, entry: Entry, refusal: Refusal, error: ApiError, conflicts: int) -> bool:
+        """Return whether to plan again at once after a failed write. Otherwise give the entry its next state."""
+        if not await self._conflict(*entry.key, refusal.writes, error):
+            self._failed(entry, refusal, error)
+            return False
+        if conflicts >= CONFLICTS:
+            self.stats.retries += 1
+            self._lanes.retry(entry, asyncio.get_running_loop().time())
+            return False
+        return True
+
+    def _writes_to_send(self, entry: Entry, now: str, *, started: float | None) -> tuple[Write, ...] | None:
+        """Plan an object's writes. If they must not be sent now, give the entry its next state and return None.
+
+        `started` is the time of the first attempt, or None in a later one.
+        """
+        kind, key = entry.key
+        try:
+            writes = self._plan(kind, key, now)
+            if entry.refusal is not None and entry.due is not None:  # touched before its retry is due
+                refusal = entry.refusal
+                if self._plan(kind, key, refusal.now) == refusal.writes:
+                    self._lanes.still_refused(entry, asyncio.get_running_loop().time())
+                    return None
+            if writes and started is not None and self._postponed(entry, started):
+                return None
+        except PlanError as error:
+            self._rejected(entry, Refusal((), now), ApiError(0, "PlanFailed", str(error)))
+            return None
+        return writes
 
     def _postponed(self, entry: Entry, now: float) -> bool:
         """Postpone the object if its writes repeat (`repeats.py`), and return whether it was postponed."""

@@ -71,21 +71,7 @@ def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
     """Yield an error for each flag that is invalid or conflicts with another."""
     if settings.cert_manager_ipsec_cert and not settings.cert_manager_issuer_name:
         yield "--cert-manager-ipsec-cert needs --cert-manager-issuer-name"
-    cidrs = {
-        "--default-cidr": settings.default_cidr,
-        "--node-switch-cidr": settings.node_switch_cidr,
-        "--service-cluster-ip-range": ",".join(settings.service_cluster_ip_range),
-    }
-    unread = {name for name, value in cidrs.items() if not address.protocol(value.replace(" ", ""))}
-    for name in sorted(unread):
-        yield f"{name} {cidrs[name]!r} must be one CIDR or one per family, such as 10.16.0.0/16,fd00:10:16::/112"
-    readable = {name: value for name, value in cidrs.items() if name not in unread}
-    for name, value in readable.items():
-        if special := address.special_range(value):
-            yield f"{name} {value} overlaps the special range {special}"
-    for one, other in combinations(readable, 2):
-        if address.overlaps(readable[one], readable[other]):
-            yield f"{one} {readable[one]} overlaps {other} {readable[other]}"
+    yield from _cidr_problems(settings)
     if settings.network_type == UNDERLAY and not settings.default_interface_name:
         yield "--network-type=vlan needs --default-interface-name"
     if settings.ovsdb_inactivity_timeout <= settings.ovsdb_con_timeout:
@@ -98,6 +84,24 @@ def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
             "--leader-elect-lease-duration must be longer than --leader-elect-renew-deadline, "
             "which must be longer than 1.2 times --leader-elect-retry-period"
         )
+
+
+def _cidr_problems(settings: argparse.Namespace) -> Iterator[str]:
+    cidrs = {
+        "--default-cidr": settings.default_cidr,
+        "--node-switch-cidr": settings.node_switch_cidr,
+        "--service-cluster-ip-range": ",".join(settings.service_cluster_ip_range),
+    }
+    unread = {name for name, value in cidrs.items() if not address.protocol(value.replace(" ", ""))}
+    for name in sorted(unread):
+        yield f"{name} {cidrs[name]!r} must be one CIDR or one per family, such as 10.16.0.0/16,fd00:10:16::/112"
+    readable = {name: value for name, value in cidrs.items() if name not in unread}
+    for name, value in readable.items():
+        if special := address.special_range(value):
+            yield f"{name} {value} overlaps the special range {special}"
+    for first, second in combinations(readable, 2):
+        if address.overlaps(readable[first], readable[second]):
+            yield f"{first} {readable[first]} overlaps {second} {readable[second]}"
 
 
 def compile_options(settings: argparse.Namespace) -> Options:

@@ -316,14 +316,17 @@ class Committer:
             elif key not in deferred:
                 self._deferred.clear(key)
                 done.append(key)
-        for key in done:
-            self._touched.pop(key, None)
-        for emptied in (taken, self._touched):
-            if not emptied:
-                emptied.clear()  # frees the dict's table, which popping does not
+        self._forget_touches(done)
         self._wake.set()
         if done and self._on_commit is not None:
             self._on_commit(done)
+
+    def _forget_touches(self, keys: Iterable[RowKey]) -> None:
+        for key in keys:
+            self._touched.pop(key, None)
+        for emptied in (self._taken, self._touched):
+            if not emptied:
+                emptied.clear()  # frees the dict's table, which popping does not
 
     # -- replies
 

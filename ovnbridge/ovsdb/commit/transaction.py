@@ -111,35 +111,19 @@ class Transaction:
     def build(self, fence: Fence | None, fence_rows: Mapping[str, Mapping[str, Any]]) -> None:
         """Build `operations` from the added changes."""
         self._drop_orphans()
-        inserts: dict[int, list[tuple[RowKey, Insert]]] = {}
-        updates: list[tuple[RowKey, Update]] = []
-        deletes: list[tuple[int, RowKey, Delete]] = []
-        for key, changes in self._changes.items():
-            rank = self._facts[key[0]].rank
-            for change in changes:
-                if isinstance(change, Insert):
-                    inserts.setdefault(rank, []).append((key, change))
-                elif isinstance(change, Update):
-                    updates.append((key, change))
-                elif isinstance(change, Mutate):
-                    self._key = key
-                    self._mutate(change)
-                else:
-                    deletes.append((rank, key, change))
+        inserts, updates, deletes = self._by_kind()
         if fence is not None:
             for wait in fence.waits(fence_rows):
                 self._append(wait)
             self.waits = len(self.operations)
-        for _, ranked in sorted(inserts.items()):
-            for key, insert in ranked:
-                self._insert(key, insert)
+        for key, insert in inserts:
+            self._insert(key, insert)
         for key, update in updates:
             self._update(key, update)
-        deletes.sort(key=lambda item: -item[0])
-        final = [made for _, key, delete in deletes if (made := self._delete(key, delete))]
+        final = [made for key, delete in deletes if (made := self._delete(key, delete))]
         self._append_mutations()
         if deletes:
-            self._delete_dependents({delete.uuid: key for _, key, delete in deletes})
+            self._delete_dependents({delete.uuid: key for key, delete in deletes})
         for key, deletion in final:
             self._append(deletion, key)
         if not any(self.owners):  # nothing can be sent yet
@@ -149,6 +133,30 @@ class Transaction:
         owning = {key for owners in self.owners for key in owners}
         whole = len(owning) == len(self._changes)
         self.keys = list(self._changes) if whole else [key for key in self._changes if key in owning]
+
+    def _by_kind(self) -> tuple[list[tuple[RowKey, Insert]], list[tuple[RowKey, Update]], list[tuple[RowKey, Delete]]]:
+        """Merge the mutations, and return the other changes. Inserts go by ascending rank, deletions by descending."""
+        inserts = []
+        updates = []
+        deletes = []
+        for key, changes in self._changes.items():
+            for change in changes:
+                if isinstance(change, Insert):
+                    inserts.append((key, change))
+                elif isinstance(change, Update):
+                    updates.append((key, change))
+                elif isinstance(change, Mutate):
+                    self._key = key
+                    self._mutate(change)
+                else:
+                    deletes.append((key, change))
+        inserts.sort(key=self._rank)
+        deletes.sort(key=self._rank, reverse=True)
+        return inserts, updates, deletes
+
+    def _rank(self, entry: tuple[RowKey, Change]) -> int:
+        (table, _), _ = entry
+        return self._facts[table].rank
 
     def stale(self, results: list[Any], rows: Rows) -> set[RowKey]:
         """Return the keys to diff again after a commit: they matched no row, or refer to a missing one.
