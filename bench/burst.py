@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import orjson
+import msgspec
 
 from bench import rest
 from bench.generate import ALLOCATED, Cluster, namespace_name, new_pod, owner, pod_name
@@ -112,7 +112,7 @@ class Driver:
             f"{namespace_name(self._cluster, i)}/{pod_name(self._cluster, i)}" for i in range(first, first + count)
         }
         sent: dict[str, float] = {}
-        bodies = [(obj["metadata"], orjson.dumps(obj)) for obj in self._new(first, count)]
+        bodies = [(obj["metadata"], msgspec.json.encode(obj)) for obj in self._new(first, count)]
 
         async def post(client: Rest, job: tuple[dict[str, str], bytes]) -> None:
             meta, body = job
@@ -133,7 +133,7 @@ class Driver:
     async def delete(self, first: int, count: int, deadline: float) -> Outcome:
         """Delete the pods of a burst, and wait until their addresses are released."""
         owners = {owner(self._cluster, i) for i in range(first, first + count)}
-        body = orjson.dumps({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0})
+        body = msgspec.json.encode({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0})
 
         async def remove(client: Rest, index: int) -> None:
             where = rest.path("", "v1", "pods", namespace_name(self._cluster, index), pod_name(self._cluster, index))

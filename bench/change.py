@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-import orjson
+import msgspec
 
 from bench import rest
 from bench.generate import ALLOCATED, Cluster, namespace_name, new_pod, pod_name, policy, posted
@@ -99,7 +99,7 @@ class Changes:
         began = time.monotonic()
         await rest.create(self._client, "", "v1", "pods", new_pod(cluster, index))
         while time.monotonic() < began + 30:
-            obj = orjson.loads(await self._client.request("GET", where))
+            obj = msgspec.json.decode(await self._client.request("GET", where))
             if ALLOCATED in obj["metadata"].get("annotations", {}):
                 break
             await asyncio.sleep(0.004)
@@ -118,7 +118,7 @@ class Changes:
 
     async def label(self, number: int) -> None:
         """Change a namespace's label, so that its pods join or leave the peers of other namespaces' policies."""
-        body = orjson.dumps({"metadata": {"labels": {"team": f"team-{number % 10}"}}})
+        body = msgspec.json.encode({"metadata": {"labels": {"team": f"team-{number % 10}"}}})
         await self._client.request(
             "PATCH", rest.path("", "v1", "namespaces", "", namespace_name(self._cluster, 0)), body, MERGE
         )

@@ -18,7 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
 
 from bench.ovsdb import Raw, checked
 from ovnbridge.node.linux import netlink, netns
@@ -41,7 +41,7 @@ class Bare:
     async def start(self) -> None:
         """Start monitoring the Interface table."""
         wanted = {"Interface": {"columns": ["name", "external_ids"]}}
-        await self._raw.send("monitor", orjson.dumps(["Open_vSwitch", "bare", wanted]))
+        await self._raw.send("monitor", msgspec.json.encode(["Open_vSwitch", "bare", wanted]))
 
     def _look(self, updates: Any) -> None:
         for row in updates.get("Interface", {}).values():
@@ -50,7 +50,7 @@ class Bare:
                 self._installed.set()
 
     async def _transact(self, *operations: Any) -> list[Any]:
-        return checked(await self._raw.send("transact", orjson.dumps(["Open_vSwitch", *operations])))
+        return checked(await self._raw.send("transact", msgspec.json.encode(["Open_vSwitch", *operations])))
 
     async def add(self, path: str) -> None:
         """Connect the sandbox."""

@@ -16,7 +16,7 @@ from collections import deque
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import orjson
+import msgspec
 
 from bench import rest
 from bench.generate import ALLOCATED, CIDR, FIRST, SUBNET, Cluster, mac, pod_annotations
@@ -81,9 +81,9 @@ class Minimal:
         labels = {"ovn.kubernetes.io/subnet": SUBNET, "ovn.kubernetes.io/node-name": node, SUBNET: ""}
         meta = {"name": f"{name}.{namespace}", "labels": {**labels, "ovn.kubernetes.io/ip_reserved": "false"}}
         body = {"apiVersion": "kubeovn.io/v1", "kind": "IP", "metadata": meta, "spec": spec}
-        await client.request("POST", rest.path("kubeovn.io", "v1", "ips"), orjson.dumps(body))
+        await client.request("POST", rest.path("kubeovn.io", "v1", "ips"), msgspec.json.encode(body))
         patch = {"metadata": {"annotations": pod_annotations(_TEMPLATE, self._number)}}
-        await client.request("PATCH", rest.path("", "v1", "pods", namespace, name), orjson.dumps(patch), MERGE)
+        await client.request("PATCH", rest.path("", "v1", "pods", namespace, name), msgspec.json.encode(patch), MERGE)
 
 
 class Reading(NamedTuple):
@@ -105,12 +105,12 @@ async def read_everything(address: Address, nb: Ovsdb) -> Reading:
                 where = f"{rest.path(group, 'v1', plural)}?limit=500" + (f"&continue={token}" if token else "")
                 page = await client.request("GET", where)
                 size += len(page)
-                token = orjson.loads(page)["metadata"].get("continue", "")
+                token = msgspec.json.decode(page)["metadata"].get("continue", "")
                 if not token:
                     break
     async with connect(nb) as raw:
         wanted = {"Logical_Switch_Port": {"columns": COLUMNS}, "Port_Group": {"columns": ["name", "ports"]}}
-        await raw.send("monitor", orjson.dumps(["OVN_Northbound", "floor", wanted]))
+        await raw.send("monitor", msgspec.json.encode(["OVN_Northbound", "floor", wanted]))
         size += raw.received
     return Reading(time.monotonic() - started, time.process_time() - cpu, size)
 
@@ -125,11 +125,11 @@ async def insert_rate(
     texts = []
     for start in range(0, len(ports), batch):
         operations = insert_ports(switch, ports[start : start + batch])
-        texts.append(orjson.dumps(["OVN_Northbound", *operations]))
+        texts.append(msgspec.json.encode(["OVN_Northbound", *operations]))
     async with connect(nb) as raw:
         if monitor:
             wanted = {"Logical_Switch_Port": {"columns": COLUMNS}}
-            await raw.send("monitor", orjson.dumps(["OVN_Northbound", "floor", wanted]))
+            await raw.send("monitor", msgspec.json.encode(["OVN_Northbound", "floor", wanted]))
         started = time.monotonic()
         flying: deque[asyncio.Future[list[Any]]] = deque()
         for text in texts:
@@ -144,7 +144,7 @@ async def insert_rate(
 async def reading(kubeconfig: Path, nb: Ovsdb) -> Reading:
     """Run `read_everything` in a separate process. In the bench's own heap it takes up to 50 % longer."""
     command = (sys.executable, "-m", "bench.floor", kubeconfig, nb.file.parent)
-    return Reading(*orjson.loads(await asyncio.to_thread(subprocess.check_output, command)))
+    return Reading(*msgspec.json.decode(await asyncio.to_thread(subprocess.check_output, command)))
 
 
 def main() -> None:
@@ -153,7 +153,7 @@ def main() -> None:
     if what.isdigit():
         asyncio.run(Minimal(address, int(what)).run())
     else:
-        print(orjson.dumps([*asyncio.run(read_everything(address, Ovsdb(Path(what))))]).decode())
+        print(msgspec.json.encode([*asyncio.run(read_everything(address, Ovsdb(Path(what))))]).decode())
 
 
 if __name__ == "__main__":

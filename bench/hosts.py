@@ -18,7 +18,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
 import yaml
 from ovnbridge_lab.kubernetes import find_binaries
 
@@ -175,7 +175,7 @@ async def _change(client: Rest, kernel: Kernel, service: int, number: int) -> fl
     endpoints = [_endpoint(address), *(_endpoint(_address(service, n)) for n in range(1, ENDPOINTS))]
     where = rest.path("discovery.k8s.io", "v1", "endpointslices", "default", f"s{service}")
     began = time.monotonic()
-    await client.request("PATCH", where, orjson.dumps({"endpoints": endpoints}), MERGE)
+    await client.request("PATCH", where, msgspec.json.encode({"endpoints": endpoints}), MERGE)
     await kernel.names(address)
     return time.monotonic() - began
 

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any, Self
 
 import msgspec
-import orjson
 
 from bench.processes import BenchError, Child, until
 
@@ -96,7 +95,7 @@ def log_counts(log: bytes) -> Counter[str]:
             break
         counts["transactions"] += 1
         counts["bytes"] += size
-        for table, rows in orjson.loads(log[end + 1 : place]).items():
+        for table, rows in msgspec.json.decode(log[end + 1 : place]).items():
             if not table.startswith("_"):
                 counts[table] += len(rows)
     return counts
@@ -131,8 +130,8 @@ class Raw:
         while buffer:
             end = _document_end(buffer)
             try:
-                message = orjson.loads(buffer[:end])
-            except orjson.JSONDecodeError:
+                message = msgspec.json.decode(buffer[:end])
+            except ValueError:
                 break
             self._handle(message)
             buffer = buffer[end:]
@@ -140,7 +139,7 @@ class Raw:
 
     def _handle(self, message: dict[str, Any]) -> None:
         if message.get("method") == "echo":
-            self._writer.write(orjson.dumps({"id": message["id"], "result": message["params"], "error": None}))
+            self._writer.write(msgspec.json.encode({"id": message["id"], "result": message["params"], "error": None}))
         elif message.get("method"):
             self.on_update(message["params"])
         elif (future := self._waiting.pop(message["id"], None)) and not future.done():
@@ -158,7 +157,7 @@ class Raw:
 
     async def transact(self, *operations: Any) -> list[Any]:
         """Run one transaction."""
-        results: list[Any] = await self.send("transact", orjson.dumps(["OVN_Northbound", *operations]))
+        results: list[Any] = await self.send("transact", msgspec.json.encode(["OVN_Northbound", *operations]))
         return checked(results)
 
     def close(self) -> None:
@@ -209,7 +208,7 @@ class Ports:
         """Start monitoring."""
         raw.on_update = lambda params: self._apply(params[1])
         request = {"Logical_Switch_Port": {"columns": ["name"]}}
-        self._apply(await raw.send("monitor", orjson.dumps(["OVN_Northbound", "ports", request])))
+        self._apply(await raw.send("monitor", msgspec.json.encode(["OVN_Northbound", "ports", request])))
 
     def _apply(self, updates: Any) -> None:
         for uuid, row in updates.get("Logical_Switch_Port", {}).items():

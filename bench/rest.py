@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import orjson
+import msgspec
 import yaml
 
 MERGE = "application/merge-patch+json"
@@ -140,7 +140,7 @@ async def pool(address: Address, jobs: Iterable[Any], work: Callable[[Rest, Any]
 async def version(address: Address, where: str) -> str:
     """Return the current resourceVersion of a collection."""
     async with connection(address) as rest:
-        page = orjson.loads(await rest.request("GET", f"{where}?limit=1"))
+        page = msgspec.json.decode(await rest.request("GET", f"{where}?limit=1"))
     return str(page["metadata"]["resourceVersion"])
 
 
@@ -152,7 +152,7 @@ async def watch(address: Address, where: str, since: str) -> AsyncIterator[tuple
     while True:
         async with connection(address) as rest:
             async for line in rest.lines(f"{where}?watch=1&resourceVersion={since}&timeoutSeconds=3000"):
-                event = orjson.loads(line)
+                event = msgspec.json.decode(line)
                 if event["type"] == "ERROR":
                     raise Refused(event["object"].get("code", 0), line)
                 since = event["object"]["metadata"]["resourceVersion"]
@@ -170,7 +170,7 @@ async def create(rest: Rest, group: str, version: str, plural: str, obj: Any) ->
     """Create an object unless it exists."""
     where = path(group, version, plural, obj["metadata"].get("namespace", ""))
     try:
-        return await rest.request("POST", where, orjson.dumps(obj))
+        return await rest.request("POST", where, msgspec.json.encode(obj))
     except Refused as refusal:
         if refusal.code != 409:
             raise

@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
 import yaml
 
 from bench import floor, rest
@@ -144,7 +144,7 @@ async def first_pod(found: World, deadline: float) -> tuple[float, float]:
 
         async def annotated() -> bool:
             found.controller.child.check()
-            obj = orjson.loads(await client.request("GET", rest.path("", "v1", "pods", namespace, name)))
+            obj = msgspec.json.decode(await client.request("GET", rest.path("", "v1", "pods", namespace, name)))
             return ALLOCATED in obj["metadata"].get("annotations", {})
 
         await until(annotated, "first pod annotated", deadline, 0.02)

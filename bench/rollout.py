@@ -13,7 +13,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
 
 from bench import rest
 from bench.generate import ADDRESS, Cluster, address, namespace_name, new_pod, pod_name
@@ -36,7 +36,7 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
     async with world(settings, directory, cluster) as found, connect(found.nb) as raw:
         vips = Vips()
         raw.on_update = lambda params: vips.take(params[-1])
-        columns = orjson.dumps(["OVN_Northbound", None, {"Load_Balancer": {"columns": ["vips"]}}])
+        columns = msgspec.json.encode(["OVN_Northbound", None, {"Load_Balancer": {"columns": ["vips"]}}])
         vips.take(await raw.send("monitor", columns))
         async with rest.connection(found.address) as client:
             for number in range(services):
@@ -133,7 +133,7 @@ async def _roll(found: World, vips: Vips, number: int) -> float:
         async def publish(ending: dict[int, str]) -> None:
             endpoints = [_endpoint(cluster, index, ip) for index, ip in running.items()]
             endpoints += [_endpoint(cluster, index, ip, ends=True) for index, ip in ending.items()]
-            await client.request("PATCH", place, orjson.dumps({"endpoints": endpoints}), MERGE)
+            await client.request("PATCH", place, msgspec.json.encode({"endpoints": endpoints}), MERGE)
 
         for old in list(running):
             new = cluster.pods + old
@@ -156,7 +156,7 @@ async def _address(client: Rest, where: str) -> str:
     """Wait for a new pod's address, and return it."""
     ends = time.monotonic() + LONGEST
     while time.monotonic() < ends:
-        annotations = orjson.loads(await client.request("GET", where))["metadata"].get("annotations", {})
+        annotations = msgspec.json.decode(await client.request("GET", where))["metadata"].get("annotations", {})
         if ADDRESS in annotations:
             return str(annotations[ADDRESS])
         await asyncio.sleep(0.01)

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-import orjson
+import msgspec
 
 from bench.ovsdb import Raw, checked
 
@@ -31,7 +31,7 @@ class SimulatedChassis:
         """The node of each port. The caller adds a port before it creates the pod."""
 
     async def _transact(self, operations: list[Any]) -> list[Any]:
-        return checked(await self._raw.send("transact", orjson.dumps(["OVN_Southbound", *operations])))
+        return checked(await self._raw.send("transact", msgspec.json.encode(["OVN_Southbound", *operations])))
 
     async def register(self, addresses: Mapping[str, str]) -> None:
         """Insert a Chassis for each node name and address. It has the features of a real one."""
@@ -54,7 +54,9 @@ class SimulatedChassis:
         """Bind each port of a simulated node when it appears, until cancelled."""
         self._raw.on_update = lambda params: self._seen(params[1])
         wanted = {"columns": ["logical_port", "mac"], "select": {"modify": False}}
-        self._seen(await self._raw.send("monitor", orjson.dumps(["OVN_Southbound", "ports", {"Port_Binding": wanted}])))
+        self._seen(
+            await self._raw.send("monitor", msgspec.json.encode(["OVN_Southbound", "ports", {"Port_Binding": wanted}]))
+        )
         while await self._work.wait():
             self._work.clear()
             while self._unbound:

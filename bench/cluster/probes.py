@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-import orjson
+import msgspec
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
@@ -82,7 +82,7 @@ class Probes:
             "spec": {"nodeName": node, "containers": [{"name": "main", "image": "x"}]},
         }
         async with rest.connection(self._api) as client:
-            uid = orjson.loads(await rest.create(client, "", "v1", "pods", pod))["metadata"]["uid"]
+            uid = msgspec.json.decode(await rest.create(client, "", "v1", "pods", pod))["metadata"]["uid"]
         result = json.loads(await self._call("ADD", node, name, uid, namespace))
         root = f"/proc/{self._lab.component(f'cni-{node}').pid}/root"
         address = result["ips"][0]["address"].partition("/")[0]

@@ -7,7 +7,7 @@ import itertools
 import time
 from collections.abc import Iterator
 
-import orjson
+import msgspec
 
 from bench import generate, rest
 from bench.cluster import probes
@@ -44,7 +44,7 @@ class Workload:
 
     async def _patch(self, kind: tuple[str, str, str], space: str, name: str, patch: Object) -> None:
         async with rest.connection(self._api) as client:
-            await client.request("PATCH", rest.path(*kind, space, name), orjson.dumps(patch), rest.MERGE)
+            await client.request("PATCH", rest.path(*kind, space, name), msgspec.json.encode(patch), rest.MERGE)
 
     async def start(self) -> None:
         """Create the pods that send and answer probes, with their policies and their Service."""

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import orjson
+import msgspec
 import yaml
 
 from ovnbridge.model.resource import Resource
@@ -128,7 +128,7 @@ class Client:
         parameters: Mapping[str, str] | None = None,
     ) -> Object:
         assert self._session is not None
-        data = None if body is None else orjson.dumps(body)
+        data = None if body is None else msgspec.json.encode(body)
         headers = {"Content-Type": content_type} if data is not None else None
         async with self._session.request(
             method, self._server + path, data=data, headers=headers, params=parameters
@@ -136,7 +136,7 @@ class Client:
             text = await response.read()
             if response.status >= 400:
                 raise _api_error(response.status, text)
-        answer: Object = orjson.loads(text)
+        answer: Object = msgspec.json.decode(text)
         return answer
 
     async def watch(self, resource: Resource, version: str, **parameters: str) -> AsyncIterator[tuple[str, Object]]:
@@ -160,7 +160,7 @@ class Client:
                 *lines, rest = (rest + chunk).split(b"\n")
                 for line in lines:
                     if line:
-                        event = orjson.loads(line)
+                        event = msgspec.json.decode(line)
                         if event["type"] == "ERROR":
                             raise ApiError(event["object"].get("code", 500), event["object"].get("reason", ""), "watch")
                         yield event["type"], event["object"]
@@ -172,8 +172,8 @@ CONNECTION_ERRORS = (aiohttp.ClientError, OSError, asyncio.TimeoutError)
 
 def _api_error(status: int, text: bytes) -> ApiError:
     try:
-        value = orjson.loads(text)
-    except orjson.JSONDecodeError:
+        value = msgspec.json.decode(text)
+    except ValueError:
         return ApiError(status, "", text[:200].decode(errors="replace"))
     if not isinstance(value, dict):
         return ApiError(status, "", str(value)[:200])

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 import aiohttp.web
-import orjson
+import msgspec
 
 from ovnbridge_lab.errors import LabError
 
@@ -85,14 +85,14 @@ class ControlServer:
 
 async def _arguments(request: aiohttp.web.Request) -> dict[str, Any]:
     text = await request.read()
-    value = orjson.loads(text) if text else {}
+    value = msgspec.json.decode(text) if text else {}
     if not isinstance(value, dict):
         raise LabError("arguments must be an object")
     return value
 
 
 def _json(value: Any) -> aiohttp.web.Response:
-    return aiohttp.web.Response(body=orjson.dumps(value), content_type="application/json")
+    return aiohttp.web.Response(body=msgspec.json.encode(value), content_type="application/json")
 
 
 @aiohttp.web.middleware

@@ -22,7 +22,6 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 import msgspec
-import orjson
 
 import ovnbridge
 import ovnbridge_lab
@@ -147,7 +146,7 @@ class Launcher:
             )
             try:
                 while line := await reader.readline():
-                    report = orjson.loads(line)
+                    report = msgspec.json.decode(line)
                     if "ready" in report:
                         return
                     if "error" in report:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import orjson
+import msgspec
 
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.launch import supervisor_pid
@@ -45,7 +45,7 @@ class Remote:
             connector = aiohttp.UnixConnector(str(self.paths.control))
             self._session = aiohttp.ClientSession(connector=connector, timeout=_CONTROL_TIMEOUT)
         method = "GET" if body is None else "POST"
-        data = None if body is None else orjson.dumps(body)
+        data = None if body is None else msgspec.json.encode(body)
         try:
             async with self._session.request(method, f"http://lab{path}", data=data) as response:
                 text = await response.read()
@@ -53,7 +53,7 @@ class Remote:
             raise LabError(f"lab {self.name} does not answer: {error}") from error
         if response.status >= 400:
             raise LabError(text.decode(errors="replace"))
-        return orjson.loads(text)
+        return msgspec.json.decode(text)
 
     async def status(self) -> dict[str, Any]:
         status: dict[str, Any] = await self.ask("/status")
@@ -64,7 +64,7 @@ class Remote:
         connection = _UnixConnection(str(self.paths.control))
         try:
             connection.request("GET", "/status")
-            status: dict[str, Any] = orjson.loads(connection.getresponse().read())
+            status: dict[str, Any] = msgspec.json.decode(connection.getresponse().read())
         except OSError as error:
             raise LabError(f"lab {self.name} does not answer: {error}") from error
         finally:

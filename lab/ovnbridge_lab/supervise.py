@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-import orjson
 import structlog
 
 from ovnbridge.model.resource import POD
@@ -292,7 +291,7 @@ class Supervisor:
 def say(value: dict[str, Any]) -> None:
     """Write one line of JSON to the launcher. After `detach`, it goes to the log."""
     try:
-        os.write(1, orjson.dumps(value) + b"\n")
+        os.write(1, msgspec.json.encode(value) + b"\n")
     except BrokenPipeError:
         pass
 

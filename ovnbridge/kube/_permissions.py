@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-import orjson
+import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import Resource
@@ -36,10 +36,12 @@ async def is_unserved(connection: Connection, resource: Resource) -> bool:
     if not resource.group:
         return False
     try:
-        groups = orjson.loads(await connection.request("GET", "/apis"))["groups"]
+        groups = msgspec.json.decode(await connection.request("GET", "/apis"))["groups"]
         versions = [version for group in groups if group["name"] == resource.group for version in group["versions"]]
         for version in versions:
-            served = orjson.loads(await connection.request("GET", f"/apis/{version['groupVersion']}"))["resources"]
+            served = msgspec.json.decode(await connection.request("GET", f"/apis/{version['groupVersion']}"))[
+                "resources"
+            ]
             if any(kind["name"] == resource.plural for kind in served):
                 return False
     except ApiError:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-import orjson
+import msgspec
 
 from ovnbridge.kube.lanes import ObjectKey
 from ovnbridge.kube.plan import Write
@@ -33,7 +33,7 @@ class PrunedFields:
         sent = {part: write.body[part] for part in _PARTS if part in write.body}
         if not sent:
             return
-        stored = orjson.loads(reply)
+        stored = msgspec.json.decode(reply)
         dropped = set(_dropped(sent, stored, ""))
         if not dropped:
             return

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-import orjson
+import msgspec
 
 from ovnbridge.kube.connection import Connection
 
@@ -15,6 +15,7 @@ LIFETIME: Final = 600
 async def request_token(connection: Connection, namespace: str, account: str, audience: str, timeout: float) -> str:
     """Return a token of a service account for one audience. Raises ApiError."""
     spec = {"audiences": [audience], "expirationSeconds": LIFETIME}
-    body = orjson.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
+    body = msgspec.json.encode({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
     path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
-    return str(orjson.loads(await connection.request("POST", path, body=body, timeout=timeout))["status"]["token"])
+    reply = await connection.request("POST", path, body=body, timeout=timeout)
+    return str(msgspec.json.decode(reply)["status"]["token"])

@@ -16,7 +16,6 @@ from typing import Any, Literal, TypeAlias
 
 import aiohttp
 import msgspec
-import orjson
 
 from ovnbridge.kube.credentials import Credentials, load_credentials
 from ovnbridge.kube.kubeconfig import CredentialsError
@@ -381,8 +380,8 @@ def _plain(value: Any) -> Any:
 
 def _object(reply: bytes) -> dict[str, Any]:
     try:
-        value = orjson.loads(reply)
-    except orjson.JSONDecodeError as error:
+        value = msgspec.json.decode(reply)
+    except (ValueError, RecursionError) as error:
         raise ApiError(0, "Unreachable", f"reply is not JSON: {reply[:80]!r}") from error
     if not isinstance(value, dict):
         raise ApiError(0, "Unreachable", f"reply is not an object: {reply[:80]!r}")

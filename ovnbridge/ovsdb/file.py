@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-import orjson
+import msgspec
 
 from ovnbridge.model.ovn import OPTIONAL_TABLES
 from ovnbridge.ovsdb.dumps import documents, is_readable, is_table_dump, read_readable, read_table_dump
@@ -32,7 +32,7 @@ def read_file(path: Path, stand_in: Path = NB_SCHEMA) -> tuple[dict[str, Any], W
     data = path.read_bytes()
     if data.startswith(b"OVSDB "):
         return (*read_log(data), True)
-    known: dict[str, Any] = orjson.loads(stand_in.read_bytes())
+    known: dict[str, Any] = msgspec.json.decode(stand_in.read_bytes())
     try:
         found = documents(data)
     except ValueError as error:
@@ -52,7 +52,7 @@ def read_file(path: Path, stand_in: Path = NB_SCHEMA) -> tuple[dict[str, Any], W
 def _schema_of_dump(columns: Mapping[str, set[str]], known: dict[str, Any], path: Path) -> dict[str, Any]:
     """Infer a dump's schema: the one at `path` if its columns match, or else `known` limited to the dump's columns."""
     if path.is_file():
-        installed: dict[str, Any] = orjson.loads(path.read_bytes())
+        installed: dict[str, Any] = msgspec.json.decode(path.read_bytes())
         if {name: set(table["columns"]) for name, table in installed["tables"].items()} == dict(columns):
             return installed
     if not set(columns) & set(known["tables"]):
@@ -94,7 +94,7 @@ class FileDatabase:
     @classmethod
     def empty(cls, tables: Iterable[str], schema: Path = NB_SCHEMA) -> FileDatabase:
         """Return a database without rows."""
-        database = cls(DatabaseSchema.from_json(orjson.loads(schema.read_bytes())))
+        database = cls(DatabaseSchema.from_json(msgspec.json.decode(schema.read_bytes())))
         database.rows = {table: {} for table in tables}
         return database
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-import orjson
+import msgspec
 
 _BLANK = b" \t\r\n"
 _OPEN = ord("{")
@@ -54,8 +54,8 @@ class Framer:
             try:
                 if not proper:
                     raise FramingError("blanks, or no document")
-                documents.append(orjson.loads(self._joined()))
-            except ValueError:  # invalid, or the guess is inside a literal, or the document continues
+                documents.append(msgspec.json.decode(self._joined()))
+            except (ValueError, RecursionError):  # invalid, or the guess is inside a literal, or the document continues
                 self._depth, self._in_literal, self._carry = 0, False, b""
                 documents += self._feed(self._joined(restart=True) + chunk[seam:])
                 break
@@ -144,6 +144,6 @@ class Framer:
     def _take(self) -> Any:
         document = self._joined(restart=True)
         try:
-            return orjson.loads(document)
-        except orjson.JSONDecodeError as error:
+            return msgspec.json.decode(document)
+        except (ValueError, RecursionError) as error:
             raise FramingError(str(error)) from error

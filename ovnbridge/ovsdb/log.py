@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-import orjson
+import msgspec
 
 STANDALONE: Final = b"OVSDB JSON "
 CLUSTER: Final = b"OVSDB CLUSTER "
@@ -99,8 +99,8 @@ def _records(data: bytes, magic: bytes) -> Iterator[Any]:
         if hashlib.sha1(body, usedforsecurity=False).hexdigest().encode() != checksum:
             raise ValueError(f"damaged at byte {position}: the checksum of a record is wrong")
         try:
-            yield orjson.loads(body)
-        except orjson.JSONDecodeError as error:
+            yield msgspec.json.decode(body)
+        except (ValueError, RecursionError) as error:
             raise ValueError(f"damaged at byte {position}: {error}") from error
         position = end + 1 + length
     if data[position:].strip():
@@ -129,17 +129,17 @@ def _composite(spec: Any) -> bool:
 def _difference(before: Any, change: Any) -> Any:
     """Apply a difference to a set or map: remove elements that are in both, and add or replace the others."""
     if change and isinstance(change, list) and change[0] == "map":
-        entries = {orjson.dumps(k): (k, v) for k, v in (before[1] if before else ())}
+        entries = {msgspec.json.encode(k): (k, v) for k, v in (before[1] if before else ())}
         for key, value in change[1]:
-            name = orjson.dumps(key)
+            name = msgspec.json.encode(key)
             if name in entries and entries[name][1] == value:
                 del entries[name]
             else:
                 entries[name] = (key, value)
         return ["map", [list(entry) for entry in entries.values()]]
-    elements = {orjson.dumps(atom): atom for atom in _atoms(before)}
+    elements = {msgspec.json.encode(atom): atom for atom in _atoms(before)}
     for atom in _atoms(change):
-        name = orjson.dumps(atom)
+        name = msgspec.json.encode(atom)
         if name in elements:
             del elements[name]
         else:

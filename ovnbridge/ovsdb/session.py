@@ -13,7 +13,7 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias
 
-import orjson
+import msgspec
 
 from ovnbridge.ovsdb.errors import ProtocolError, RequestError, SessionLost, Unsendable
 from ovnbridge.ovsdb.framing import Framer, FramingError
@@ -33,8 +33,8 @@ def encoded(value: Any) -> bytes:
     NUL characters are rejected: although they are valid JSON, the server closes the connection on them.
     """
     try:
-        text = orjson.dumps(value)
-    except TypeError as error:
+        text = msgspec.json.encode(value)
+    except (TypeError, UnicodeEncodeError) as error:
         raise Unsendable(str(error)) from None
     if b"\\u0000" in text and _NUL.search(text):
         raise Unsendable("a text holds a NUL character")
@@ -151,7 +151,7 @@ class Session:
             gc.enable()
 
     def _reply(self, message_id: Any, result: Any) -> None:
-        self._writer.write(orjson.dumps({"result": result, "error": None, "id": message_id}))
+        self._writer.write(msgspec.json.encode({"result": result, "error": None, "id": message_id}))
 
     async def _dispatch(self) -> None:
         while True:

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-import orjson
+import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.address import host_family
@@ -238,12 +238,12 @@ async def _own_selector(connection: Connection, settings: argparse.Namespace) ->
 async def _read_selector(connection: Connection, settings: argparse.Namespace) -> str:
     if not settings.pod_name:
         return ""
-    pod = orjson.loads(await connection.request("GET", POD.path(settings.pod_namespace, settings.pod_name)))
+    pod = msgspec.json.decode(await connection.request("GET", POD.path(settings.pod_namespace, settings.pod_name)))
     owners = pod["metadata"].get("ownerReferences", ())
     owner = next((o["name"] for o in owners if o["kind"] == DAEMON_SET.kind), "")
     if not owner:
         return ""
-    found = orjson.loads(await connection.request("GET", DAEMON_SET.path(settings.pod_namespace, owner)))
+    found = msgspec.json.decode(await connection.request("GET", DAEMON_SET.path(settings.pod_namespace, owner)))
     return ",".join(f"{key}={value}" for key, value in found["spec"]["selector"].get("matchLabels", {}).items())
 
 

@@ -11,7 +11,7 @@ import os
 import re
 from typing import Final
 
-import orjson
+import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.observe.log import logger
@@ -36,7 +36,7 @@ async def check_kubernetes(connection: Connection) -> None:
     backoff = Backoff(first=1.0, longest=60.0)
     while True:
         try:
-            version = str(orjson.loads(await connection.request("GET", "/version"))["gitVersion"])
+            version = str(msgspec.json.decode(await connection.request("GET", "/version"))["gitVersion"])
         except (ApiError, ValueError, KeyError, TypeError) as error:
             if isinstance(error, ApiError) and not 400 <= error.status < 429:
                 await asyncio.sleep(backoff.next())

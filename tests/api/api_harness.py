@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import orjson
+import msgspec
 import yaml
 from ovnbridge_lab.api import ApiServer
 
@@ -151,13 +151,13 @@ class Client:
         data = None
         if body is not None:
             headers["Content-Type"] = kind
-            data = body if isinstance(body, bytes) else orjson.dumps(body)
+            data = body if isinstance(body, bytes) else msgspec.json.encode(body)
         async with self._session.request(
             method, self.backend.url + path, data=data, headers=headers, params=query, ssl=self.backend.tls or True
         ) as response:
             raw = await response.read()
             is_json = "json" in response.headers.get("Content-Type", "")
-            return Answer(response.status, orjson.loads(raw) if is_json else raw, response.headers)
+            return Answer(response.status, msgspec.json.decode(raw) if is_json else raw, response.headers)
 
     async def get(self, path: str, **query: str) -> Answer:
         return await self.request("GET", path, **query)
@@ -193,7 +193,7 @@ class Watch:
             line = await self._response.content.readline()
         if not line:
             raise EOFError
-        event: Object = orjson.loads(line)
+        event: Object = msgspec.json.decode(line)
         return event
 
     async def take(self, count: int) -> list[Object]:

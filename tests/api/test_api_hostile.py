@@ -6,7 +6,7 @@ import copy
 from collections.abc import Iterator
 from typing import Any
 
-import orjson
+import msgspec
 import pytest
 from api_harness import Object, config_map, deployment, pod, service, widget, widget_crd
 from hypothesis import HealthCheck, given, settings
@@ -157,7 +157,7 @@ def spoilt(obj: Object, data: st.DataObject) -> Object:
 def is_refusal(refusal: ApiError) -> None:
     """The one 500 is the real server's own: a resource version on a create."""
     assert 400 <= refusal.code < 500 or "resourceVersion" in refusal.message
-    assert orjson.dumps(refusal.status())
+    assert msgspec.json.encode(refusal.status())
 
 
 def unwritten(machine: Machine, resource: Resource, key: tuple[str, str]) -> None:
@@ -168,7 +168,7 @@ def unwritten(machine: Machine, resource: Resource, key: tuple[str, str]) -> Non
 @pytest.mark.parametrize("name", SEEDS, ids=lambda name: name[2])
 def test_the_seeds_are_accepted(machine: Machine, name: tuple[str, str, str]) -> None:
     resource = machine.registry.get(*name)
-    made = orjson.loads(machine.create(*name, copy.deepcopy(SEEDS[name])))
+    made = msgspec.json.decode(machine.create(*name, copy.deepcopy(SEEDS[name])))
     key = (made["metadata"].get("namespace", ""), made["metadata"]["name"])
     assert render(resource, [made], None, "Object")["rows"]
     if resource.plural != "customresourcedefinitions":
@@ -188,7 +188,7 @@ def test_spoilt_objects(machine: Machine, name: tuple[str, str, str], data: st.D
     except ApiError as refusal:
         is_refusal(refusal)
     else:
-        render(resource, [orjson.loads(made)], None, "Object")
+        render(resource, [msgspec.json.decode(made)], None, "Object")
 
 
 @pytest.mark.parametrize("name", [name for name in SEEDS if name[2] != "customresourcedefinitions"], ids=lambda n: n[2])
@@ -216,4 +216,4 @@ def test_spoilt_patches(machine: Machine, name: tuple[str, str, str], kind: str,
         is_refusal(refusal)
     else:
         assert code == 200
-        render(resource, [orjson.loads(made)], None, "Object")
+        render(resource, [msgspec.json.decode(made)], None, "Object")

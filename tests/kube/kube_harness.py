@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from typing import Any
 
-import orjson
+import msgspec
 from aiohttp import web
 
 from ovnbridge.engine.items import ObjectItem
@@ -124,7 +124,7 @@ def pod_value(name: str, uid: str, **annotations: str) -> Pod:
 
 
 def event(type_: str, obj: Any) -> bytes:
-    return orjson.dumps({"type": type_, "object": obj}) + b"\n"
+    return msgspec.json.encode({"type": type_, "object": obj}) + b"\n"
 
 
 def bookmark(version: int) -> bytes:
@@ -144,7 +144,7 @@ def _reply(value: Any) -> web.Response:
         return value
     if value.get("kind") == "Status":
         return web.json_response(value, status=value["code"])
-    return web.Response(body=orjson.dumps(value), content_type="application/json")
+    return web.Response(body=msgspec.json.encode(value), content_type="application/json")
 
 
 class Scripted:

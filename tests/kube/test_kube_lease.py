@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 
-import orjson
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -78,7 +78,7 @@ class Store:
         if method == "GET":
             if self.lease is None:
                 raise ApiError(404, "NotFound", "")
-            return orjson.dumps(self.lease)
+            return msgspec.json.encode(self.lease)
         assert body is not None
         if method == "POST":
             if self.lease is not None:
@@ -90,8 +90,8 @@ class Store:
         self.version += 1
         self.lease = {**body, "metadata": {**body["metadata"], "resourceVersion": str(self.version), "uid": "u"}}
         for queue in self.watchers:
-            queue.put_nowait(orjson.dumps({"type": "MODIFIED", "object": self.lease}))
-        return orjson.dumps(self.lease)
+            queue.put_nowait(msgspec.json.encode({"type": "MODIFIED", "object": self.lease}))
+        return msgspec.json.encode(self.lease)
 
 
 class Link:
@@ -110,7 +110,7 @@ class Link:
         try:
             async with asyncio.timeout(timeout):
                 await self._trouble()
-                reply = self.store.apply(method, None if body is None else orjson.loads(body))
+                reply = self.store.apply(method, None if body is None else msgspec.json.decode(body))
                 await self._trouble()  # it landed, and nobody knows
                 await asyncio.sleep(self.slow)
                 return reply
@@ -372,7 +372,9 @@ def test_a_failing_watch_does_not_prolong_a_rivals_lease() -> None:
         async def failing(path: str, params: Any, *, idle_timeout: float) -> AsyncIterator[bytes]:
             while True:
                 await asyncio.sleep(7.0)
-                yield orjson.dumps({"type": "ERROR", "object": {"kind": "Status", "code": 500, "reason": "Broken"}})
+                yield msgspec.json.encode(
+                    {"type": "ERROR", "object": {"kind": "Status", "code": 500, "reason": "Broken"}}
+                )
 
         standby.stream = failing  # type: ignore[method-assign]
         leading = asyncio.ensure_future(candidate(elector(dead, "one"), "one", referee))

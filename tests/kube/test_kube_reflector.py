@@ -8,7 +8,7 @@ import time
 from types import SimpleNamespace
 from typing import Any
 
-import orjson
+import msgspec
 import pytest
 from kube_harness import (
     Cut,
@@ -181,7 +181,7 @@ async def test_a_reply_is_in_the_cache_before_its_event(server: ApiServer, conne
         await reflector.synced.wait()
         reply = await connection.request("GET", "/api/v1/namespaces/default/pods/a")
         patched = await connection.patch(POD, "default", "a", {"metadata": {"annotations": {"x": "1"}}})
-        reflector.observe(orjson.dumps(patched))
+        reflector.observe(msgspec.json.encode(patched))
         assert table.tables["Pod"]["default/a"].metadata.annotations == {"x": "1"}
         reflector.observe(reply)
         assert table.tables["Pod"]["default/a"].metadata.annotations == {"x": "1"}
@@ -541,7 +541,7 @@ async def test_a_list_keeps_what_it_cannot_read_and_what_is_equal() -> None:
 @pytest.mark.parametrize("depth", [2000, 9999])
 async def test_a_deeply_nested_field_stops_nothing(depth: int) -> None:
     script = Scripted()
-    deep = orjson.dumps(pod_at("deep", 11)).replace(
+    deep = msgspec.json.encode(pod_at("deep", 11)).replace(
         b'"spec":{', b'"spec":{"x":' + b"[" * depth + rb'"]\"["' + b"]" * depth + b","
     )
     script.lists = [page(10, pod_at("a", 3))]

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
 import pytest
 
 from ovnbridge.ovsdb.client import Database
@@ -168,7 +168,7 @@ class Meddler:
             while data := await upstream.read(1 << 16):
                 for message in framer.feed(data):
                     method = message.get("method") or asked[message["id"]]
-                    writer.write(orjson.dumps(self.meddle(method, message)))
+                    writer.write(msgspec.json.encode(self.meddle(method, message)))
 
         with contextlib.suppress(OSError):
             await asyncio.wait(

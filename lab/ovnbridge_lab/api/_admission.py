@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-import orjson
+import msgspec
 
 from . import actions, errors
 from ._webhook_client import CallError, WebhookClient
@@ -79,7 +79,7 @@ class Admission:
             if not webhooks:
                 return apply(body, write.options)
             dry_run = dataclasses.replace(write.options, dry_run=True, warnings=[])
-            proposed = orjson.loads(apply(copy.deepcopy(body), dry_run)[1])
+            proposed = msgspec.json.decode(apply(copy.deepcopy(body), dry_run)[1])
             warnings = await self._review(webhooks, write, _request(write, attributes, proposed, entry))
             if stored.get(write.key) is entry:
                 break

@@ -7,7 +7,7 @@ import functools
 import ssl
 
 import aiohttp
-import orjson
+import msgspec
 
 from .errors import Object
 from .store import Store
@@ -44,7 +44,7 @@ class WebhookClient:
         try:
             async with self._session.post(
                 url,
-                data=orjson.dumps({**_REVIEW, "request": request}),
+                data=msgspec.json.encode({**_REVIEW, "request": request}),
                 headers={"Content-Type": "application/json"},
                 ssl=_trusting(client_config.get("caBundle", "")),
                 server_hostname=server_name,
@@ -52,7 +52,7 @@ class WebhookClient:
                 allow_redirects=False,
                 raise_for_status=True,
             ) as reply:
-                review = orjson.loads(await reply.read())
+                review = msgspec.json.decode(await reply.read())
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise CallError(f"failed to call webhook: {str(error) or type(error).__name__}") from error
         return _response(review, request["uid"])

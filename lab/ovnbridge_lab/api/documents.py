@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import orjson
+import msgspec
 from aiohttp import web
 
 from . import errors
@@ -41,11 +41,11 @@ class Documents:
                 return answer(found)
             raise errors.no_such_path()
         if path in ("/api", "/apis") and "as=APIGroupDiscoveryList" in accept and "v=v2;" in accept + ";":
-            return answer(orjson.dumps(self._discovery.aggregated(core=path == "/api")), content_type=AGGREGATED)
+            return answer(msgspec.json.encode(self._discovery.aggregated(core=path == "/api")), content_type=AGGREGATED)
         document = self._discovery_document(path)
         if document is None:
             raise errors.no_such_path()
-        return answer(orjson.dumps(document))
+        return answer(msgspec.json.encode(document))
 
     def _discovery_document(self, path: str) -> Object | None:
         parts = path.strip("/").split("/")

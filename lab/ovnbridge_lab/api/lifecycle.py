@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-import orjson
+import msgspec
 
 from . import errors
 from .errors import Object
@@ -81,7 +81,7 @@ class Lifecycle:
             "kind": resource.plural,
             "uid": entry.uid,
         }
-        return 200, orjson.dumps(errors.success(details))
+        return 200, msgspec.json.encode(errors.success(details))
 
     @staticmethod
     def _check_preconditions(resource: Resource, entry: Entry, options: DeleteOptions) -> None:
@@ -123,7 +123,7 @@ class Lifecycle:
     def _mark(self, collection: Collection, entry: Entry, obj: Object, finalizers: list[str], grace: int) -> bytes:
         """Mark an object as being deleted, or shorten its grace period if it already is."""
         meta = obj["metadata"]
-        before = orjson.dumps(obj)
+        before = msgspec.json.encode(obj)
         if "deletionTimestamp" not in meta:
             meta["deletionTimestamp"] = now(grace)
             meta["deletionGracePeriodSeconds"] = grace
@@ -139,7 +139,7 @@ class Lifecycle:
         if collection is self._namespaces:
             obj["status"] = {**obj.get("status", {}), "phase": "Terminating"}
             meta.pop("deletionGracePeriodSeconds", None)
-        if orjson.dumps(obj) == before:
+        if msgspec.json.encode(obj) == before:
             return entry.data
         return collection.write(entry.key, obj).data
 
@@ -147,7 +147,7 @@ class Lifecycle:
         """Remove an object whose last finalizer an update removed. Returns its final form as the update's response."""
         resource.collection.remove(key)
         obj["metadata"]["resourceVersion"] = str(self._store.version)
-        return orjson.dumps(resource.stored(obj))
+        return msgspec.json.encode(resource.stored(obj))
 
     # -- garbage collection
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-import orjson
+import msgspec
 
 from . import errors, patches
 from .defaults import apply_defaults
@@ -119,7 +119,7 @@ class Objects:
         if key in resource.collection.objects:
             raise errors.already_exists(resource.group, resource.plural, key[1])
         if options.dry_run:
-            return orjson.dumps(obj)
+            return msgspec.json.encode(obj)
         entry = resource.collection.write(key, resource.stored(obj))
         self._written(resource, obj)
         return resource.text(entry.data)
@@ -258,7 +258,7 @@ class Objects:
         if same_but_version(obj, live):
             return resource.text(entry.data)
         if options.dry_run:
-            return orjson.dumps(obj)
+            return msgspec.json.encode(obj)
         if self._released(resource, obj) and self.removal is not None:
             return resource.text(self.removal(resource, entry.key, obj))
         written = resource.collection.write(entry.key, resource.stored(obj))

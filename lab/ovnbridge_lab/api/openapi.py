@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-import orjson
+import msgspec
 
 from . import protobuf
 from .errors import Object
@@ -94,19 +94,19 @@ class OpenApi:
         return self._cache[name]
 
     def v2_json(self) -> bytes:
-        return self._cached("v2.json", lambda: orjson.dumps(self._v2()))
+        return self._cached("v2.json", lambda: msgspec.json.encode(self._v2()))
 
     def v2_protobuf(self) -> bytes:
         return self._cached("v2.pb", lambda: protobuf.openapi_document(self._v2()))
 
     def v3_index(self) -> bytes:
-        return self._cached("v3", lambda: orjson.dumps(self._v3_index()))
+        return self._cached("v3", lambda: msgspec.json.encode(self._v3_index()))
 
     def v3(self, name: str) -> bytes | None:
         found = [resource for resource in self._registry if self._v3_name(resource) == name]
         if not found:
             return None
-        return self._cached(f"v3/{name}", lambda: orjson.dumps(self._v3(found)))
+        return self._cached(f"v3/{name}", lambda: msgspec.json.encode(self._v3(found)))
 
     def _schemas(self, resources: list[Resource]) -> dict[str, Any]:
         schemas: dict[str, Any] = {}

@@ -13,7 +13,7 @@ import copy
 from collections.abc import Callable, Mapping
 from typing import Any
 
-import orjson
+import msgspec
 
 from .errors import ApiError, Object
 
@@ -300,7 +300,7 @@ class Apply:
         def identity(item: Any) -> bytes:
             if not isinstance(item, dict):
                 raise ApiError(400, f"an element of a list with keys {keys} is not an object: {item!r}")
-            return orjson.dumps([item.get(key, defaults[key]) for key in keys])
+            return msgspec.json.encode([item.get(key, defaults[key]) for key in keys])
 
         wanted = {identity(item): item for item in applied}
         earlier = {identity(item): item for item in before}

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import base64
+import json
 import re
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import unquote
 
-import orjson
+import msgspec
 import yaml
 
 from . import errors
@@ -90,12 +91,12 @@ def delete_options(body: Object, query: Query) -> DeleteOptions:
 
 
 def encode_continue(version: int, after: Key) -> str:
-    return base64.urlsafe_b64encode(orjson.dumps([version, *after])).decode().rstrip("=")
+    return base64.urlsafe_b64encode(msgspec.json.encode([version, *after])).decode().rstrip("=")
 
 
 def decode_continue(token: str) -> tuple[int, Key]:
     try:
-        version, namespace, name = orjson.loads(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
+        version, namespace, name = msgspec.json.decode(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
         return int(version), (str(namespace), str(name))
     except ValueError as error:
         raise ApiError(400, "continue key is not valid") from error
@@ -104,12 +105,12 @@ def decode_continue(token: str) -> tuple[int, Key]:
 def from_yaml(body: bytes) -> Any:
     """Parse a YAML body. Timestamps remain strings, as in JSON."""
     if body.lstrip()[:1] == b"{":
-        return orjson.loads(body)
+        return msgspec.json.decode(body)
     parsed = yaml.load(body, Loader=_TextDates)
     try:
         # YAML allows keys and numbers that JSON does not.
-        return orjson.loads(orjson.dumps(parsed, option=orjson.OPT_NON_STR_KEYS))
-    except TypeError as error:
+        return json.loads(json.dumps(parsed, allow_nan=False))
+    except (TypeError, ValueError) as error:
         raise ApiError(400, f"the body of the request has no JSON form: {error}") from error
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-import orjson
+import msgspec
 
 from .errors import Cause
 
@@ -25,7 +25,7 @@ def path_text(path: Path) -> str:
 
 
 def json_text(value: Any) -> str:
-    return orjson.dumps(value).decode()
+    return msgspec.json.encode(value).decode()
 
 
 class Report:

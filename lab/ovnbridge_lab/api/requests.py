@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any
 from urllib.parse import parse_qsl
 
-import orjson
+import msgspec
 import yaml
 from aiohttp import web
 
@@ -101,9 +101,11 @@ class Requests:
         accept = request.headers.get("Accept", "")
         if "as=Table" in accept:
             include = query.get("includeObject", "Metadata")
-            return "table", lambda data: orjson.dumps(tables.render(resource, [resource.decode(data)], None, include))
+            return "table", lambda data: msgspec.json.encode(
+                tables.render(resource, [resource.decode(data)], None, include)
+            )
         if "as=PartialObjectMetadata" in accept:
-            return "metadata", lambda data: orjson.dumps(tables.partial(orjson.loads(data)))
+            return "metadata", lambda data: msgspec.json.encode(tables.partial(msgspec.json.decode(data)))
         return "object", resource.text
 
     def _get(self, request: web.BaseRequest, resource: Resource, target: Target) -> web.Response:
@@ -177,18 +179,20 @@ class Requests:
             entries = entries[:limit]
         if form == "table":
             objects = [resource.decode(entry.data) for entry in entries]
-            return answer(orjson.dumps(tables.render(resource, objects, meta, query.get("includeObject", "Metadata"))))
+            return answer(
+                msgspec.json.encode(tables.render(resource, objects, meta, query.get("includeObject", "Metadata")))
+            )
         if form == "metadata":
-            items = [orjson.dumps(tables.partial(entry.decode())) for entry in entries]
+            items = [msgspec.json.encode(tables.partial(entry.decode())) for entry in entries]
             head: Object = {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
         else:
             head = {"kind": resource.list_kind, "apiVersion": resource.group_version}
             items = [resource.text(entry.data) for entry in entries]
             if resource.builtin:
                 # Items of a builtin list carry no type, as on the real server.
-                cut = len(orjson.dumps({"apiVersion": resource.group_version, "kind": resource.kind}))
+                cut = len(msgspec.json.encode({"apiVersion": resource.group_version, "kind": resource.kind}))
                 items = [b"{" + item[cut:] for item in items]
-        start = orjson.dumps({**head, "metadata": meta})[:-1]
+        start = msgspec.json.encode({**head, "metadata": meta})[:-1]
         return answer(b'%s,"items":[%s]}' % (start, b",".join(items)))
 
     def _entries(self, resource: Resource, namespace: str, selector: Selector, query: Query) -> tuple[list[Entry], int]:
@@ -242,8 +246,8 @@ class Requests:
         try:
             if "yaml" in kind or yaml_too:
                 return from_yaml(body)
-            return orjson.loads(body)
-        except (orjson.JSONDecodeError, yaml.YAMLError, UnicodeDecodeError) as error:
+            return msgspec.json.decode(body)
+        except (ValueError, RecursionError, yaml.YAMLError) as error:
             raise ApiError(400, f"the body of the request could not be decoded: {error}") from error
 
     @staticmethod
@@ -330,7 +334,7 @@ class Requests:
                 items.append(resource.text(entry.data))
                 self._lifecycle.delete(resource, entry.key, options)
         head = {"kind": resource.list_kind, "apiVersion": resource.group_version}
-        start = orjson.dumps({**head, "metadata": {"resourceVersion": str(self._store.version)}})[:-1]
+        start = msgspec.json.encode({**head, "metadata": {"resourceVersion": str(self._store.version)}})[:-1]
         return warned(answer(b'%s,"items":[%s]}' % (start, b",".join(items))), write_options)
 
     # -- subresources --------------------------------------------------------------------------------------
@@ -358,12 +362,12 @@ class Requests:
         self, request: web.BaseRequest, resource: Resource, key: Key, options: WriteOptions
     ) -> web.Response:
         if request.method == "GET":
-            return answer(orjson.dumps(self._scale.get(resource, key)))
+            return answer(msgspec.json.encode(self._scale.get(resource, key)))
         if request.method == "PUT":
-            return answer(orjson.dumps(self._scale.put(resource, key, await self._object(request), options)))
+            return answer(msgspec.json.encode(self._scale.put(resource, key, await self._object(request), options)))
         kind = self._patch_kind(request, resource)
         patch = await self._body(request, yaml_too=kind == "application/apply-patch+yaml")
-        return answer(orjson.dumps(self._scale.patch(resource, key, kind, patch, options)))
+        return answer(msgspec.json.encode(self._scale.patch(resource, key, kind, patch, options)))
 
     def _action(self, resource: Resource, key: Key, sub: str, body: Object, options: WriteOptions) -> tuple[int, bytes]:
         """Handle the create-only subresources: a pod's binding and eviction, and a ServiceAccount's token."""
@@ -377,8 +381,8 @@ class Requests:
             inner = body.get("deleteOptions")
             self._lifecycle.delete(resource, key, delete_options(inner if isinstance(inner, dict) else {}, {}))
         elif sub == "token":
-            return 201, orjson.dumps(actions.token(body, *key))
-        return 201, orjson.dumps(errors.success({}, 201))
+            return 201, msgspec.json.encode(actions.token(body, *key))
+        return 201, msgspec.json.encode(errors.success({}, 201))
 
     async def _review(self, request: web.BaseRequest, resource: Resource) -> web.Response:
         if request.method != "POST":
@@ -386,7 +390,7 @@ class Requests:
         body = await self._object(request)
         status = actions.REVIEWS[resource.plural](body)
         obj = {"apiVersion": resource.group_version, "kind": resource.kind, "metadata": {}, **body, "status": status}
-        return answer(orjson.dumps(obj), 201)
+        return answer(msgspec.json.encode(obj), 201)
 
 
 def warned(response: web.Response, options: WriteOptions) -> web.Response:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from importlib import resources as package_data
 from typing import Any
 
-import orjson
+import msgspec
 
 from . import jsonpath
 from .errors import Object
@@ -72,10 +72,10 @@ class Resource:
 
     def text(self, data: bytes) -> bytes:
         """Convert a stored object's JSON to this version."""
-        return data if self.from_storage is None else orjson.dumps(self.from_storage(orjson.loads(data)))
+        return data if self.from_storage is None else msgspec.json.encode(self.from_storage(msgspec.json.decode(data)))
 
     def decode(self, data: bytes) -> Object:
-        obj: Object = orjson.loads(data)
+        obj: Object = msgspec.json.decode(data)
         return obj if self.from_storage is None else self.from_storage(obj)
 
     def stored(self, obj: Object) -> Object:
@@ -84,7 +84,7 @@ class Resource:
 
 def load_data() -> Object:
     packed = package_data.files(__package__).joinpath("data/openapi.json.gz").read_bytes()
-    data: Object = orjson.loads(gzip.decompress(packed))
+    data: Object = msgspec.json.decode(gzip.decompress(packed))
     return data
 
 

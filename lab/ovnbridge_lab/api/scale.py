@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-import orjson
+import msgspec
 
 from . import errors, jsonpath, patches
 from .errors import ApiError, Object
@@ -41,7 +41,7 @@ class ScaleView:
         if not obj["metadata"]["resourceVersion"]:
             obj["metadata"]["resourceVersion"] = str(entry.version)
         _, data = self._objects.update(resource, key, obj, options)
-        return scale_of(resource, orjson.loads(data))
+        return scale_of(resource, msgspec.json.decode(data))
 
     def patch(self, resource: Resource, key: Key, kind: str, patch: Any, options: WriteOptions) -> Object:
         scale = self.get(resource, key)

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
-import orjson
+import msgspec
 
 from .errors import Cause
 from .report import Check, Path, Report, json_text, path_text
@@ -154,7 +154,7 @@ def check_unique(value: list[Any], keys: list[str], path: Path, report: Report) 
     seen: set[str] = set()
     for index, item in enumerate(value):
         identity = {key: item.get(key) for key in keys} if keys and isinstance(item, dict) else item
-        text = orjson.dumps(identity, option=orjson.OPT_SORT_KEYS).decode()
+        text = msgspec.json.encode(identity, order="sorted").decode()
         if text in seen:
             report.broken.append(Cause(path_text((path, index)), f"Duplicate value: {text}", "FieldValueDuplicate"))
         seen.add(text)

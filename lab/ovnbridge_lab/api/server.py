@@ -12,7 +12,7 @@ import socket
 from collections import Counter
 from collections.abc import Sequence
 
-import orjson
+import msgspec
 from aiohttp import SocketFactoryType, web
 
 from . import proxy
@@ -146,7 +146,7 @@ def _error_response(refusal: ApiError) -> web.Response:
     headers = {"Content-Type": "application/json"}
     if refusal.retry_after is not None:
         headers["Retry-After"] = str(refusal.retry_after)
-    return web.Response(body=orjson.dumps(refusal.status()), status=refusal.code, headers=headers)
+    return web.Response(body=msgspec.json.encode(refusal.status()), status=refusal.code, headers=headers)
 
 
 def _make_request(message, payload, protocol, writer, task):  # type: ignore[no-untyped-def]

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-import orjson
+import msgspec
 
 from .errors import Object, expired
 from .selectors import EVERYTHING, Selector
@@ -39,7 +39,7 @@ class Entry:
         self.deleting = "deletionTimestamp" in meta
 
     def decode(self) -> Object:
-        obj: Object = orjson.loads(self.data)
+        obj: Object = msgspec.json.decode(self.data)
         return obj
 
 
@@ -67,7 +67,7 @@ class Change:
             assert self.old is not None
             obj = self.old.decode()
             obj["metadata"]["resourceVersion"] = str(self.version)
-            self.gone = orjson.dumps(obj)
+            self.gone = msgspec.json.encode(obj)
         return self.gone
 
     def seen_through(self, namespace: str, selector: Selector) -> tuple[str, bytes] | None:
@@ -138,7 +138,7 @@ class Collection:
         fields = {name: read(obj) for name, read in self.field_readers.items()}
         fields["metadata.name"] = key[1]
         fields["metadata.namespace"] = key[0]
-        entry = Entry(key, version, orjson.dumps(obj), obj, fields)
+        entry = Entry(key, version, msgspec.json.encode(obj), obj, fields)
         old = self.objects.get(key)
         if old is None:
             self._keys = None

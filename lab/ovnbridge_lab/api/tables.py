@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-import orjson
+import msgspec
 
 from . import jsonpath
 from .errors import Object
@@ -43,7 +43,7 @@ def _declared(column: Object) -> Column:
 
 
 def _as_json(value: Any) -> str:
-    return orjson.dumps(value).decode()
+    return msgspec.json.encode(value).decode()
 
 
 def partial(obj: Object) -> Object:

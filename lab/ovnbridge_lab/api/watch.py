@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
-import orjson
+import msgspec
 from aiohttp import web
 
 from .errors import ApiError, Object, expired
@@ -105,7 +105,7 @@ class WatchStream:
         if initial:
             meta["annotations"] = {INITIAL_EVENTS_END: "true"}
         obj = {"kind": self._resource.kind, "apiVersion": self._resource.group_version, "metadata": meta}
-        data = orjson.dumps(obj)
+        data = msgspec.json.encode(obj)
         return event("BOOKMARK", self._form(data) if self._form_key[1] == "table" else data)
 
     async def run(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -117,7 +117,7 @@ class WatchStream:
         except ApiError as error:
             # The real server responds with 200 and reports the 410 in the stream.
             await response.prepare(request)
-            await response.write(event("ERROR", orjson.dumps(error.status())))
+            await response.write(event("ERROR", msgspec.json.encode(error.status())))
             return response
         self._resource.collection.watchers.add(self._watcher)
         self._faults.opened(self)
@@ -144,7 +144,7 @@ class WatchStream:
                 texts, watcher.buffer = watcher.buffer, []
                 await response.write(b"".join(texts))
             if self._expired:
-                await response.write(event("ERROR", orjson.dumps(expired("too old resource version").status())))
+                await response.write(event("ERROR", msgspec.json.encode(expired("too old resource version").status())))
                 return
             if self._wake.is_set():
                 continue

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
 
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.errors import LabError
@@ -138,8 +138,8 @@ class Network:
             if path.suffix not in {".conflist", ".conf", ".json"}:
                 continue
             try:
-                value = orjson.loads(path.read_bytes())
-            except (orjson.JSONDecodeError, FileNotFoundError):
+                value = msgspec.json.decode(path.read_bytes())
+            except (ValueError, FileNotFoundError):
                 continue  # being written
             if "plugins" in value:
                 return dict(value)
@@ -179,7 +179,7 @@ class Network:
         )
         try:
             async with asyncio.timeout(_TIMEOUT):
-                out, error = await process.communicate(orjson.dumps(stdin))
+                out, error = await process.communicate(msgspec.json.encode(stdin))
         except TimeoutError:
             raise CniError(f"plug-in {plugin['type']}: no answer to {command} after {_TIMEOUT:g} s") from None
         finally:
@@ -192,8 +192,8 @@ class Network:
         if command != "ADD":
             return {}
         try:
-            answer = orjson.loads(out)
-        except orjson.JSONDecodeError:
+            answer = msgspec.json.decode(out)
+        except ValueError:
             raise CniError(f"plug-in {plugin['type']} {command}: its answer is not JSON: {out[:200]!r}") from None
         if not isinstance(answer, dict):
             raise CniError(f"plug-in {plugin['type']} {command}: its answer is not an object")
@@ -219,8 +219,8 @@ class Network:
 
 def _complaint(out: bytes, error: bytes, status: int) -> str:
     """Return a plug-in's CNI error message or, without one, its other output."""
-    with contextlib.suppress(orjson.JSONDecodeError):
-        value = orjson.loads(out)
+    with contextlib.suppress(ValueError):
+        value = msgspec.json.decode(out)
         if isinstance(value, dict) and "msg" in value:
             details = f": {value['details']}" if value.get("details") else ""
             return f"{value['msg']}{details} (code {value.get('code')})"

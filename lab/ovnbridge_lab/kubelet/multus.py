@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-import orjson
+import msgspec
 
 from ovnbridge.compile.workloads.networks import DEFAULT_NETWORK, NETWORKS, elements
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, NETWORK_ATTACHMENT_DEFINITION
@@ -30,7 +30,7 @@ async def attachments(client: Client, pod: Object) -> dict[str, Object]:
     found = {}
     for interface, element in requested.items():
         definition = await client.get(NETWORK_ATTACHMENT_DEFINITION, element.namespace, element.name)
-        found[interface] = {"name": element.name, **orjson.loads(definition["spec"]["config"])}
+        found[interface] = {"name": element.name, **msgspec.json.decode(definition["spec"]["config"])}
     return found
 
 

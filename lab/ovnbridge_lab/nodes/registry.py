@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import aiohttp.web
-import orjson
+import msgspec
 import structlog
 
 from ovnbridge_lab.namespaces import Namespaces
@@ -73,7 +73,7 @@ class Registry:
             message = f"{registry}/{name}@{digest} is not in the lab, and a digest has no stand-in: `lab load` it"
             return _refusal("MANIFEST_UNKNOWN", message)
         content = path.read_bytes()
-        kind = orjson.loads(content).get("mediaType", MANIFEST)
+        kind = msgspec.json.decode(content).get("mediaType", MANIFEST)
         return aiohttp.web.Response(body=content, content_type=kind, headers={"Docker-Content-Digest": digest})
 
     async def _blob(self, request: aiohttp.web.Request) -> aiohttp.web.StreamResponse:

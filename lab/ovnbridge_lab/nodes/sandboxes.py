@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-import orjson
+import msgspec
 
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.informer import key_of
@@ -31,8 +31,8 @@ def _network_namespaces(root: Path) -> dict[str, str]:
     found = {}
     for path in (root / _BUNDLES).glob("*/config.json"):
         try:
-            specification = orjson.loads(path.read_bytes())
-        except (OSError, orjson.JSONDecodeError):  # it is being removed or written
+            specification = msgspec.json.decode(path.read_bytes())
+        except (OSError, ValueError):  # it is being removed or written
             continue
         annotations = specification.get("annotations") or {}
         if annotations.get(f"{_ANNOTATION}container-type") != "sandbox":

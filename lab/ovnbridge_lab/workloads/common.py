@@ -8,7 +8,7 @@ import math
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-import orjson
+import msgspec
 
 from ovnbridge.model.resource import POD, Resource
 from ovnbridge_lab.client import ApiError, Client, Object
@@ -21,7 +21,7 @@ _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 def hash_of(value: object, length: int = 10) -> str:
     """Return a short hash of a value, for use in names."""
-    number = int.from_bytes(hashlib.sha256(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)).digest()[:12], "big")
+    number = int.from_bytes(hashlib.sha256(msgspec.json.encode(value, order="sorted")).digest()[:12], "big")
     digits = []
     for _ in range(length):
         number, digit = divmod(number, len(_ALPHABET))
