@@ -210,6 +210,15 @@ def test_a_component_gets_its_own_metadata_environment_and_port(chart: Chart) ->
     assert rendered.find("kube-ovn-controller") == chart.render().find("kube-ovn-controller")
 
 
+def test_a_setting_of_ovn_controller_does_not_restart_open_vswitch(chart: Chart) -> None:
+    default = chart.render()
+    changed = chart.render(nested({"ovnbridge.ovnController.logicalFlowCache": True}))
+    assert default.environment("ovn-controller")["OVN_ENABLE_LFLOW_CACHE"] == "false"
+    assert changed.environment("ovn-controller")["OVN_ENABLE_LFLOW_CACHE"] == "true"
+    assert changed.environment("ovn-controller")["OVN_TRIM_TIMEOUT_MS"] == "30000"
+    assert changed.find("ovs-ovn", "DaemonSet") == default.find("ovs-ovn", "DaemonSet")
+
+
 def test_monitoring_objects_and_extra_objects(chart: Chart) -> None:
     extra = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "{{ .Release.Name }}-extra"}}
     enabled = {"prometheusRule.enabled": True, "grafanaDashboards.enabled": True, "agent.serviceMonitor.enabled": True}
