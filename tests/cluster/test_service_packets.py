@@ -163,6 +163,28 @@ async def test_the_client_is_seen_where_the_policy_promises_it(cluster: Cluster,
         assert await ask(cluster, who, node(cluster, 2), HOST_PORT) == (node(cluster, 2), seen)
 
 
+async def test_the_policy_local_works_beside_a_centralized_gateway(cluster: Cluster, addresses: dict[str, str]) -> None:
+    """As with Kube-OVN, a node that is not the gateway masquerades, so that the reply returns to it."""
+    outside = cluster.lab.options.outside_addresses[0]
+    annotations = (await cluster.get("node", "node2"))["metadata"]["annotations"]
+    join, _ = annotations["ovn.kubernetes.io/ip_address"].split(",")
+
+    async def set_gateway(client_of_s2, **spec):
+        await cluster.lab.kubectl("patch", "subnet", "ovn-default", "--type=merge", "-p", json.dumps({"spec": spec}))
+        await settle(cluster.lab)
+
+        async def sees_clients():
+            answers = [await ask(cluster, "outside", node(cluster, number), LOCAL_PORT) for number in (1, 2)]
+            return answers == [(addresses["s1"], outside), (addresses["s2"], client_of_s2)]
+
+        await until(sees_clients, timeout=60, what=f"answers of both nodes with {spec}")
+
+    try:
+        await set_gateway(join, gatewayType="centralized", gatewayNode="node1")
+    finally:
+        await set_gateway(outside, gatewayType="distributed", gatewayNode=None)
+
+
 @pytest.mark.oldest_ovn
 async def test_no_endpoints_is_a_refusal(cluster: Cluster, addresses: dict[str, str]) -> None:
     for who in ("client", "node1"):

@@ -346,6 +346,9 @@ class _Packet:
             if not service.local:
                 to_backends.append(replace(arrival, sources=(JOIN.cidr(self.family),)))
             elif backend.node == node:
+                if self.cluster.subnet_of(backend).gateway_node not in (None, node):
+                    to_backends.append(replace(arrival, sources=(JOIN.cidr(self.family),), state=(True, "masqueraded")))
+                    continue
                 # The replies of a pod with a gateway go to that gateway.
                 hops = {way.hops[0] for way in ways_out(self.cluster, backend, self.family)}
                 to_backends.append(replace(arrival, certain=hops <= {Hop.NAT_OUTGOING, Hop.UNTRANSLATED}))

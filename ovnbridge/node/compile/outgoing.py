@@ -22,6 +22,7 @@ from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node import plan
+from ovnbridge.node.compile import _centralized
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, prefixes, ranges, ranges_of
@@ -44,6 +45,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
         return
     yield from interval_sets("translated", [found.cidr for found in reader.query(ranges) if found.translated])
     yield from interval_sets("nodes", [*reader.keys(TUNNEL_ENDS), *reader.query(_non_tunnel_ips)])
+    yield from _centralized.sets(reader)
     for ending, word in FAMILIES:
         yield nft_map(f"exceptions{ending}", f"typeof {word} saddr : verdict; flags interval;")
         yield nft_map(f"sources{ending}", f"typeof {word} saddr : {word} saddr; flags interval;")
@@ -121,6 +123,8 @@ def _rules() -> Iterator[str]:
         yield f'{balanced} {to_node} {_MASQUERADE} comment "IPVS, to a node"'
         yield f'{redirected} {word} saddr {subnets} {_MASQUERADE} comment "a Service, from a pod"'
         yield f'{redirected} {word} saddr {nodes} {_MASQUERADE} comment "a Service, from a node"'
+        for match in _centralized.matches(ending, word):
+            yield f'{match} {_MASQUERADE} comment "the gateway is another node"'
         yield f"{word} daddr {subnets} return"
         yield f'ct status dnat {word} saddr {subnets} {word} daddr {nodes} {_MASQUERADE} comment "a Service on a node"'
         yield f"{word} daddr {nodes} return"

@@ -1,0 +1,48 @@
+"""Masquerades the connections that this node redirects to a pod whose replies OVN would send to another node.
+
+With `externalTrafficPolicy: Local` or a `hostPort`, the client keeps its address. The reply of a pod in a centralized
+subnet then goes to the subnet's gateway node, which cannot undo this node's DNAT.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.node.compile.options import options
+from ovnbridge.node.compile.subnets import interval_sets, ranges_of
+
+_SET: Final = "gateway-elsewhere"
+
+
+def sets(reader: Reader) -> Iterator[Item]:
+    """Yield the sets of the centralized subnets whose egress does not always pass through this node."""
+    return interval_sets(_SET, reader.query(_cidrs))
+
+
+def matches(ending: str, word: str) -> Iterator[str]:
+    """Yield the matches of one IP family for redirected connections to those subnets."""
+    to_subnet = f"{word} daddr @{_SET}{ending}"
+    yield f"ct status dnat {to_subnet}"
+    yield f"ct original {word} daddr != @subnets{ending} {to_subnet}"  # IPVS sets no DNAT status.
+
+
+def _cidrs(reader: Reader) -> tuple[str, ...]:
+    cidrs: list[str] = []
+    for name in reader.keys("Subnet"):
+        if reader.query(_has_gateway_elsewhere, name):
+            cidrs += (subnet_range.cidr for subnet_range in reader.query(ranges_of, name))
+    return tuple(cidrs)
+
+
+def _has_gateway_elsewhere(reader: Reader, name: str) -> bool:
+    subnet = reader.get(Subnet, name)
+    if subnet is None or subnet.spec.gateway_type != "centralized":
+        return False
+    # With ECMP, no gateway is the active one, and each of the spec's can get a reply.
+    gateways = subnet.status.activate_gateway or subnet.spec.gateway_node
+    nodes = {gateway.partition(":")[0].strip() for gateway in gateways.split(",")}
+    return nodes != {options(reader).node_name}
