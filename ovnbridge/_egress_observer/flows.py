@@ -43,7 +43,8 @@ def parse(line: str) -> Flow | None:
     entry = _conntrack.parse(line)
     if entry is None:
         return None
-    before, after = entry.original, entry.translated
+    before = entry.original
+    after = entry.translated
     kinds = []
     if (before.source, before.source_port) != (after.source, after.source_port):
         kinds.append("snat")
@@ -51,7 +52,8 @@ def parse(line: str) -> Flow | None:
         kinds.append("dnat")
     if not kinds:
         return None
-    conntrack_id, counters = _ID.match(line), _COUNTERS.search(line)
+    conntrack_id = _ID.match(line)
+    counters = _COUNTERS.search(line)
     return Flow(
         family="ipv6" if ":" in before.source else "ipv4",
         protocol=_PROTOCOLS.get(entry.protocol_number, "other"),

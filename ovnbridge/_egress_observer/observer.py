@@ -178,7 +178,8 @@ class Collectors:
 @contextlib.asynccontextmanager
 async def _conntrack(*options: str) -> AsyncIterator[asyncio.StreamReader]:
     """Yield the output of `conntrack`, which the caller reads to its end. Raises OSError."""
-    pipe, nowhere = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
+    pipe = asyncio.subprocess.PIPE
+    nowhere = asyncio.subprocess.DEVNULL
     child = await asyncio.create_subprocess_exec("conntrack", *options, "-o", "id", stdout=pipe, stderr=nowhere)
     assert child.stdout is not None
     try:

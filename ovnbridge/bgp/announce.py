@@ -82,7 +82,8 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
 
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
     """Announce a pod's addresses from its IP objects. Its annotations may request an address that was rejected."""
-    pod, speaker = reader.get(Pod, key), _speaker(reader)
+    pod = reader.get(Pod, key)
+    speaker = _speaker(reader)
     if pod is None or speaker.gateway or pod.spec.host_network or not pod.spec.node_name or not alive(pod):
         return
     own = pod.metadata.annotation(BGP)
@@ -99,7 +100,8 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
-    service, speaker = reader.get(Service, key), _speaker(reader)
+    service = reader.get(Service, key)
+    speaker = _speaker(reader)
     if service is None or speaker.gateway or service.metadata.annotation(BGP) != "true":
         return
     if not reader.query(published_grants, service.metadata.namespace).may_announce():
@@ -111,7 +113,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _eip(reader: Reader, name: str) -> Iterator[Item]:
-    eip, speaker = reader.get(IptablesEIP, name), _speaker(reader)
+    eip = reader.get(IptablesEIP, name)
+    speaker = _speaker(reader)
     if eip is None or not speaker.gateway or eip.metadata.label(GATEWAY_LABEL) != speaker.gateway:
         return
     if eip.metadata.annotation(BGP) == "true" and eip.status.ready:

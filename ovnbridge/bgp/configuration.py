@@ -108,7 +108,8 @@ def networks(settings: Settings, have: Iterable[str], want: Iterable[str]) -> li
 
     An entry is a prefix, or `PREFIX via ADDRESS` if its next hop is not this speaker's node.
     """
-    before, after = frozenset(have), frozenset(want)
+    before = frozenset(have)
+    after = frozenset(want)
     changes = [f"no network {entry.partition(VIA)[0]}" for entry in sorted(before - after)]
     changes += [f"network {entry.replace(VIA, _OWN_MAP)}" for entry in sorted(after - before)]
     lines: list[str] = []

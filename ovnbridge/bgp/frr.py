@@ -164,7 +164,8 @@ class Engine:
         the attempt without BFD. A router that behaves as FRR does needs the attempt with it.
         """
         assert self._bgpd is not None
-        now, sessions = asyncio.get_running_loop().time(), await self.sessions()
+        now = asyncio.get_running_loop().time()
+        sessions = await self.sessions()
         states = {peer: sessions.get(shortest(peer), {}).get("bgpState") for peer in self._settings.neighbours}
         self._idle_since = {peer: self._idle_since.get(peer, now) for peer, state in states.items() if state == "Idle"}
         for peer, state in states.items():
@@ -208,7 +209,8 @@ class Engine:
     # -- processes
 
     async def _start(self) -> None:
-        settings, directory = self._settings, self._directory
+        settings = self._settings
+        directory = self._directory
         if not (self._programs / "bgpd").exists():
             raise Unusable(f"FRR's bgpd is not in {self._programs}: install the package frr, or set --frr-dir")
         shutil.rmtree(directory, ignore_errors=True)
@@ -271,7 +273,9 @@ class Engine:
             if vty is not None:
                 vty.close()
         self._bgpd = self._bfdd = None
-        self._hops, self._idle_since, self._without_bfd = {}, {}, {}
+        self._hops = {}
+        self._idle_since = {}
+        self._without_bfd = {}
         for name in reversed(self._children):
             child = self._children[name]
             if child.returncode is None:

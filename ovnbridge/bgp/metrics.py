@@ -48,7 +48,8 @@ async def publish(metrics: Metrics, engine: Engine, node: str) -> None:
 
 async def _peers(engine: Engine) -> dict[str, Any]:
     """Return bgpd's neighbours by address. While bgpd does not answer, return the configured ones without a state."""
-    sessions, settings = await engine.sessions(), engine._settings
+    sessions = await engine.sessions()
+    settings = engine._settings
     reported = {address: peer for address, peer in sessions.items() if isinstance(peer, dict)}
     return reported or {shortest(address): {"remoteAs": settings.neighbour_as} for address in settings.neighbours}
 

@@ -69,7 +69,8 @@ class KubernetesAccess:
     hint = "Paste a Kubernetes token, such as the output of `kubectl create token ACCOUNT`."
 
     def __init__(self, connection: Connection, *, clock: Callable[[], float] = time.monotonic) -> None:
-        self._connection, self._clock = connection, clock
+        self._connection = connection
+        self._clock = clock
         self._viewers: dict[bytes, tuple[float, Viewer]] = {}
         self._searches: dict[bytes, tuple[float, frozenset[str]]] = {}
         self._searching = asyncio.Lock()

@@ -73,7 +73,8 @@ async def _serve(values: argparse.Namespace, listening: socket.socket) -> None:
     from ovnbridge.console.access import LocalAccess
     from ovnbridge.console.start import started
 
-    access, stop = LocalAccess(), asyncio.Event()
+    access = LocalAccess()
+    stop = asyncio.Event()
     async with started(values, access, local=True) as (runner, snapshots):
         await snapshots.get()  # a wrong input is reported here, and not in the browser
         await web.SockSite(runner, listening).start()

@@ -137,7 +137,8 @@ class Connections:
     async def _poll(self) -> None:
         async with self._lock:
             page = await self._reader.read(self._cursor, EVERY_FLOW, _WHOLE_POLL)
-            self._cursor, self._nodes = page.cursor, page.nodes
+            self._cursor = page.cursor
+            self._nodes = page.nodes
             self._omitted += page.omitted
             self._take(page.flows)
 
@@ -157,7 +158,8 @@ class Connections:
         self._evict()
 
     def _add(self, flow: Flow) -> None:
-        rows, key = self._rows[ring_of(flow)], _Key(_connection(flow), flow.direction, flow.verdict)
+        rows = self._rows[ring_of(flow)]
+        key = _Key(_connection(flow), flow.direction, flow.verdict)
         kept = rows.pop(key, None)
         if kept is None:
             kept = _Kept(_compact(flow), flow.time, flow.time, flow.packets)
@@ -248,7 +250,8 @@ def for_tenant(flow: Flow, viewer: Viewer) -> Flow:
 
 def _connection(flow: Flow) -> tuple[object, ...]:
     """An address can pass to another pod, whose flows then get rows of their own."""
-    source, target = flow.source, flow.destination
+    source = flow.source
+    target = flow.destination
     # The two records of a connection between peered VPCs name different VPCs, but the same subnets.
     place = f"{source.subnet} {target.subnet}" if source.subnet and target.subnet else flow.vpc
     pods = f"{source.namespace}/{source.pod} {target.namespace}/{target.pod}"

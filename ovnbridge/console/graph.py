@@ -159,7 +159,8 @@ def _joined(*texts: str) -> str:
 def _vpcs(topology: Topology) -> Iterator[Item]:
     vpcs = topology.reader.all(Vpc)
     for vpc in sorted(vpcs, key=lambda vpc: (vpc.metadata.name != topology.default_vpc, vpc.metadata.name)):
-        name, spec = vpc.metadata.name, vpc.spec
+        name = vpc.metadata.name
+        spec = vpc.spec
         routes = (("Static route", f"{one.cidr} via {one.next_hop_ip}") for one in spec.static_routes[:_MOST_RULES])
         summary = "default VPC" if name == topology.default_vpc else ""
         yield _item("Vpc", name, ("Namespaces", _joined(*spec.namespaces)), *routes, summary=summary)
@@ -186,7 +187,8 @@ def _root(view: SubnetView | None) -> str:
 def _subnet(name: str, view: SubnetView | None, facts: Facts) -> Item:
     if view is None:
         return _item("Subnet", name, summary="not in effect")
-    usage, overlay = facts.usage.get(name), view.is_ovn and not view.vlan
+    usage = facts.usage.get(name)
+    overlay = view.is_ovn and not view.vlan
     return _item(
         "Subnet",
         name,
@@ -265,7 +267,8 @@ def _services_and_policies(facts: Facts, items: Sequence[Item]) -> Iterator[Item
         return tuple(name for name, labels in workloads.get(namespace, ()) if matches(labels))
 
     for key, service in sorted(facts.all("Service").items()):
-        spec, selector = service.spec, LabelSelector(match_labels=service.spec.selector)
+        spec = service.spec
+        selector = LabelSelector(match_labels=service.spec.selector)
         ports = _joined(*(f"{port.protocol.lower()}/{port.port}" for port in spec.ports or ()))
         addresses = _joined(*cluster_addresses(service), *outer_addresses(service))
         selects = selected(service.metadata.namespace, selector) if spec.selector else ()

@@ -39,7 +39,8 @@ class Overview(msgspec.Struct, frozen=True, kw_only=True):
 
 def overview(snapshot: Snapshot, viewer: Viewer) -> Overview:
     """Return what a viewer may see of the cluster's health."""
-    seen, subnets = visible(snapshot.graph, viewer), []
+    seen = visible(snapshot.graph, viewer)
+    subnets = []
     used: dict[str, int] = {}
     for item in seen.items:
         used[item.parent] = used.get(item.parent, 0) + len(item.pods)

@@ -55,7 +55,8 @@ class _Role:
             namespace=settings.console_namespace,
             agent_port=settings.agent_port,
         )
-        context, directory = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), settings.console_cert_dir
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        directory = settings.console_cert_dir
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         try:
             names = (f"ovnbridge-console.{values.namespace}.svc", "localhost")

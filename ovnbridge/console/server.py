@@ -51,7 +51,10 @@ class Console:
     """Answers the requests of browsers. With `local`, it accepts only the host names of loopback and uses no TLS."""
 
     def __init__(self, access: Access, snapshots: Snapshots, connections: Connections, *, local: bool) -> None:
-        self._access, self._snapshots, self._connections, self._local = access, snapshots, connections, local
+        self._access = access
+        self._snapshots = snapshots
+        self._connections = connections
+        self._local = local
         self._sessions = Sessions()
 
     def application(self) -> web.Application:
@@ -109,7 +112,8 @@ class Console:
 
     def _about(self, viewer: Viewer) -> web.Response:
         namespaces = sorted(viewer.namespaces) if viewer.namespaces is not None else None
-        live, exported = self._snapshots.live, self._connections._from_export
+        live = self._snapshots.live
+        exported = self._connections._from_export
         return _json({"user": viewer.name, "namespaces": namespaces, "live": live, "exported": exported})
 
     async def _session(self, request: web.Request) -> web.Response:
@@ -162,7 +166,8 @@ class Console:
         if not viewer.sees(question.namespace):
             raise Rejected(403, f"{question.namespace} is not one of your namespaces.")
         await self._connections._poll()
-        tally, nodes = self._connections._tally, self._connections._nodes_of_tally(viewer)
+        tally = self._connections._tally
+        nodes = self._connections._nodes_of_tally(viewer)
         suggestion = Suggestion(tally, question.namespace, viewer.sees)
         values = self._snapshots._values
         work = functools.partial(_suggest.suggest, question=question, suggestion=suggestion, values=values)

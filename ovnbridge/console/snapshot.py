@@ -84,7 +84,8 @@ async def take(values: argparse.Namespace) -> Snapshot:
     findings.sort(key=lambda finding: ("error", "warning", "note").index(finding.severity))
     daemons: list[status.Daemon] = []
     warnings: list[status.Happened] = []
-    has_nb, run = bool(values.nb), None
+    has_nb = bool(values.nb)
+    run = None
     if values.from_dir is None:
         connection = await open_connection(values.kubeconfig)
         try:

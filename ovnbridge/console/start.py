@@ -68,7 +68,8 @@ async def _of_source(values: argparse.Namespace, stack: AsyncExitStack) -> Conne
 
 async def _of_export(values: argparse.Namespace, snapshots: Snapshots) -> Connections:
     """Read exported files once. Raises InputError."""
-    files, reader = _files.ExportedFiles(_files.given(values)), _OnlyNodes()
+    files = _files.ExportedFiles(_files.given(values))
+    reader = _OnlyNodes()
     world = (await snapshots.get()).state.world
     connections = Connections(reader)
     remark("reading the exported flows")

@@ -79,7 +79,8 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
     topology = tracer.topology if tracer is not None else Topology(snapshot.state)
     walker = Walker(topology, tracer, tracer.eip_entry) if tracer else Walker(topology, WantedNetwork(topology))
     ends = Ends(snapshot.state, topology.reach, "", topology)
-    asked, question = question, _with_present_pods(topology, question)
+    asked = question
+    question = _with_present_pods(topology, question)
     replaced = [f"{gone} is gone, so {pod} takes its place." for gone, pod in _replacements(asked, question)]
     try:
         source = _in_family(_source(topology, ends, question), question.family)

@@ -103,7 +103,8 @@ class _Check(msgspec.Struct, frozen=True):
 
 def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequence[Flow]) -> Outcome:
     """Compare the connections with and without the policies. Raises InputError and Rejected."""
-    state, policies = snapshot.state, list(_policies(question, viewer, snapshot.cluster_policies))
+    state = snapshot.state
+    policies = list(_policies(question, viewer, snapshot.cluster_policies))
     for policy in policies:
         if question.delete and state.world.get(policy.kind.resource.kind, policy.key) is None:
             raise InputError(f"the cluster has no {policy.kind.resource.kind} {policy.key} to delete")
@@ -120,7 +121,8 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
             warnings += [_HIDDEN_PODS.format(len(near) - len(own))] if len(own) < len(near) else []
             near = own
         checks = itertools.chain(_of_flows(near), _of_pairs(replay.checker, viewer, subjects))
-        deadline, after = time.monotonic() + SECONDS, []
+        deadline = time.monotonic() + SECONDS
+        after = []
         for check in itertools.islice(checks, MOST_CHECKS):
             after.append((check, _allows(replay, check)))
             if time.monotonic() > deadline:
@@ -136,7 +138,8 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
             name = (bool(one.packets), one.source, one.target, one.port, allowed)
             changes[name] = changes.get(name, 0) + one.packets
     found = sorted((Change(*name[1:], packets) for name, packets in changes.items()), key=_order)
-    flows, pairs = [one for one in found if one.packets], [one for one in found if not one.packets]
+    flows = [one for one in found if one.packets]
+    pairs = [one for one in found if not one.packets]
     return Outcome(
         flows=tuple(flows[:MOST_SHOWN]),
         pairs=tuple(pairs[:MOST_SHOWN]),
@@ -175,7 +178,9 @@ def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Ite
     for found in documents:
         if not isinstance(found, dict) or str(found.get("kind")) not in _KINDS or not manifests.is_read(found):
             raise InputError(f"each document must be one of {', '.join(_KINDS)}")
-        name, kind, metadata = found["kind"], _KINDS[found["kind"]], found.get("metadata")
+        name = found["kind"]
+        kind = _KINDS[found["kind"]]
+        metadata = found.get("metadata")
         if not isinstance(metadata, dict) or not metadata.get("name"):
             raise InputError(f"a {name} lacks metadata.name")
         if name in _CLUSTER_KINDS and not cluster_policies:
@@ -223,7 +228,9 @@ def _warnings(state: ControllerState, policies: Iterable[_Policy]) -> Iterator[s
 
 def _subjects(state: ControllerState, keys: Set[str]) -> set[str]:
     """Return the ports that have an ACL of one of these policies. No other port's verdicts can change."""
-    desired, reach, groups = state.engine.desired, Reach(state.engine), set()
+    desired = state.engine.desired
+    reach = Reach(state.engine)
+    groups = set()
     for table, key in desired.row_keys():
         if table == "ACL" and any(unit.key in keys for unit in desired.units_of_row(table, key)):
             row = desired.row(table, key)
@@ -250,7 +257,8 @@ def _has_hidden_pod(flow: Flow, topology: Topology) -> bool:
 
 def _of_flows(recent: Iterable[Flow]) -> Iterator[_Check]:
     for flow in recent:
-        source, target = flow.source, flow.destination
+        source = flow.source
+        target = flow.destination
         seen = Seen(
             source=source, destination=target, protocol=flow.protocol, nodes=frozenset(), count=1, last=flow.time
         )

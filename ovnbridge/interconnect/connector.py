@@ -70,7 +70,8 @@ class Interconnector:
         """Reconcile the interconnection with the ConfigMap until cancelled."""
         while True:
             self._changed.clear()
-            config, published = self._configuration(), self._published()
+            config = self._configuration()
+            published = self._published()
             if config is not None:
                 await self._connected(config)
             elif published is not None and published.zone:

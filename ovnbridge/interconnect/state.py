@@ -45,7 +45,8 @@ def configuration(data: Mapping[str, str] | None, scheme: str = "tcp") -> Config
     """Parse the ConfigMap's data. Return None if interconnection is disabled, or a message if the data is invalid."""
     if data is None or data.get("enable-ic", "true") == "false":
         return None
-    hosts, gateways = comma_list(data.get("ic-db-host", "")), comma_list(data.get("gw-nodes", ""))
+    hosts = comma_list(data.get("ic-db-host", ""))
+    gateways = comma_list(data.get("gw-nodes", ""))
     named = {"az-name": data.get("az-name", ""), "ic-db-host": hosts, "gw-nodes": gateways}
     if missing := [name for name, value in named.items() if not value]:
         return f"ConfigMap {CONFIG} lacks {', '.join(missing)}"

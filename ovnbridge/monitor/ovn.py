@@ -48,7 +48,8 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     def figures(self) -> dict[str, float]:
         """Return the metric values, by name without the prefix."""
-        fields, (server, _) = self.fields, self.ids
+        fields = self.fields
+        (server, _) = self.ids
         log = re.findall(r"\d+", fields.get("Log", "")) + ["0", "0"]
         connections = fields.get("Connections", "")
         return {
@@ -205,7 +206,8 @@ class OvnMonitor:
 
     async def _switches(self, metrics: Metrics) -> None:
         """Publish chassis, switches and ports. Rows are queried for each update and not kept in memory."""
-        north, south = self._readers["OVN_Northbound"], self._readers["OVN_Southbound"]
+        north = self._readers["OVN_Northbound"]
+        south = self._readers["OVN_Southbound"]
         chassis = await select(south, "Chassis", ("_uuid", "name", "hostname", "encaps"))
         tunnels = {row["_uuid"]: row["ip"] for row in await select(south, "Encap", ("_uuid", "ip"))}
         samples = [
@@ -239,7 +241,8 @@ class OvnMonitor:
 
     async def _ports(self, metrics: Metrics, switches: Iterable[Row], chassis: Mapping[str, str]) -> None:
         host = self._node
-        north, south = self._readers["OVN_Northbound"], self._readers["OVN_Southbound"]
+        north = self._readers["OVN_Northbound"]
+        south = self._readers["OVN_Southbound"]
         switch_of = {port: switch["name"] for switch in switches for port in switch["ports"]}
         columns = ("_uuid", "logical_port", "chassis", "datapath", "tunnel_key")
         bound = {row["logical_port"]: row for row in await select(south, "Port_Binding", columns)}

@@ -255,7 +255,8 @@ class Agent:
 
     async def configuration(self) -> dict[str, Any]:
         """Describe the CNI configuration in force, for `doctor`. It is empty if this agent installs none."""
-        target, binaries = self._options.configuration, self._options.plugin_directory
+        target = self._options.configuration
+        binaries = self._options.plugin_directory
         found = await asyncio.to_thread(chain.in_force, target.parent, binaries) if target else chain.InForce()
         return msgspec.structs.asdict(found)
 

@@ -40,10 +40,14 @@ def clean() -> list[str]:
 
 def removal(saved: Iterable[str]) -> Iterator[str]:
     """Yield the `iptables-restore --noflush` input that removes Kube-OVN's rules from `iptables-save` output."""
-    table, rules, chains = "", list[str](), list[str]()
+    table = ""
+    rules = list[str]()
+    chains = list[str]()
     for line in saved:
         if line.startswith("*"):
-            table, rules, chains = line, [], []
+            table = line
+            rules = []
+            chains = []
         elif found := _CHAIN.match(line):
             chains.append(found[1])
         elif line.startswith("-A ") and not line.startswith("-A OVN-") and _KUBE_OVN_RULE.search(line):

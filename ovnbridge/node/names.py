@@ -80,7 +80,8 @@ def _vhost_path(host: str, socket: str) -> str:
 
 def pod_of(ids: Mapping[str, str]) -> str:
     """Return `namespace/name` of the pod or virtual machine that an interface's `external_ids` name, or ""."""
-    name, namespace = ids.get("pod_name", ""), ids.get("pod_namespace", "")
+    name = ids.get("pod_name", "")
+    namespace = ids.get("pod_namespace", "")
     return f"{namespace}/{name}" if ids.get("vendor") == VENDOR and name and namespace else ""
 
 
@@ -108,7 +109,8 @@ def _configures(pod: Pod, ids: Mapping[str, str]) -> bool:
     The interface of a virtual machine names the machine. The node can also have its finished launchers, pods that only
     carry its labels, and a pod with its name that got no address.
     """
-    meta, provider = pod.metadata, provider_of(ids)
+    meta = pod.metadata
+    provider = provider_of(ids)
     if _finished(pod) or meta.annotation(annotation("allocated", provider)) != "true":
         return False
     machine = meta.annotation(annotation("virtualmachine", provider))

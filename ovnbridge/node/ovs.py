@@ -160,7 +160,8 @@ async def appctl(*arguments: str) -> str:
     """Run an `ovs-appctl` command against ovs-vswitchd and return its output. Raises OSError."""
     # ovnbridge starts ovs-vswitchd with a fixed socket name (`ovn/node.py`). Any other is found by its PID file.
     fixed = Path(os.environ.get("OVS_RUNDIR", "/run/openvswitch"), "ovs-vswitchd.ctl")
-    target, pipe = str(fixed) if fixed.exists() else "ovs-vswitchd", asyncio.subprocess.PIPE
+    target = str(fixed) if fixed.exists() else "ovs-vswitchd"
+    pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         "ovs-appctl", "-T30", "-t", target, *arguments, stdout=pipe, stderr=pipe
     )

@@ -58,7 +58,8 @@ def _network_configuration(directory: Path) -> Iterator[str]:
 def _plugins(directory: Path) -> Iterator[str]:
     """Remove ovnbridge's plug-in, and the standard plug-ins that are identical to those in the image."""
     for name in (PLUGIN_NAME, *STANDARD):
-        path, brought = directory / name, STANDARD_DIRECTORY / name
+        path = directory / name
+        brought = STANDARD_DIRECTORY / name
         if path.exists() and (name == PLUGIN_NAME or _same(path, brought)):
             path.unlink()
             yield f"{name}: CNI plug-in"
@@ -124,7 +125,8 @@ def _rules() -> Iterator[str]:
             _run("ip", family, "route", "flush", "table", "all", "proto", str(PROTOCOL))
     listed: list[dict[str, Any]] = json.loads(_run("nft", "-j", "list", "ruleset") or "{}").get("nftables", [])
     for entry in listed:
-        table, rule = entry.get("table"), entry.get("rule")
+        table = entry.get("table")
+        rule = entry.get("rule")
         if table and table["name"] == TABLE:
             yield _attempt(f"{TABLE}: firewall table", "nft", "delete", "table", table["family"], TABLE)
         elif rule and rule["table"] != TABLE and rule.get("comment") == _MARK:

@@ -66,7 +66,8 @@ class HealthServer:
 
     def secure(self, tls: ssl.SSLContext, guard: Guard) -> None:
         """Use TLS for addresses added after this call, and authorise metrics and remote actions with `guard`."""
-        self._tls, self._guard = tls, guard
+        self._tls = tls
+        self._guard = guard
 
     def live(self, name: str, check: Check) -> None:
         """Add a liveness check."""

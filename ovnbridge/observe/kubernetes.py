@@ -14,7 +14,8 @@ def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
     that a panel of failures shows data and the first failure is an increase. The two `ovnbridge_kubernetes_request*`
     metrics report the same requests under their older names.
     """
-    total, about = "rest_client_requests_total", "Requests to the Kubernetes API server"
+    total = "rest_client_requests_total"
+    about = "Requests to the Kubernetes API server"
     for code in ("200", "304", "404", "500"):
         metrics.count(total, about, {"method": "GET", "code": code}, 0)
 

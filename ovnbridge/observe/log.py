@@ -64,7 +64,8 @@ class Bounded(logging.Filter):
         """Return whether to log the record."""
         if record.levelno <= logging.DEBUG:
             return True
-        kind, now = (record.name, str(record.msg)), self._clock()
+        kind = (record.name, str(record.msg))
+        now = self._clock()
         tokens, since, left_out = self._kinds.get(kind, (float(BURST), now, 0))
         tokens = min(float(BURST), tokens + (now - since) / REFILL)
         if tokens < 1.0:

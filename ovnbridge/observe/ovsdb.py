@@ -60,7 +60,8 @@ def exchange_observer(metrics: Metrics, database: str) -> Callable[[float, str],
 
     def observe(seconds: float, error: str) -> None:
         labels = {"db": database, "method": "transact", "code": error or "0"}
-        doc, buckets = "Latency of transactions in ms", tuple(float(2**n) for n in range(10))
+        doc = "Latency of transactions in ms"
+        buckets = tuple(float(2**n) for n in range(10))
         metrics.observe("ovs_client_request_latency_milliseconds", doc, seconds * 1000, labels, buckets)
 
     return observe

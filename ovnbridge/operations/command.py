@@ -171,7 +171,8 @@ async def _explain(values: argparse.Namespace) -> Result[Any]:
 async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
     state, notes, settings = await loading.read_state(values)
     await dry_run(state, compile_options(settings))
-    kind, table = find_kind(values.what), find_table(values.what)
+    kind = find_kind(values.what)
+    table = find_table(values.what)
     if notes.unseen and of_southbound(table, kind):
         message = not_examined(notes.unseen)
         if table is not None:

@@ -63,7 +63,8 @@ class DryRun(msgspec.Struct):
 
 async def dry_run(state: ControllerState, options: Options) -> DryRun:
     """Reconcile the state until it is stable, and return the pending writes."""
-    rows, objects = _Rows(), _Objects()
+    rows = _Rows()
+    objects = _Objects()
     await state.start(options)
     state.reactor.attach(rows=rows, objects=objects, actual_rows=state.owned_rows)
     done: dict[ObjectKey, list[Write]] = {}
@@ -80,7 +81,8 @@ async def dry_run(state: ControllerState, options: Options) -> DryRun:
 
 
 def _writes(state: ControllerState, kind: str, key: str) -> tuple[Write, ...]:
-    reactor, actual = state.reactor, state.world.get(kind, key)
+    reactor = state.reactor
+    actual = state.world.get(kind, key)
     return plan_writes(
         reactor.items(kind, key),
         actual,
@@ -101,7 +103,9 @@ def _simulate_writes(state: ControllerState, objects: _Objects, done: dict[Objec
     """Apply the pending creations and deletions to the World. Returns whether there were any."""
     any_new = False
     for kind, key in list(objects.keys):
-        actual, writes, before = state.world.get(kind, key), _writes(state, kind, key), done.get((kind, key), [])
+        actual = state.world.get(kind, key)
+        writes = _writes(state, kind, key)
+        before = done.get((kind, key), [])
         made = gone = None
         if actual is None and writes and all(write.verb != "create" for write in before):
             made = _decoded(kind, writes[0].body)

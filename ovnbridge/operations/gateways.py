@@ -32,7 +32,8 @@ class Gateway(msgspec.Struct, frozen=True):
 def gateways(reader: Reader) -> Iterator[Gateway]:
     """Yield all gateways by kind and name."""
     for nat in sorted(reader.all(VpcNatGateway), key=lambda one: one.metadata.name):
-        name, nodes = nat.metadata.name, nat.status.workload.nodes
+        name = nat.metadata.name
+        nodes = nat.status.workload.nodes
         if nat_workload.is_left_to_kube_ovn(reader, nat):
             yield Gateway("VpcNatGateway", name, nat.status.ready, nodes)
         elif not nat.metadata.deleting:

@@ -246,7 +246,8 @@ def _pods(facts: Facts) -> Iterator[tuple[str, bool]]:
 
 
 def _addresses(usage: SubnetUsage) -> Addresses:
-    four, six = usage.v4_available_range or usage.v4_using_range, usage.v6_available_range or usage.v6_using_range
+    four = usage.v4_available_range or usage.v4_using_range
+    six = usage.v6_available_range or usage.v6_using_range
     return Addresses(usage.using, usage.v4_available if four else None, usage.v6_available if six else None)
 
 

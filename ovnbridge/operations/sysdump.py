@@ -122,7 +122,9 @@ class _Collector:
     """Writes the parts of the archive to a directory, and records those that fail."""
 
     def __init__(self, place: Path, values: argparse.Namespace, sources: Sources) -> None:
-        self._place, self._values, self._sources = place, values, sources
+        self._place = place
+        self._values = values
+        self._sources = sources
         self._missing: list[str] = []
 
     async def everything(self) -> list[str]:
@@ -212,10 +214,8 @@ class _Collector:
 
     async def _flows(self, connection: Connection) -> None:
         """Write the recent flows with their names, which the objects in the archive may no longer have."""
-        scope, namespace = (
-            Scope(backlog=_FLOWS_OF_NODE, keep=_FLOWS_OF_RING, per_ring=True),
-            self._sources.options.namespace,
-        )
+        scope = Scope(backlog=_FLOWS_OF_NODE, keep=_FLOWS_OF_RING, per_ring=True)
+        namespace = self._sources.options.namespace
         async with cluster_flows(connection, self._sources.options, namespace=namespace, scope=scope) as reader:
             page = await reader.read(limit=MOST_RECORDS)
         self._write(FLOWS, msgspec.json.encode(page))
@@ -223,7 +223,8 @@ class _Collector:
             raise InputError(f"{abridged([node.node for node in failed])}: {failed[0].reason}")
 
     async def _logs(self, connection: Connection) -> None:
-        namespace, selector = self._sources.options.namespace, {"labelSelector": f"app in ({','.join(PARTS)})"}
+        namespace = self._sources.options.namespace
+        selector = {"labelSelector": f"app in ({','.join(PARTS)})"}
         pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector, timeout=_SECONDS))
         if not pods["items"]:
             raise InputError(f"no pods of ovnbridge in namespace {namespace} (select another with -n)")
@@ -234,7 +235,8 @@ class _Collector:
                     await self._log(connection, pod, container["name"], previous=True)
 
     async def _log(self, connection: Connection, pod: Mapping[str, Any], container: str, *, previous: bool) -> None:
-        name, node = pod["metadata"]["name"], pod["spec"].get("nodeName", "no-node")
+        name = pod["metadata"]["name"]
+        node = pod["spec"].get("nodeName", "no-node")
         params = {"container": container, "tailLines": str(self._values.lines), "limitBytes": str(_LOG_BYTES)}
         file = f"logs/{node}/{name}.{container}{'.previous' if previous else ''}.log"
 
@@ -259,7 +261,8 @@ class _Collector:
         """Save the output of an ovnbridge command. It runs in a subprocess, so a crash or a hang affects only this
         part.
         """
-        values, sources = self._values, self._sources
+        values = self._values
+        sources = self._sources
         where = [f"--nb={','.join(sources.nb)}", f"--sb={','.join(sources.sb)}", f"--kubeconfig={values.kubeconfig}"]
         program = (sys.executable, "-m", "ovnbridge", command, *where, *sources.flags)
         file = self._place / f"{command}.txt"

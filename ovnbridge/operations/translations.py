@@ -21,13 +21,15 @@ _KINDS: Final = {"pod": "Pod", **{unit: kind for kind, unit in RULES.items()}}
 
 def describe(state: ControllerState, row: Row) -> list[str]:
     """Describe the translations of a NAT row or of an OvnDnatRule's load balancer. Other rows have none."""
-    columns, origin = row.columns, origin_of(state, row.table, row.key)
+    columns = row.columns
+    origin = origin_of(state, row.table, row.key)
     if row.table == "NAT":
         if columns.get("type") == "snat":
             return [f"SNAT {columns['logical_ip']} -> {columns['external_ip']} by {origin}"]
         if columns.get("type") == "dnat_and_snat":
             return [f"floating IP {columns['external_ip']} <-> {columns['logical_ip']} by {origin}"]
-    vips, ids = columns.get("vips"), columns.get("external_ids")
+    vips = columns.get("vips")
+    ids = columns.get("external_ids")
     if isinstance(vips, dict) and isinstance(ids, dict) and DNAT_MARK in ids:
         return [f"DNAT {columns['protocol']} {vip} -> {backends} by {origin}" for vip, backends in vips.items()]
     return []
@@ -53,7 +55,8 @@ def _rows(state: ControllerState, unit: UnitKey) -> Iterator[Row]:
 
 
 def _of_pod(state: ControllerState, key: str) -> list[str]:
-    desired, found = state.engine.desired, []
+    desired = state.engine.desired
+    found = []
     ports = (row.key for row in _rows(state, UnitKey("pod", key)) if row.table == "Logical_Switch_Port")
     for lease in (state.world.get("IP", str(port)) for port in ports):
         subnet = state.world.get("Subnet", lease.spec.subnet) if isinstance(lease, IP) else None
@@ -71,7 +74,8 @@ def _applies(row: Row, vpc: str, hosts: list[str]) -> bool:
         logical = str(row.key[-1])
         covers = any(address.contains(logical, host) for host in hosts) if "/" in logical else logical in hosts
         return row.key[0] == vpc and covers
-    vips, ids = row.columns.get("vips"), row.columns.get("external_ids")
+    vips = row.columns.get("vips")
+    ids = row.columns.get("external_ids")
     if not (isinstance(vips, dict) and isinstance(ids, dict) and ids.get(DNAT_MARK) == vpc):
         return False
     backends = (backend for text in vips.values() for backend in text.split(","))

@@ -141,7 +141,8 @@ class Uninstaller:
 
     async def run(self) -> None:
         """Remove everything. A second run completes an interrupted one. Raises ApiError, TimeoutError."""
-        image, self._directories = await self._image(), await self._host_directories()
+        image = await self._image()
+        self._directories = await self._host_directories()
         await self._delete((_HOOK, "kube-ovn-webhook"))
         await self._stop([_PINGER])
         await self._stop(_WRITERS)
@@ -158,7 +159,8 @@ class Uninstaller:
 
         Raises ApiError, TimeoutError.
         """
-        image, self._directories = await self._image(), await self._host_directories()
+        image = await self._image()
+        self._directories = await self._host_directories()
         await self._delete((_HOOK, "kube-ovn-webhook"), (_POLICY_BINDING, "kube-ovn-cni"), (_POLICY, "kube-ovn-cni"))
         await self._stop([_PINGER])
         await self._stop(_WRITERS)
@@ -408,10 +410,12 @@ def _run(values: argparse.Namespace) -> int:
 
         for step in clean_rules() if values.keep_pods else clean_node(values.cni_conf_dir, values.cni_bin_dir):
             report_step(step)
-        done, message = True, ""
+        done = True
+        message = ""
     elif not values.yes:
         what = "and no pod can start until one is installed" if values.keep_pods else "with all subnets and addresses"
-        done, message = False, f"This removes the network from the cluster, {what}. Add --yes to proceed."
+        done = False
+        message = f"This removes the network from the cluster, {what}. Add --yes to proceed."
     else:
         done, message = asyncio.run(_uninstall(values, report_step))
     result = Result(Outcome(done, steps, message), lambda outcome: outcome.message.splitlines(), 0 if done else FAILED)

@@ -85,7 +85,9 @@ class CertManagerAuthority(TunnelAuthority):
 def _failure(status: dict[str, Any]) -> str:
     """Return why cert-manager will never sign a CertificateRequest, or ""."""
     for condition in status.get("conditions") or ():
-        kind, state, reason = condition.get("type"), condition.get("status"), condition.get("reason")
+        kind = condition.get("type")
+        state = condition.get("status")
+        reason = condition.get("reason")
         rejected = kind in ("Denied", "InvalidRequest") and state == "True"
         if rejected or (kind == "Ready" and reason in ("Failed", "Denied")):
             return str(condition.get("message") or reason or kind)

@@ -139,7 +139,8 @@ class NodeCertificates:
 
     async def answer(self, request: SigningRequest) -> None:
         """Sign or deny one request. Raises ApiError, CertificateError, Pending."""
-        name, pem = request.metadata.name, base64.b64decode(request.spec.request)
+        name = request.metadata.name
+        pem = base64.b64decode(request.spec.request)
         try:
             node = await self._node(request)
             chassis = await self._chassis(node, pem)

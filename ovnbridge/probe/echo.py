@@ -45,7 +45,8 @@ def _socket(version: int) -> tuple[socket.socket, bool]:
 
 @asynccontextmanager
 async def _readable(sock: socket.socket) -> AsyncIterator[asyncio.Event]:
-    loop, event = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    event = asyncio.Event()
     loop.add_reader(sock.fileno(), event.set)
     try:
         yield event

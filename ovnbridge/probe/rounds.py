@@ -93,7 +93,8 @@ class Prober:
         return await self._probe(metric, f"the name {name}", answers.name(name), 10.0) if name else []
 
     async def _probe(self, metric: str, what: str, request: Awaitable[object], seconds: float) -> list[str]:
-        took, labels = await answers.timed(request, seconds), {"nodeName": self._here.node}
+        took = await answers.timed(request, seconds)
+        labels = {"nodeName": self._here.node}
         for state, value in (("healthy", took is not None), ("unhealthy", took is None)):
             self._metrics.gauge(f"pinger_{metric}_{state}", f"Whether {what} is {state}", int(value), labels)
         if took is None:
@@ -134,7 +135,8 @@ class Prober:
     async def _ping(
         self, kind: str, what: str, address: str, labels: Mapping[str, str], buckets: tuple[float, ...] = _PING
     ) -> str:
-        found, name = await echoes(address), f"pinger_{kind}_ping"
+        found = await echoes(address)
+        name = f"pinger_{kind}_ping"
         if found.times:
             self._metrics.observe(f"{name}_latency_ms", "Round trip in ms", found.average, labels, buckets)
         self._metrics.count(f"{name}_lost_total", "Echo requests without a reply", labels, found.lost)

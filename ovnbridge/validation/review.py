@@ -55,10 +55,12 @@ def rejects_deletion(body: bytes, reply: bytes) -> bool:
 
 
 def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:
-    kind, operation = _kind(submitted), submitted.get("operation")
+    kind = _kind(submitted)
+    operation = submitted.get("operation")
     if kind is None or operation not in (CREATE, UPDATE, DELETE) or submitted.get("subResource"):
         return ()
-    new, old = submitted.get("object"), submitted.get("oldObject")
+    new = submitted.get("object")
+    old = submitted.get("oldObject")
     try:
         return judge.findings(
             Request(

@@ -40,7 +40,8 @@ async def serve_with_certificate(server: AdmissionServer, settings: argparse.Nam
 
 
 async def _serve_self_signed(server: AdmissionServer, settings: argparse.Namespace, connection: Connection) -> None:
-    service, namespace = settings.webhook_service, settings.pod_namespace
+    service = settings.webhook_service
+    namespace = settings.pod_namespace
     names = tuple(f"{service}{end}" for end in (f".{namespace}.svc", f".{namespace}.svc.cluster.local", ""))
     while True:
         try:

@@ -14,9 +14,12 @@ TABLE: Final = "inet ovnbridge_egress"
 VPN_RULES: Final = (996, 997, 998, 999)
 """The priorities of the routing rules for EVPN. They precede the kernel's own rule for VRFs."""
 NEIGHBOUR_RULES: Final = range(1010, 32766)
-_INWARD, _OUTWARD = 1000, 1001
+_INWARD = 1000
+_OUTWARD = 1001
 """The routing tables whose default route leads to the VPC's router, and to the external gateway."""
-_FROM_VPC, _FROM_VPN, _FROM_OUTSIDE = 1, 2, 3
+_FROM_VPC = 1
+_FROM_VPN = 2
+_FROM_OUTSIDE = 3
 """Packet marks. The kernel's ICMP errors get the mark of their cause, which leads them back to its sender."""
 _HEADERS: Final = {4: "ip", 6: "ip6"}
 

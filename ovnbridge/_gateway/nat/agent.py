@@ -119,7 +119,8 @@ class NatGateways:
                 if time.monotonic() >= next_repair:
                     self._dirty.update(self._gateways)
                     next_repair = time.monotonic() + _REPAIR_SECONDS
-                dirty, self._dirty = self._dirty, set()
+                dirty = self._dirty
+                self._dirty = set()
                 for name, gateway in self._gateways.items():
                     if name in dirty or await self._program_has_changed(gateway):
                         await self._reconcile(name, gateway)
@@ -140,7 +141,8 @@ class NatGateways:
 
     def _find_gateways(self) -> None:
         world = self._cluster.world
-        before, self._gateways = self._gateways, {}
+        before = self._gateways
+        self._gateways = {}
         for name in world.keys(VpcNatGateway.__name__):
             obj = world.get(VpcNatGateway.__name__, name)
             plan = decode(obj.metadata.annotation(PLAN), Plan) if obj is not None else None
@@ -148,7 +150,8 @@ class NatGateways:
                 continue
             gateway = self._gateways[name] = before.get(name) or _Gateway(plan, pod)
             if name not in before or (gateway.plan, gateway.pod) != (plan, pod):
-                gateway.plan, gateway.pod = plan, pod
+                gateway.plan = plan
+                gateway.pod = pod
                 self._dirty.add(name)
 
     def _local_pod(self, plan: Plan) -> Pod | None:
@@ -164,7 +167,8 @@ class NatGateways:
 
     async def _reconcile(self, name: str, gateway: _Gateway) -> None:
         """Configure one pod. It stays dirty if that must be tried again soon."""
-        plan, pod = gateway.plan, gateway.pod
+        plan = gateway.plan
+        pod = gateway.pod
         state = self._objects.wanted(name, replace(plan, pod=pod.metadata.uid))
         if state is None:
             return
@@ -215,7 +219,8 @@ class NatGateways:
 
     async def publish(self, metrics: Metrics) -> None:
         """Read the counters of the EIPs and publish them as metrics."""
-        packets, sizes = {}, {}
+        packets = {}
+        sizes = {}
         for name, gateway in list(self._gateways.items()):
             with suppress(*_FAILURES):
                 counters = await self._kernel.run(gateway.sandbox.counters) if gateway.sandbox else {}

@@ -27,7 +27,8 @@ def stale(listed: str, translations: tuple[Translation, ...]) -> Iterator[tuple[
         if rule.kind == SNAT:
             snat_ranges[rule.external].append(rule.internal)
     for entry in filter(None, map(_conntrack.parse, listed.splitlines())):
-        before, after = entry.original, entry.translated
+        before = entry.original
+        after = entry.translated
         if before.destination != after.destination:
             hosts = before.destination, after.destination
             ports = before.destination_port, after.destination_port

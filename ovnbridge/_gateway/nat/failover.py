@@ -114,7 +114,8 @@ class NatFailover:
 
     def status(self) -> ReplicaStatus:
         """Return this replica's role, and what keeps it from taking over without a loss."""
-        own, warning = self._own, self._conntrackd.problem
+        own = self._own
+        warning = self._conntrackd.problem
         if not own.uplink:
             warning = "the external gateway does not answer: check the node's external interface"
         elif not self._heartbeats.heard_inside(max(self._detection_seconds, _START_SECONDS)):
@@ -158,7 +159,8 @@ class NatFailover:
                 beat for beat in self._heartbeats.heard(self._detection_seconds) if beat.sender != self._own.sender
             ]
             self._input_changed.clear()
-            before, self._own = self._own, self._decide(heard)
+            before = self._own
+            self._own = self._decide(heard)
             if self._own.active != before.active:
                 log.info("replica is active" if self._own.active else "replica is standby", term=self._own.term)
             if self._own != before or time.monotonic() >= next_heartbeat:
@@ -199,5 +201,6 @@ def held_addresses(config: ReplicaConfig, *, active: bool) -> dict[str, set[str]
 
 def _sync_ends(config: ReplicaConfig) -> tuple[str, str, str] | None:
     """Return conntrackd's interface and the addresses of both replicas, or None while one has no address."""
-    own, peer = config.plan.own, config.plan.peer
+    own = config.plan.own
+    peer = config.plan.peer
     return (config.inner, own.lan[0], peer.lan[0]) if peer and own.lan and peer.lan else None

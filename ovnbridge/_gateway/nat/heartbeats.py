@@ -24,7 +24,8 @@ ETHER_TYPE: Final = 0x88B5
 """IEEE 802's first type for local use."""
 _FORMAT: Final = struct.Struct("!Q?Q???")
 _SIGNATURE: Final = 16
-_SOL_PACKET, _ADD_MEMBERSHIP = 263, 1
+_SOL_PACKET = 263
+_ADD_MEMBERSHIP = 1
 _MOST_FRAMES: Final = 256
 """The frames that one call reads from a link, so that a flood cannot keep this replica from sending."""
 

@@ -21,7 +21,8 @@ class NextHops:
 
     def problem(self, ifindex: int, gateways: Collection[str]) -> str:
         """Return which gateways have stopped answering ARP or neighbour discovery, or "". Call this periodically."""
-        now, lost = time.monotonic(), []
+        now = time.monotonic()
+        lost = []
         for gateway in sorted(gateways):
             if _interfaces.is_resolved(gateway):
                 self._silent_since[gateway] = None

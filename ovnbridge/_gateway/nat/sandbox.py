@@ -79,7 +79,8 @@ class Sandbox:
     def _write_rules(self, wanted: Wanted, names: Interfaces) -> None:
         if self._built is None or self._built[:2] != (wanted, names):
             self._built = wanted, names, ruleset.build(wanted, names)
-        before, self._translations = self._translations, None
+        before = self._translations
+        self._translations = None
         replaced = self._table.write(self._built[2])
         translations = set(wanted.translations)
         if replaced or before is None or before - translations:

@@ -92,7 +92,9 @@ def decide(
     def value(name: str) -> str:
         return pod.metadata.annotation(annotation(name, own))
 
-    ip, cidr, mac = value("ip_address"), value("cidr"), value("mac_address")
+    ip = value("ip_address")
+    cidr = value("cidr")
+    mac = value("mac_address")
     mac_only = not ip and not cidr and bool(mac)
     # before allocation, these annotations may hold a user's request
     if value("allocated") != "true" or not (ip or mac_only):
@@ -147,7 +149,8 @@ def decide(
 
 def _has_long_name(request: Request, pod: Pod) -> bool:
     """Return whether the interface's annotations and port name end in its name, as when it shares an attachment."""
-    meta, long_name = pod.metadata, f"{request.provider}.{request.interface}"
+    meta = pod.metadata
+    long_name = f"{request.provider}.{request.interface}"
     if meta.annotation(annotation("allocated", long_name)) == "true":
         return True
     if with_short_name := meta.annotation(_own_annotation(_INTERFACE, request.provider)):

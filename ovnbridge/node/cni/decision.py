@@ -28,7 +28,8 @@ from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.retry import Backoff, wait_for_event
 
-_FIRST_PAUSE, _LAST_PAUSE = 0.2, 2.0
+_FIRST_PAUSE = 0.2
+_LAST_PAUSE = 2.0
 """Seconds between reads of the IP object. The node watches pods but not IP objects, so it must poll."""
 _SEE_LOGS: Final = "please see kube-ovn-controller logs to find errors"
 
@@ -78,7 +79,8 @@ class Decider:
 
         unsubscribe = self._cluster.subscribe(changed)
         started = last = time.monotonic()
-        seen, backoff = False, Backoff(first=_FIRST_PAUSE, longest=_LAST_PAUSE, jitter=False)
+        seen = False
+        backoff = Backoff(first=_FIRST_PAUSE, longest=_LAST_PAUSE, jitter=False)
         try:
             while True:
                 event.clear()

@@ -53,7 +53,8 @@ class Ledger:
         While the API server is unreachable, the last verified object of the same pod is used. A crashed sandbox can
         therefore restart during an outage.
         """
-        name, uid = attachment.port, attachment.pod_uid
+        name = attachment.port
+        uid = attachment.pod_uid
         try:
             lease = convert(await self._api.get(IPS, "", name), IP)
         except self._failures as error:
@@ -74,7 +75,8 @@ class Ledger:
 
 def contradiction(attachment: Attachment, lease: IP) -> str:
     """Return how the pod's annotations differ from its IP object, or "" if they agree."""
-    spec, name = lease.spec, lease.metadata.name
+    spec = lease.spec
+    name = lease.metadata.name
     if lease.metadata.deleting:
         return f"IP object {name} is being deleted"
     if spec.pod_type == "VirtualMachine" and not attachment.of_machine:

@@ -27,10 +27,12 @@ _LOCAL_TABLES = (0, 253, 254, 255)
 
 
 def _gateway(reader: Reader, name: str) -> Iterator[Item]:
-    subnet, node = reader.get(Subnet, name), this_node(reader)
+    subnet = reader.get(Subnet, name)
+    node = this_node(reader)
     if subnet is None or subnet.spec.nat_outgoing or not subnet.spec.external_egress_gateway:
         return
-    table, priority = subnet.spec.policy_routing_table_id, subnet.spec.policy_routing_priority
+    table = subnet.spec.policy_routing_table_id
+    priority = subnet.spec.policy_routing_priority
     port = plan.node_port(node) if node is not None else None
     if not priority or table in _LOCAL_TABLES or port is None or not options(reader).primary:
         return

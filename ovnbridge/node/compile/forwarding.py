@@ -22,7 +22,8 @@ from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, ranges
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.plan import internal_ips
 
-LEAVING, ARRIVING = "leaving", "arriving"
+LEAVING = "leaving"
+ARRIVING = "arriving"
 """The sets that count the packets from and to each subnet."""
 
 _FIREWALLS: Final = (
@@ -35,7 +36,8 @@ _FIREWALLS: Final = (
 _SYSCTLS: Final = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
 _NODE_LINK: Final = "NodeLink"
 """The World table with the ifindex of ovn0, present after ovs-vswitchd has created it."""
-_FROM, _TO = f'iifname "{NODE_INTERFACE}"', f'oifname "{NODE_INTERFACE}"'
+_FROM = f'iifname "{NODE_INTERFACE}"'
+_TO = f'oifname "{NODE_INTERFACE}"'
 
 
 def _forwarding(reader: Reader, _: str) -> Iterator[Item]:

@@ -48,14 +48,17 @@ def _mirrored_ports(reader: Reader) -> Mapping[str, set[Atom]]:
         for name in (name for owner in owners([pod]) for name in reader.by(PORTS_OF, owner)):
             if (found := reader.get(PodPort, name)) and _configures(pod, found.ids):
                 value = pod.metadata.annotation(annotation("mirror", provider_of(found.ids)))
-                target, grants = tunnel(value), reader.query(published_grants, pod.metadata.namespace)
+                target = tunnel(value)
+                grants = reader.query(published_grants, pod.metadata.namespace)
                 if target is None or grants.may_mirror_to(target["remote_ip"]):
                     mirrored.setdefault(value, set()).add(Ref("Port", name))
     return mirrored
 
 
 def _mirrors(reader: Reader, _: str) -> Iterator[Item]:
-    output, everything, mirrored = options(reader).mirror, options(reader).mirror_all, reader.query(_mirrored_ports)
+    output = options(reader).mirror
+    everything = options(reader).mirror_all
+    mirrored = reader.query(_mirrored_ports)
     here = mirrored.get(_HERE, set())
     if output and (everything or here):
         yield from port(output, {}, type="internal")
@@ -64,7 +67,8 @@ def _mirrors(reader: Reader, _: str) -> Iterator[Item]:
     for value, ports in mirrored.items():
         if found := tunnel(value):
             name = f"{_TUNNEL}{hashlib.blake2s(value.encode(), digest_size=5).hexdigest()}"
-            kind, more = found["type"], {key: value for key, value in found.items() if key != "type"}
+            kind = found["type"]
+            more = {key: value for key, value in found.items() if key != "type"}
             yield from port(name, {}, type=kind, options=more)
             yield _mirror(name, name, ports)
 

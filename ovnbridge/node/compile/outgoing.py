@@ -96,7 +96,8 @@ def _own_connections(node: Node | None) -> Iterator[str]:
     port = plan.node_port(node) if node is not None else None
     if node is None or port is None:
         return
-    internal, words = plan.internal_ips(node), dict(FAMILIES)
+    internal = plan.internal_ips(node)
+    words = dict(FAMILIES)
     for join in (text.partition("/")[0] for text in port.addresses):
         ending = family(join)
         if own := internal.get(int(ending)):
@@ -114,7 +115,9 @@ def _rules() -> Iterator[str]:
     mark = f"meta mark & {MASQUERADE_MARK:#x} != 0"
     yield f'{mark} meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} {_MASQUERADE} comment "asked for by mark"'
     for ending, word in FAMILIES:
-        subnets, nodes, translated = f"@subnets{ending}", f"@nodes{ending}", f"@translated{ending}"
+        subnets = f"@subnets{ending}"
+        nodes = f"@nodes{ending}"
+        translated = f"@translated{ending}"
         redirected = f"ct status dnat {word} daddr {subnets}"
         # IPVS does not set the DNAT status, so its connections are identified by their original destination.
         balanced = f"{word} saddr {subnets} ct original {word} daddr != {subnets}"
@@ -143,7 +146,8 @@ def _resets() -> Iterator[str]:
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     """Yield a subnet's `natOutgoingPolicyRules`, and its egress address on this node if it has one."""
-    subnet, cidrs = reader.get(Subnet, name), reader.query(ranges_of, name)
+    subnet = reader.get(Subnet, name)
+    cidrs = reader.query(ranges_of, name)
     if subnet is None or not options(reader).primary or not any(found.translated for found in cidrs):
         return
     rules = [text for rule in subnet.spec.nat_outgoing_policy_rules for text in _exception(rule)]
@@ -160,7 +164,8 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
 
 def _exception(rule: NatOutgoingPolicyRule) -> Iterator[str]:
     """Yield the nft rules for one policy rule, one for each IP family that it covers."""
-    sources, destinations = prefixes(rule.match.src_ips), prefixes(rule.match.dst_ips)
+    sources = prefixes(rule.match.src_ips)
+    destinations = prefixes(rule.match.dst_ips)
     if (rule.match.src_ips and not sources) or (rule.match.dst_ips and not destinations):
         return
     verdict = "accept" if rule.action == "forward" else f"goto {_SNAT_CHAIN}"

@@ -79,14 +79,16 @@ def uplinks(
         tags.setdefault(provider, {0}).add(tag)
     found = {}
     for network in networks:
-        name, spec = network.metadata.name, network.spec
+        name = network.metadata.name
+        spec = network.spec
         if network.metadata.deletion_timestamp:
             continue
         selector = spec.node_selector
         member = matches(selector, labels) if selector is not None else node not in spec.exclude_nodes
         own = (custom.interface for custom in spec.custom_interfaces if node in custom.nodes)
         interface = next(own, spec.default_interface) if member else ""
-        used, exchanged = tuple(sorted(tags.get(name, {0}))), spec.exchange_link_name and bool(interface)
+        used = tuple(sorted(tags.get(name, {0})))
+        exchanged = spec.exchange_link_name and bool(interface)
         found[name] = Uplink(
             name,
             interface,
@@ -220,7 +222,8 @@ def _pod_mac(reader: Reader, name: str) -> Iterator[Item]:
 
 def _behind_patch_port(reader: Reader, subnet: Subnet, mac: str) -> Iterator[Item]:
     """Yield the static FDB entry that sends a MAC address of an underlay subnet to OVN."""
-    vlan, patch = reader.get(Vlan, subnet.spec.vlan), localnet_patch_port(subnet.metadata.name)
+    vlan = reader.get(Vlan, subnet.spec.vlan)
+    patch = localnet_patch_port(subnet.metadata.name)
     if vlan is not None and valid_mac(mac) and reader.get(_PATCH_PORTS, patch):
         network, tag = network_and_tag(vlan)
         if found := reader.get(ProviderBridge, network):

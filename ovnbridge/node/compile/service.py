@@ -138,7 +138,10 @@ class _Port:
     """Builds the rules of one Service port for one IP family."""
 
     def __init__(self, service: Service, port: ServicePort, number: int, word: str) -> None:
-        self._service, self._port, self._number, self._word = service, port, number, word
+        self._service = service
+        self._port = port
+        self._number = number
+        self._word = word
         self._protocol = port.protocol.lower()
         self._redirect = f"meta l4proto {self._protocol} dnat {word} to"
         meta = service.metadata
@@ -154,13 +157,16 @@ class _Port:
         if not (cluster or outer or balancer):
             return
         wanted = (self._number, self._port.name, self._port.protocol)
-        backends, near = chosen(everywhere, *wanted), chosen(here, *wanted)
+        backends = chosen(everywhere, *wanted)
+        near = chosen(here, *wanted)
         if not backends:
             yield from self._rejects([*cluster, *outer, *balancer], node_port)
             return
         if affinity_seconds(self._service):
             yield from self._clients(backends | near)
-        any_backend, inner, outside = f"service.{self._name}", f"internal.{self._name}", f"external.{self._name}"
+        any_backend = f"service.{self._name}"
+        inner = f"internal.{self._name}"
+        outside = f"external.{self._name}"
         yield chain(any_backend, self._spread(backends))
         if spec.internal_traffic_policy == "Local":
             yield chain(inner, self._spread(near))

@@ -55,7 +55,8 @@ def _bridge(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
-    node, encapsulation = this_node(reader), reader.get(Encapsulation, "")
+    node = this_node(reader)
+    encapsulation = reader.get(Encapsulation, "")
     if node is not None and encapsulation is not None:
         checksum = options(reader).encap_checksum
         settings = plan.open_vswitch_ids(encapsulation, plan.node_networks(node), checksum=checksum)
@@ -71,7 +72,8 @@ def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _node_port(reader: Reader, _: str) -> Iterator[Item]:
-    node, encapsulation = this_node(reader), reader.get(Encapsulation, "")
+    node = this_node(reader)
+    encapsulation = reader.get(Encapsulation, "")
     wanted = plan.node_port(node) if node is not None else None
     if wanted is not None and encapsulation is not None:
         ids = {"iface-id": wanted.port, "ip": ",".join(wanted.ips)}
@@ -123,7 +125,8 @@ def _tunnel_address(reader: Reader, ids: Mapping[str, str]) -> str:
 
     An interface outside these networks gets the default address, because OVN before 24.03 would pick any.
     """
-    networks, usual = plan.node_networks(this_node(reader)), reader.get(Encapsulation, "")
+    networks = plan.node_networks(this_node(reader))
+    usual = reader.get(Encapsulation, "")
     if not networks or usual is None:
         return ""
     pod = reader.get(Pod, pod_of(ids))

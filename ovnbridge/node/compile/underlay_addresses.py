@@ -86,7 +86,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 def _flows(reader: Reader, service: Service, path: _Path, vip: str) -> Iterator[str]:
     """Yield the flows of one address, if this node has a backend in the address's subnet."""
-    node, version = options(reader).node_name, address.host_family(vip) or 4
+    node = options(reader).node_name
+    version = address.host_family(vip) or 4
     slices = [
         one for name in reader.by("service-slices", service.metadata.key) if (one := reader.get(EndpointSlice, name))
     ]

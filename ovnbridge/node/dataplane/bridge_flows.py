@@ -33,7 +33,8 @@ class BridgeFlows:
 
     async def read(self, desired: DesiredStore) -> Rows:
         """Read the owned flows of the desired provider bridges. Raises OSError."""
-        wanted, found = wanted_rows(desired, BRIDGE_FLOW), {}
+        wanted = wanted_rows(desired, BRIDGE_FLOW)
+        found = {}
         for bridge in map(str, wanted_rows(desired, "Bridge")):
             local = self._switch.interface(bridge)
             if bridge == INTEGRATION_BRIDGE or local is None or not local["ofport"]:

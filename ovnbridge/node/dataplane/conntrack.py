@@ -84,7 +84,8 @@ class Conntrack:
 
     def _update_backends(self, desired: DesiredStore) -> None:
         """Store the desired backends, and record which rows gained one."""
-        now, before = time.monotonic(), self._backends
+        now = time.monotonic()
+        before = self._backends
         self._backends = {
             (str(key[0]), int(key[1])): frozenset(map(str, desired.members(UDP_SERVICE, key).get("backends", ())))
             for key in wanted_rows(desired, UDP_SERVICE)

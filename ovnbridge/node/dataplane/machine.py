@@ -201,11 +201,11 @@ class Machine:
         return {"node": self.node_name, "rows": msgspec.to_builtins(rows)}
 
     def _reported(self, at: RowKey, changes: Iterable[Change]) -> dict[str, Any]:
-        desired, reconciler = (
-            self.engine.desired,
-            next(reconciler for reconciler in self.keepers if at[0] in reconciler.tables),
-        )
-        wanted, actual, units = desired.row(*at), reconciler.find(*at), desired.units_of_row(*at)
+        desired = self.engine.desired
+        reconciler = next(reconciler for reconciler in self.keepers if at[0] in reconciler.tables)
+        wanted = desired.row(*at)
+        actual = reconciler.find(*at)
+        units = desired.units_of_row(*at)
         members = {column: sorted(values, key=str) for column, values in desired.members(*at).items()}
         kinds = {kind.resource.kind for kind in self._cluster.features.kinds}
         read = {cell for unit in units for cell in self.engine.causes(unit) if cell.space in kinds}

@@ -76,7 +76,8 @@ class SwitchReconciler:
 
     def look(self) -> None:
         """Recheck the desired rows that changed in the database. Call this after the units have seen the changes."""
-        altered, self._altered = self._altered, set()
+        altered = self._altered
+        self._altered = set()
         if mine := [key for key in altered if self._desired.row(*key) is not None]:
             self.touch(mine)
 

@@ -113,7 +113,8 @@ class Reconciler:
         return dict.fromkeys(sorted((*keys, *self.rows), key=lambda key: KERNEL[key[0]].rank))
 
     async def _round(self) -> Mapping[RowKey, str]:
-        dirty, self._dirty = self._dirty, {}
+        dirty = self._dirty
+        self._dirty = {}
         if self._stale or self._always_read:
             self._stale = False
             changes = await self.compare()
@@ -142,7 +143,8 @@ class Reconciler:
             log.warning("another process keeps reverting kernel rows", rows=names, pause_seconds=pause)
             await asyncio.sleep(pause)
             now += pause
-        self._written, self._calm_at = changes, now + _CALM_SECONDS
+        self._written = changes
+        self._calm_at = now + _CALM_SECONDS
 
     def _log_problems(self, problems: Mapping[RowKey, str]) -> None:
         for key, reason in problems.items():

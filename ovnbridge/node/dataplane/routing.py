@@ -121,13 +121,16 @@ def _requests(change: Change, columns: Mapping[str, Any], link: int) -> Iterable
     """Yield the netlink requests for a change; only the last must succeed. Main-table routes need `ovn0` to exist."""
     assert isinstance(change.key, tuple)
     if change.table == RULE:
-        priority, source, table = int(change.key[0]), str(change.key[1]), int(change.key[2])
+        priority = int(change.key[0])
+        source = str(change.key[1])
+        table = int(change.key[2])
         if not isinstance(change, Insert):
             yield netlink.delete_rule(source, table=table, priority=priority)
         if not isinstance(change, Delete):
             yield netlink.new_rule(source, table=table, priority=priority, **columns)
         return
-    table, prefix = int(change.key[0]), str(change.key[1])
+    table = int(change.key[0])
+    prefix = str(change.key[1])
     if table != MAIN_TABLE:
         link = 0
     elif not link:

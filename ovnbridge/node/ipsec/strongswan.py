@@ -160,7 +160,9 @@ class StrongSwan:
         for name in self._known - names:
             with contextlib.suppress(ToolError):  # the connection was never established
                 self._swanctl("--terminate", "--ike", name, "--force")
-        self._loaded, self._known, self._trusted = state, names, trusted
+        self._loaded = state
+        self._known = names
+        self._trusted = trusted
         return True
 
     def forget(self) -> None:
@@ -224,7 +226,8 @@ class Encryption:
             return
         self._switch.subscribe(self._on_rows)
         self._since = time.monotonic()
-        renewed, annotated = -_KEYS_SECONDS, False
+        renewed = -_KEYS_SECONDS
+        annotated = False
         backoff = Backoff(first=2.0, longest=30.0, jitter=False)
         while True:
             self._dirty.clear()
@@ -239,7 +242,8 @@ class Encryption:
                 self._failed(str(error))
             else:
                 backoff.reset()
-                self.problem, self._reported = "", False
+                self.problem = ""
+                self._reported = False
                 annotated = annotated or await self._reporter.annotate_node({ENCRYPTS: "true"})
             await wait_for_event(self._dirty, backoff.next() if self.problem else _KEYS_SECONDS)
 

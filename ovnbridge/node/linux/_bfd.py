@@ -24,7 +24,10 @@ _TTL_OPTIONS: Final = {
     socket.AF_INET: (socket.IPPROTO_IP, socket.IP_TTL, _IP_RECVTTL),
     socket.AF_INET6: (socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, socket.IPV6_RECVHOPLIMIT),
 }
-_POLL, _FINAL, _AUTHENTICATED, _MULTIPOINT = 0x20, 0x10, 0x04, 0x01
+_POLL = 0x20
+_FINAL = 0x10
+_AUTHENTICATED = 0x04
+_MULTIPOINT = 0x01
 _FORMAT: Final = struct.Struct("!BBBBIIIII")
 _SLOW: Final = 1_000_000
 """The shortest transmit interval of a session that is not up, in microseconds."""
@@ -83,7 +86,8 @@ class Session:
         The peer's address identifies the session. After this speaker restarts, the peer may still name the previous
         discriminator, and discarding its packets would keep the session down.
         """
-        self._last, before = packet, self.state
+        self._last = packet
+        before = self.state
         if packet.state == ADMIN_DOWN or (packet.state == DOWN and before == UP):
             self.state = DOWN
         elif before == DOWN:

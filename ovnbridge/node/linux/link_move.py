@@ -32,18 +32,31 @@ from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 _HEADER: Final = struct.Struct("=IHHII")
 _INDEX: Final = 4
 """The offset of the ifindex in address and neighbour messages."""
-_ADDRESS_HEADER, _ROUTE_HEADER, _NEIGHBOUR_HEADER = 8, 12, 12
-_IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_FLAGS, _IFA_PRIORITY = 1, 2, 4, 8, 9
+_ADDRESS_HEADER = 8
+_ROUTE_HEADER = 12
+_NEIGHBOUR_HEADER = 12
+_IFA_ADDRESS = 1
+_IFA_LOCAL = 2
+_IFA_BROADCAST = 4
+_IFA_FLAGS = 8
+_IFA_PRIORITY = 9
 _PERMANENT: Final = 0x80
 _NO_PREFIX_ROUTE: Final = 0x200
 _COPY_METRIC: Final = struct.pack("=I", 1079)
 """The metric that marks an address as the copy of a floating one."""
 _COPY_PROTOCOL: Final = 179
 """The protocol that marks a route to the subnet of a floating address."""
-_RTA_DST, _RTA_PRIORITY = 1, 6
-_MAIN_TABLE, _UNICAST, _LINK_SCOPE = 254, 1, 253
-_RTA_OIF, _RTA_MULTIPATH, _RTA_CACHEINFO, _RTA_NEXTHOP = 4, 9, 12, 30
-_NDA_CACHEINFO, _NDA_PROBES = 3, 4
+_RTA_DST = 1
+_RTA_PRIORITY = 6
+_MAIN_TABLE = 254
+_UNICAST = 1
+_LINK_SCOPE = 253
+_RTA_OIF = 4
+_RTA_MULTIPATH = 9
+_RTA_CACHEINFO = 12
+_RTA_NEXTHOP = 30
+_NDA_CACHEINFO = 3
+_NDA_PROBES = 4
 _BY_KERNEL: Final = 2
 """The protocol of the routes that the kernel creates and removes with an address."""
 _ON_LINK: Final = 4
@@ -131,7 +144,8 @@ def restore(link: int, things: Things) -> None:
 def _move(sock: Netlink, source: int, target: int, found: Things) -> int:
     if not found:
         return 0
-    originals, copies = _copies(found, source, source), _copies(found, source, target)
+    originals = _copies(found, source, source)
+    copies = _copies(found, source, target)
     before = set(_copies(_read(sock, target), target, target))
     try:
         _create(sock, copies)
@@ -289,7 +303,8 @@ def _address(payload: bytes, _source: int, link: int, *, copy: bool = False) -> 
     found = dict(_attributes(payload, _ADDRESS_HEADER))
     flags = struct.unpack("=I", found.get(_IFA_FLAGS, bytes(4)))[0] & _NO_PREFIX_ROUTE
     if copy:
-        found[_IFA_PRIORITY], flags = _COPY_METRIC, _NO_PREFIX_ROUTE
+        found[_IFA_PRIORITY] = _COPY_METRIC
+        flags = _NO_PREFIX_ROUTE
     if payload[0] == _INET6:
         flags |= netlink.IFA_F_NODAD
     header = struct.pack("=BBBBi", payload[0], payload[1], 0, payload[3], link)

@@ -42,7 +42,8 @@ def read(sock: Netlink, name: str) -> dict[str, Any] | None:
 
 def write(sock: Netlink, change: Update, wanted: Mapping[str, Any]) -> None:
     """Apply the changed columns to a link. Raises OSError."""
-    name, changed = str(change.key), change.columns
+    name = str(change.key)
+    changed = change.columns
     index = socket.if_nametoindex(name)
     # Change the link first, because the kernel rejects IPv6 routes on a link that is down.
     requests = [netlink.change_link(index, **{word: wanted[c]}) for c, word in _ATTRIBUTES.items() if c in changed]

@@ -73,7 +73,8 @@ def arp_conflict(frame: bytes, *, own_mac: str, ip: str) -> str | None:
 
 def neighbour_advertisement(mac: str, ip: str) -> bytes:
     """Build an unsolicited neighbour advertisement to all nodes, with the override flag."""
-    source, address = mac_bytes(mac), ipaddress.IPv6Address(ip).packed
+    source = mac_bytes(mac)
+    address = ipaddress.IPv6Address(ip).packed
     body = struct.pack("!BBHI", _NEIGHBOUR_ADVERTISEMENT, 0, 0, _OVERRIDE) + address + b"\x02\x01" + source
     pseudo = address + _ALL_NODES.packed + struct.pack("!II", len(body), _NEXT_ICMPV6)
     body = body[:2] + struct.pack("!H", checksum(pseudo + body)) + body[4:]

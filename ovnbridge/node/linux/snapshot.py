@@ -33,7 +33,8 @@ from ovnbridge.node.plan import HostAddress, HostLink
 
 MONITOR_GROUPS: Final = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x40000
 """The netlink groups for links, and for IPv4 and IPv6 addresses, routes and rules."""
-_SOL_NETLINK, _LISTEN_ALL_NSID = 270, 8
+_SOL_NETLINK = 270
+_LISTEN_ALL_NSID = 8
 _SCOPE_LINK: Final = 253
 _UNICAST: Final = 1
 _RTA_OIF: Final = 4

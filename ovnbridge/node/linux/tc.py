@@ -23,7 +23,9 @@ from ovnbridge.node.linux.netlink import Netlink, NetlinkError, split
 from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.plan import HostLink
 
-_BUCKET, _NETEM, _INNER_BUCKET = 0xB0010000, 0xB0020000, 0xB0030000
+_BUCKET = 0xB0010000
+_NETEM = 0xB0020000
+_INNER_BUCKET = 0xB0030000
 """The qdisc handles. The kernel changes a qdisc with the same handle and replaces any other. Open vSwitch uses 1:0."""
 _SPLITS: Final = 0x00100000
 """The handle bit of a bucket that splits GSO segments.
@@ -33,7 +35,8 @@ handle makes the kernel replace the qdisc and drop its queue, which TCP retransm
 """
 NOTIFICATIONS: Final = 0x8
 """The netlink group RTMGRP_TC."""
-_OWN, _MOST_REQUESTS = 0xB0000000, 16
+_OWN = 0xB0000000
+_MOST_REQUESTS = 16
 """The range of sequence numbers that `shape` uses. The kernel repeats them in its notifications."""
 _LINK_AND_HANDLE: Final = struct.Struct("=iI")
 _TICKS: Final = 1_000_000_000 // 64
@@ -196,7 +199,9 @@ def _message(kind: int, handle: int, index: int, parent: int, flags: int, attrs:
     message = tcmsg()
     message["header"]["type"] = kind
     message["header"]["flags"] = flags
-    message["index"], message["handle"], message["parent"] = index, handle, parent
+    message["index"] = index
+    message["handle"] = handle
+    message["parent"] = parent
     message["attrs"] = attrs
     return message
 

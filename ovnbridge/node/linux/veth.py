@@ -87,7 +87,8 @@ def _make_pair(outside: Netlink, inside: Netlink, wanted: Interface, target: int
             return True
         if code != errno.EEXIST:
             raise netlink.NetlinkError(code, f"cannot create veth {wanted.host}: {errno.errorcode.get(code, code)}")
-        host, peer = read_link(outside, wanted.host), read_link(inside, wanted.name)
+        host = read_link(outside, wanted.host)
+        peer = read_link(inside, wanted.name)
         if host and peer and host.peer_index == peer.index and peer.peer_index == host.index:
             outside.apply([netlink.change_link(host.index, up=True, mtu=wanted.mtu or host.mtu)])
             return False

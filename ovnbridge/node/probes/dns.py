@@ -30,7 +30,8 @@ _TYPES: Final = {4: 1, 6: 28}
 _HEADER: Final = struct.Struct("!HHHHHH")
 _RECURSION_DESIRED: Final = 0x0100
 _RESPONSE: Final = 0x8000
-_NO_ERROR, _NO_SUCH_NAME = 0, 3
+_NO_ERROR = 0
+_NO_SUCH_NAME = 3
 
 
 class NameServers:

@@ -63,7 +63,8 @@ def _vlans(sock: Netlink, parent: int) -> Iterator[_Vlan]:
 
 
 def _create_replacement(sock: Netlink, vlan: _Vlan, parent: int) -> None:
-    name, old = f"v{vlan.tag}-{parent}", vlan.link
+    name = f"v{vlan.tag}-{parent}"
+    old = vlan.link
     sock.apply([netlink.new_vlan(name, lower=parent, tag=vlan.tag)], tolerate=(errno.EEXIST,))
     new = read_link(sock, name)
     if new is None:

@@ -175,7 +175,8 @@ class Underlay:
         uplink = requested_uplink(node)
         if uplink is None or uplink.network in wanted:
             return None
-        existing, problem = self._bridges().get(uplink.network), ""
+        existing = self._bridges().get(uplink.network)
+        problem = ""
         if existing is None or existing.port != uplink.port:
             own = {*internal_ips(node).values(), self._switch.external_ids().get("ovn-encap-ip", "")}
             holder = next((name for name, ports in _ports(self._switch).items() if uplink.port in ports), "")
@@ -228,7 +229,8 @@ class Underlay:
 
     async def _set_up(self, uplink: Uplink) -> None:
         """Set up one network. The bridge is up before the interface is attached, so that no packet is lost."""
-        interface, switch = await self._interface(uplink), self._switch
+        interface = await self._interface(uplink)
+        switch = self._switch
         self._links.add(interface.index)
         holder = next((name for name, ports in _ports(switch).items() if uplink.port in ports), "")
         if holder not in ("", uplink.bridge):
@@ -443,7 +445,8 @@ def give_back(bridge: ProviderBridge) -> str:
 
     If the bridge's link is gone or was recreated, the recorded addresses are used.
     """
-    source, target = _read(bridge.name), _read(bridge.port)
+    source = _read(bridge.name)
+    target = _read(bridge.port)
     if target is None:
         return ""
     boot, index, things = _decode_record(bridge.carried)

@@ -82,7 +82,8 @@ class NextHopPort:
         node = self._cluster.node
         if node is None:
             return True
-        wanted, problem = from_text(node.metadata.annotation(NEXT_HOP), NextHop), ""
+        wanted = from_text(node.metadata.annotation(NEXT_HOP), NextHop)
+        problem = ""
         if wanted is None:
             self._close()
         elif wanted != self._built:
@@ -94,7 +95,8 @@ class NextHopPort:
             log.warning(problem)
             self._reporter.node_event(reason="NextHopFailed", message=problem)
         self._problem = problem
-        ready, label = wanted is not None and not problem, node.metadata.label(NEXT_HOP_READY)
+        ready = wanted is not None and not problem
+        label = node.metadata.label(NEXT_HOP_READY)
         if ready != (label == "true"):
             labels = {NEXT_HOP_READY: str(ready).lower()}
             return await self._reporter.mark_node(labels=labels, annotations={}) and not problem

@@ -89,7 +89,8 @@ def restore(in_use: Collection[str]) -> tuple[list[str], bool]:
 
     Returns the actions taken and whether the work is complete. A bridge may still hold an original name.
     """
-    done, complete = [], True
+    done = []
+    complete = True
     with Netlink() as sock:
         for link in _aliased(sock):
             kind, _, before = link.alias.partition(":")

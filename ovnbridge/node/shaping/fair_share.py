@@ -18,7 +18,8 @@ _USED_UP: Final = 0.88
 """The fraction of its cap above which an interface counts as throttled."""
 _GROWTH: Final = 16
 _HEADROOM: Final = 1.2
-_TIGHT, _LOOSE = 1.14, 1.5
+_TIGHT = 1.14
+_LOOSE = 1.5
 """A demand is unchanged while it is between these multiples of the measured rate."""
 _REPORT_HEADROOM: Final = 1.1
 _REPORT_SLACK: Final = 1.25
@@ -29,7 +30,8 @@ _DECREASE_AFTER: Final = 5
 """The number of measurements to wait before the node lowers its demand."""
 _BEGIN: Final = 32_000
 """The minimum cap of an interface whose demand is met. It can start sending, which the next measurement detects."""
-_LEAST, _MOST = 8_000, 2**32 - 1
+_LEAST = 8_000
+_MOST = 2**32 - 1
 """The range of qdisc rates. Below the minimum, a queued packet would wait long even after the rate is raised."""
 
 
@@ -66,7 +68,8 @@ class Division:
 
     def measured(self, interface: str, used: Mapping[str, float], own: Mapping[str, int]) -> None:
         """Update an interface's demands from its measured rates by direction."""
-        before, caps = self._demands.get(interface, {}), self.caps.get(interface, {})
+        before = self._demands.get(interface, {})
+        caps = self.caps.get(interface, {})
         self._demands[interface] = {
             way: demand(before.get(way, 0), used[way], min(caps.get(way, 0), own.get(way, _MOST))) for way in DIRECTIONS
         }
@@ -92,7 +95,8 @@ class Division:
         """Return the node's demand for each pool, given its last report `told`. Call this after each measurement."""
         found = {}
         for pool, share in shares.items():
-            need, before = self._needs.get(pool, 0), told.get(pool, 0)
+            need = self._needs.get(pool, 0)
+            before = told.get(pool, 0)
             self._less[pool] = self._less.get(pool, 0) + 1 if before > need * _REPORT_SLACK else 0
             if need > before or self._less[pool] > _DECREASE_AFTER:
                 before = min(int(need * _REPORT_HEADROOM), share.total)

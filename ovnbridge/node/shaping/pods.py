@@ -138,7 +138,8 @@ class PodTraffic:
                     self._dirty.add(key)
 
     async def _shape(self, pod: Pod, name: str, port: PodPort, *, notify: bool) -> None:
-        meta, before = pod.metadata, limits.from_text(port.limits or "")
+        meta = pod.metadata
+        before = limits.from_text(port.limits or "")
         settings, problems = requests.values(meta.all_annotations(), provider_of(port.ids), before)
         caps = self._shared.caps(name)
         is_vhost_user = _VHOST_USER in port.ids  # Open vSwitch applies the recorded rates of such a port
@@ -151,7 +152,8 @@ class PodTraffic:
             message = "limits have no effect on a virtual function, whose packets bypass the node's qdiscs"
             self._emit_event(pod, "Warning", "PodQoSUpdateFailed", message)
             return
-        text, own = limits.to_text(settings | limits.shared(caps)), limits.to_text(settings)
+        text = limits.to_text(settings | limits.shared(caps))
+        own = limits.to_text(settings)
         before.pop(limits.SHARED, None)
         changed = own != limits.to_text(before)
         is_outdated = caps or name in self._lost or text != (port.limits or "")

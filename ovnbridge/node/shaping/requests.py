@@ -37,7 +37,8 @@ def asked(notes: Mapping[str, str]) -> dict[str, str]:
 
 def values(notes: Mapping[str, str], provider: str, before: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
     """Return an interface's settings and its annotation errors. An invalid setting keeps its value from `before`."""
-    found, problems = {}, []
+    found = {}
+    problems = []
     for name, most in _LARGEST.items():
         key = annotation(name, provider)
         text = notes.get(key, "").strip()
@@ -65,7 +66,8 @@ def shape(settings: Mapping[str, str], caps: Mapping[str, int]) -> Shape:
     """Convert settings to a `Shape`. `caps` holds the shared limits by direction, in bytes per second."""
 
     def rate(direction: str) -> Rate | None:
-        limit, cap = own_rate(settings, direction), caps.get(direction, 0)
+        limit = own_rate(settings, direction)
+        cap = caps.get(direction, 0)
         if cap and (not limit or cap < limit):
             return Rate(cap)
         return Rate(limit, int(settings.get(f"{direction}_burst", 0)) * MEGABIT) if limit else None

@@ -131,7 +131,8 @@ class SharedRates:
         return found
 
     def _divide(self) -> None:
-        caps, owners = self._division.caps, self._owners
+        caps = self._division.caps
+        owners = self._owners
         self._division.divide(self._shares, self._members())
         owners = owners | self._owners
         for name in caps.keys() | self._division.caps.keys():

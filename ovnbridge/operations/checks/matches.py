@@ -31,7 +31,8 @@ def discarded(rows: Rows, switch_of: Mapping[str, str]) -> Iterator[tuple[str, K
     sets = {*map(str, rows.get("Address_Set", {})), *match.OWN_SETS}
     for table in ("ACL", "Logical_Router_Policy"):
         for key, row in rows.get(table, {}).items():
-            parent, names = str(key[0]) if isinstance(key, tuple) else "", match.names(row.get("match", ""))
+            parent = str(key[0]) if isinstance(key, tuple) else ""
+            names = match.names(row.get("match", ""))
             applied: Set[str] = present.get(parent, {parent}) if table == "ACL" else {parent}
             for name in names.address_sets:
                 if applied and name not in sets and match.group_of_set(name) not in groups:

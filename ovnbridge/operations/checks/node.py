@@ -114,7 +114,8 @@ def agent(_: Facts, node: NodeFacts) -> _Found:
 
 def cni_configuration(facts: Facts, node: NodeFacts) -> _Found:
     """Report the CNI configuration in force, unless it is the default one, and what keeps its plug-ins from working."""
-    found, where = node.cni, (f"Node {node.name}",)
+    found = node.cni
+    where = (f"Node {node.name}",)
     if not found.file or (found.plugins in (("kube-ovn",), ("kube-ovn", "portmap")) and not found.missing):
         return
     runs = f"the container runtime uses {found.file}, which runs {', '.join(found.plugins) or 'no plug-in'}"
@@ -138,7 +139,8 @@ def cni_configuration(facts: Facts, node: NodeFacts) -> _Found:
 
 def chassis(facts: Facts, node: NodeFacts) -> _Found:
     """Check that this host's system-id is the chassis in the node's annotation."""
-    known, own = facts.all("Node").get(node.name), node.ids.get("system-id", "")
+    known = facts.all("Node").get(node.name)
+    own = node.ids.get("system-id", "")
     annotated = known.metadata.annotation(annotation("chassis")) if isinstance(known, Node) else ""
     if own and annotated and own != annotated:
         message = f"this host is chassis {own}, the node's annotation has {annotated}"
@@ -196,7 +198,8 @@ def mtu(facts: Facts, node: NodeFacts) -> _Found:
     by_name = {lease_name(facts, pod): (key, pod) for key, pod in _pods(facts, node)}
     own = node.links.get(NODE_INTERFACE)
     for port in node.ports:
-        link, found = node.links.get(port.name), by_name.get(port.iface_id)
+        link = node.links.get(port.name)
+        found = by_name.get(port.iface_id)
         if link is None or found is None or not link.mtu:
             continue
         key, pod = found
@@ -214,7 +217,8 @@ def mtu(facts: Facts, node: NodeFacts) -> _Found:
 
 def _tunnel_mtu(node: NodeFacts, own: HostLink | None) -> _Found:
     """Check that ovn0's MTU fits the tunnel. The agent sets it at start-up and when the underlying link changes."""
-    encap_ip, kind = node.ids.get("ovn-encap-ip", ""), node.ids.get("ovn-encap-type", "").partition(",")[0]
+    encap_ip = node.ids.get("ovn-encap-ip", "")
+    kind = node.ids.get("ovn-encap-type", "").partition(",")[0]
     addresses = node.host.addresses if node.host is not None else ()
     name = next((entry.link for entry in addresses if entry.address.partition("/")[0] == encap_ip), "")
     under = node.links.get(name)

@@ -59,7 +59,8 @@ async def observed(facts: Facts, connection: Connection, namespace: str, agent_p
 def _observers(facts: Facts, pods: list[Mapping[str, Any]], agent_port: int) -> Iterator[Observer]:
     ports = {}
     for pod in pods:
-        node, status = pod["spec"].get("nodeName", ""), pod.get("status", {})
+        node = pod["spec"].get("nodeName", "")
+        status = pod.get("status", {})
         if pod["metadata"]["labels"]["app"] == "kube-ovn-cni":
             ports[node] = _port(pod) or agent_port
         elif status.get("phase") == "Running" and status.get("podIP") and not pod["metadata"].get("deletionTimestamp"):

@@ -97,7 +97,8 @@ def _id(row: Mapping[str, Any], name: str) -> str:
 
 def leases_without_owner(facts: Facts) -> Iterator[Finding]:
     """Report IP objects whose pod or node is gone, except reservations and addresses retained for a workload."""
-    nodes, pods = facts.all("Node"), facts.all("Pod")
+    nodes = facts.all("Node")
+    pods = facts.all("Pod")
     for name, ip in facts.all("IP").items():
         kept = reserved(ip) or ip.spec.pod_type in _STICKY_TYPES
         if kept or name == ip.spec.pod_name or name.startswith(_OF_THE_SUBNET):
@@ -117,7 +118,8 @@ def leases_without_owner(facts: Facts) -> Iterator[Finding]:
 
 def pods_without_network(facts: Facts) -> Iterator[Finding]:
     """Report scheduled pods that have no IP object, or no port in OVN."""
-    leases, ports = facts.all("IP"), facts.ports()
+    leases = facts.all("IP")
+    ports = facts.ports()
     for key, pod in primary(facts):
         name = lease_name(facts, pod)
         if not pod.spec.node_name or pod.metadata.deleting:
@@ -192,9 +194,12 @@ def _by_ovn(facts: Facts, subnet: str) -> bool:
 
 def ports_without_pod(facts: Facts) -> Iterator[Finding]:
     """Report switch ports of deleted pods and nodes. A retained IP object keeps its port."""
-    pods, nodes, leases = facts.all("Pod"), facts.all("Node"), facts.all("IP")
+    pods = facts.all("Pod")
+    nodes = facts.all("Node")
+    leases = facts.all("IP")
     for key, row in facts.ports().items():
-        name, owner = key_text(key), _id(row, "pod")
+        name = key_text(key)
+        owner = _id(row, "pod")
         if row.get("type") or not ours(ActualRow("", row, None)) or name in leases:
             continue
         pod = pods.get(owner)

@@ -72,7 +72,8 @@ class ExportedFiles:
 
     def _read(self, path: Path, file: IO[bytes] | gzip.GzipFile) -> Iterator[Flow]:
         """Skip a line that is cut off or is a log message. A file with nothing else is an error."""
-        has_valid_line, problem = False, ""
+        has_valid_line = False
+        problem = ""
         for number, line in enumerate(iter(lambda: file.readline(_LONGEST_LINE), b""), 1):
             try:
                 flow = self._parse(line)
@@ -163,7 +164,8 @@ def _files(path: Path) -> Sequence[Path]:
 def _records(name: str, node: _Node) -> NodeRecords:
     """A period can begin in a file that was deleted, so the first line decides where the records begin."""
     periods = sorted(node.periods, key=lambda period: period.since)
-    gaps, covered_until = [], None
+    gaps = []
+    covered_until = None
     for earlier, later in pairwise(periods):
         covered_until = max(earlier.until, covered_until or earlier.until)
         if later.since > covered_until:

@@ -51,7 +51,9 @@ class Agents:
     """A client of all agents. `namespace` is where ovnbridge is installed. End it with `close`."""
 
     def __init__(self, connection: Connection, namespace: str, *, direct: bool) -> None:
-        self._connection, self._namespace, self._direct = connection, namespace, direct
+        self._connection = connection
+        self._namespace = namespace
+        self._direct = direct
         timeout = aiohttp.ClientTimeout(total=SECONDS, sock_connect=_CONNECT_SECONDS)
         self._session = aiohttp.ClientSession(timeout=timeout, connector=aiohttp.TCPConnector(limit=0))
         self._room = asyncio.Semaphore(_AT_ONCE)

@@ -127,7 +127,8 @@ async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerat
     scope = Scope(only=wanted, backlog=backlog, keep=MOST_RECORDS, shared_backlog=MOST_RECORDS if reader_filters else 0)
     async with opened(values, scope) as reader:
         page = await reader.read(0, wanted, values.last)
-        messages, said = _describe(page, wanted), set[str]()
+        messages = _describe(page, wanted)
+        said = set[str]()
         if not (page.flows or page.omitted or values.follow):
             remark(_NO_MATCH)
         while True:

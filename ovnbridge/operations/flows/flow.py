@@ -46,7 +46,8 @@ class FlowFilter:
 
     def matches(self, flow: Flow) -> bool:
         """Return whether the filter selects a flow."""
-        source, destination = flow.source, flow.destination
+        source = flow.source
+        destination = flow.destination
         return (
             self.traffic in ("", flow.traffic)
             and self.verdict in ("", flow.verdict)

@@ -82,7 +82,10 @@ class ClusterFlows:
     def __init__(
         self, world: World, agents: Agents, options: Options, scope: Scope, agent_port: int = AGENT_PORT
     ) -> None:
-        self._world, self._agents, self._scope, self._port = world, agents, scope, agent_port
+        self._world = world
+        self._agents = agents
+        self._scope = scope
+        self._port = agent_port
         self._namespace = options.namespace
         self._rules = Rules(world, options)
         self._addresses = addresses.Addresses(world, options.cluster_router)
@@ -126,7 +129,8 @@ class ClusterFlows:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _poll(self) -> None:
-        first, self._polled = self._polled is None, time.monotonic()
+        first = self._polled is None
+        self._polled = time.monotonic()
         agents = {agent.node: agent for agent in self._find_agents() if self._scope.only.node in ("", agent.node)}
         for name in self._nodes.keys() - agents.keys():
             self._abandon(self._nodes.pop(name))
@@ -161,7 +165,8 @@ class ClusterFlows:
         pods = (self._world.get("Pod", key) for key in sorted(self._world.lookup(_AGENTS.name, self._namespace)))
         by_node = {pod.spec.node_name: pod for pod in pods if isinstance(pod, Pod) and not pod.metadata.deleting}
         for name in self._world.keys("Node"):
-            node, pod = self._world.get("Node", name), by_node.get(name)
+            node = self._world.get("Node", name)
+            pod = by_node.get(name)
             assert isinstance(node, Node)
             own = (one.address for one in node.status.addresses or () if one.type == "InternalIP")
             if node.metadata.annotation(annotation("chassis")):  # an agent has run there
@@ -188,7 +193,8 @@ class ClusterFlows:
 
     async def _first_request(self, agents: dict[str, Agent]) -> Request:
         """Return the request for the backlog. Agents know only their own pods, so names become addresses first."""
-        request, only = self._request(0), self._scope.only
+        request = self._request(0)
+        only = self._scope.only
         if not (only.namespace or only.pod):
             return request
         asked = (self._agents.ask(agent, request) for agent in agents.values())
@@ -202,7 +208,8 @@ class ClusterFlows:
         """Take an agent's answer if it has arrived, and return its records."""
         if node.asking is None or not node.asking.done():
             return []
-        task, node.asking = node.asking, None
+        task = node.asking
+        node.asking = None
         try:
             answer = task.result()
         except NoAnswer as error:

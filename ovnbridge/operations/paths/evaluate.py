@@ -73,7 +73,8 @@ def _compile(node: match.Expression) -> Test:
         case bool(literal):
             return lambda packet, sets: literal
         case match.And(operands) | match.Or(operands):
-            tests, combine = [_compile(one) for one in operands], all if isinstance(node, match.And) else any
+            tests = [_compile(one) for one in operands]
+            combine = all if isinstance(node, match.And) else any
             return lambda packet, sets: combine(test(packet, sets) for test in tests)
         case match.Not(operand):
             inner = _compile(operand)
@@ -121,7 +122,8 @@ def _compare_number(name: str, relation: str, constants: Sequence[match.Constant
     if relation in _ORDER:
         if address_sets:
             raise Unreadable(name)
-        order, limit = _ORDER[relation], constants[0].value
+        order = _ORDER[relation]
+        limit = constants[0].value
         return lambda packet, sets: (value := field(packet)) is not None and order(value, limit)
 
     def test(packet: Packet, sets: Sets) -> bool:
@@ -148,7 +150,8 @@ def _field(name: str) -> Callable[[Packet], int | None]:
     """Return a function that reads a numeric field of a packet. It returns None if the packet lacks the field."""
     protocol, _, part = name.partition(".")
     if protocol in ("ip4", "ip6") and part in ("src", "dst"):
-        version, address = int(protocol[2]), operator.attrgetter("source" if part == "src" else "target")
+        version = int(protocol[2])
+        address = operator.attrgetter("source" if part == "src" else "target")
         return lambda packet: address(packet) if packet.version == version else None
     if protocol in _PROTOCOL_NUMBERS and part in ("src", "dst"):
         port = operator.attrgetter("source_port" if part == "src" else "port")

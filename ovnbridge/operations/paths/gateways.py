@@ -31,7 +31,9 @@ class _NatGateway:
     """Follows the order of the table in `_gateway/nat/ruleset.py`."""
 
     def __init__(self, topology: Topology, name: str, plan: Plan) -> None:
-        self.name, self._plan, reader = name, plan, topology.reader
+        self.name = name
+        self._plan = plan
+        reader = topology.reader
         self._outage = reader.query(nat_progress.outage, name)
         self._pod = next(iter(reader.query(nat_progress.placed, name)), nat_progress.Placed(""))
         own = {host for one in plan.replicas for host in one.lan}
@@ -143,16 +145,20 @@ class Gateways:
         return list(nat.forward(path, from_vpc=False)) if nat is not None else None
 
     def _leaving(self, before: Path, gateway: VpcEgressGateway, replica: Replica) -> Passed:
-        flow, key = before.flow, gateway.metadata.key
-        found, own = self._reader.query(egress_sources.sources, key), address_of(replica.external, flow.version)
+        flow = before.flow
+        key = gateway.metadata.key
+        found = self._reader.query(egress_sources.sources, key)
+        own = address_of(replica.external, flow.version)
         routed = found.routed if isinstance(found, egress_sources.Sources) else ()
         if not own:
             path = before.via(Place("VpcEgressGateway", key))
             return Passed(path.stopped("dropped", f"in VpcEgressGateway {key}: it has no external IPv{flow.version}"))
         if gateway.spec.bgp_conf or any(address.contains(cidr, flow.source) for cidr in routed):
             way = f"the VPN of EvpnConf {gateway.spec.evpn_conf}" if gateway.spec.evpn_conf else "the physical network"
-            note, before = "the source stays", before.limited(f"{way} must route {flow.source} to {own}")
+            note = "the source stays"
+            before = before.limited(f"{way} must route {flow.source} to {own}")
         else:
-            note, flow = f"SNAT: the source becomes {own}", replace(flow, source=own)
+            note = f"SNAT: the source becomes {own}"
+            flow = replace(flow, source=own)
         place = Place("VpcEgressGateway", key, (f"pod {replica.key} on node {replica.node}", note))
         return Passed(before.via(place, flow=flow), "outside")

@@ -35,7 +35,8 @@ class Kernel:
     """The kernel of one node."""
 
     def __init__(self, topology: Topology, node: str) -> None:
-        self._topology, self._name = topology, node
+        self._topology = topology
+        self._name = node
         self._end = topology.nodes[node]
         self._port = topology.ports.get(node_port_name(node))
 
@@ -69,7 +70,9 @@ class Kernel:
         return node_port(self._topology, flow) if flow.target in self._end.addresses else None
 
     def _balance(self, path: Path, origin: Origin, service: Service, port: ServicePort) -> Iterator[Path | Forwarded]:
-        flow, spec, name = path.flow, service.spec, f"Service {service.metadata.key}"
+        flow = path.flow
+        spec = service.spec
+        name = f"Service {service.metadata.key}"
         path = replace(path, service=service.metadata.key)
         backends = self._topology.backends(service, port, flow.version)
         if not backends:
@@ -106,7 +109,8 @@ class Kernel:
     def _route(
         self, path: Path, origin: Origin, notes: tuple[str, ...] = (), *, masquerade: bool = False
     ) -> Path | Forwarded:
-        flow, name = path.flow, self._name
+        flow = path.flow
+        name = self._name
         if flow.target in self._end.addresses:
             return path.via(Place("node", name, notes), text=f"to node {name}", receiver=f"node {name}")
         to: Literal["ovn", "wire"] = "ovn" if self._over_ovn0(flow, origin) else "wire"

@@ -63,7 +63,8 @@ class Reach:
     """Evaluates the ACLs of one desired state. The state must not change while this object is in use."""
 
     def __init__(self, engine: Engine) -> None:
-        self._desired, self._world = engine.desired, engine.world
+        self._desired = engine.desired
+        self._world = engine.world
         self._reader = Reader(engine)
         self._ports: dict[str, Set[str]] = {}
         self._addresses: dict[str, tuple[Set[int], list[tuple[int, int]]]] = {}
@@ -122,7 +123,8 @@ class Reach:
         for text in texts:
             address, slash, length = text.partition("/")
             if slash:
-                low, bits = int(ip_address(address)), (32 if version == 4 else 128) - int(length)
+                low = int(ip_address(address))
+                bits = (32 if version == 4 else 128) - int(length)
                 ranges.append((low, low + (1 << bits) - 1))
         return single, ranges
 
@@ -147,7 +149,8 @@ class Reach:
         pod = self._world.get("Pod", key)
         if not isinstance(pod, Pod) or pod.spec.host_network or not alive(pod):
             return None
-        name, nets = holder(self._reader, pod)[0], pod_nets(self._reader, pod)[0]
+        name = holder(self._reader, pod)[0]
+        nets = pod_nets(self._reader, pod)[0]
         ports = (port_name(name, pod.metadata.namespace, net.provider) for net in nets)
         row = next(filter(None, (self._desired.row("Logical_Switch_Port", port) for port in ports)), None)
         if row is None or row.parent is None:

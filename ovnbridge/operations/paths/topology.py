@@ -97,7 +97,8 @@ class Topology:
         """Yield the key, columns and parent of each desired row, and of each other row that the controller
         preserves.
         """
-        desired, replica = self.state.engine.desired, self.state.replica
+        desired = self.state.engine.desired
+        replica = self.state.replica
         for key in [key for name, key in desired.row_keys() if name == table]:
             if (row := desired.row(table, key)) is not None:
                 yield key, row.columns, str(row.parent.key) if row.parent else ""
@@ -114,11 +115,13 @@ class Topology:
         """Index the switch ports. Returns those of type `router`, by the name of their router port."""
         owners = {end.port: end for end in self.pods.values()}
         nodes = {node_port_name(name): name for name in self.nodes}
-        uplinks, virtual = {}, {}
+        uplinks = {}
+        virtual = {}
         for key, columns, switch in self.rows("Logical_Switch_Port"):
             name = str(key)
             entries = [words for entry in sorted(columns.get("addresses") or ()) if len(words := entry.split()) > 1]
-            mac, hosts = entries[0][0] if entries else "", tuple(host for words in entries for host in words[1:])
+            mac = entries[0][0] if entries else ""
+            hosts = tuple(host for words in entries for host in words[1:])
             pod = owners[name].name if name in owners else (columns.get("external_ids") or {}).get("pod", "")
             if columns.get("type") == "localnet":
                 port = self.localnets[switch] = Port(name, switch, "localnet")
@@ -141,7 +144,8 @@ class Topology:
 
     def _gateway_pod(self, name: str, columns: Mapping[str, Any]) -> Port | None:
         """Return the port of the gateway pod that holds the address of a virtual port, if that is a gateway's."""
-        ids, keys = columns.get("external_ids") or {}, []
+        ids = columns.get("external_ids") or {}
+        keys = []
         if nat_routes.MARK in ids:
             keys = [one.key for one in self.reader.query(nat_progress.placed, ids[nat_routes.MARK])[:1]]
         elif egress_rows.MARK in ids:
@@ -154,8 +158,10 @@ class Topology:
         for key, columns, router in self.rows("Logical_Router_Port"):
             if is_placeholder(router):
                 continue
-            name, table = str(key), (columns.get("options") or {}).get("route_table", "")
-            networks, peer = tuple(sorted(columns.get("networks") or ())), columns.get("peer") or ""
+            name = str(key)
+            table = (columns.get("options") or {}).get("route_table", "")
+            networks = tuple(sorted(columns.get("networks") or ()))
+            peer = columns.get("peer") or ""
             port = RouterPort(name, router, columns["mac"], networks, table, peer, uplinks.get(name))
             self.router_ports[name] = port
             if port.uplink is not None:
@@ -237,7 +243,8 @@ class Topology:
         """Return the Service that a name refers to. A pod of that name takes precedence, unless only the Service has
         the port.
         """
-        service, pod = permitted_service(self.reader, key), self.reader.get(Pod, key)
+        service = permitted_service(self.reader, key)
+        pod = self.reader.get(Pod, key)
         if service is None or pod is None:
             return service
         own = (one for container in pod.spec.containers or () for one in container.ports or ())

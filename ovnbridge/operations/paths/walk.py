@@ -26,14 +26,17 @@ class Walker:
         self, topology: Topology, network: Network, eip_entry: Callable[[Flow], Port | None] = lambda _: None
     ) -> None:
         """`eip_entry` returns the port at which a packet for an EIP enters OVN from the physical network."""
-        self._topology, self._network, self._eip_entry = topology, network, eip_entry
+        self._topology = topology
+        self._network = network
+        self._eip_entry = eip_entry
         self._gateways = Gateways(topology)
 
     def paths(self, source: End, target: End, flow: Flow) -> list[Path]:
         """Return all paths that the first packet may take. A path that ends at a pod other than `target` does not
         arrive.
         """
-        start, ports = Path(flow=flow), self._topology.ports
+        start = Path(flow=flow)
+        ports = self._topology.ports
         if source.port and flow.source == flow.target and target.port in ("", source.port):
             own = ports[source.port]
             return [replace(start, text=f"to {own}", receiver=str(own), because=(ITSELF,))]
@@ -50,7 +53,8 @@ class Walker:
         wanted = self._topology.ports.get(target.port)
         if wanted is None or path.receiver == str(wanted):
             return path
-        here, there = self._topology.vpc(source.switch), self._topology.vpc(wanted.switch)
+        here = self._topology.vpc(source.switch)
+        there = self._topology.vpc(wanted.switch)
         if not path.arrives or (here == there and path.service):
             return path
         text = f"{wanted} is in vpc {there}; from vpc {here}, packets for {path.flow.target} go {path.text}"
@@ -122,7 +126,8 @@ class Walker:
         """Continue the path of a packet on the physical network, which it entered from a node or an underlay
         `switch`.
         """
-        topology, target = self._topology, before.flow.target
+        topology = self._topology
+        target = before.flow.target
         underlay = next((port for port in topology.holders(target) if port.switch in topology.localnets), None)
         overlay = topology.holder(target, topology.default_vpc)
         path = before.via(_WIRE)
@@ -157,7 +162,8 @@ class Walker:
             yield replace(before, text=text)
 
     def _from_outside(self, start: Path, target: End) -> Iterator[Path]:
-        topology, flow = self._topology, start.flow
+        topology = self._topology
+        flow = start.flow
         if target.port:
             gateway = topology.gateway(target.switch)
             entry = topology.localnets.get(target.switch) or (gateway.uplink if gateway is not None else None)

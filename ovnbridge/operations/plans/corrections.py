@@ -62,7 +62,8 @@ def of_write(state: ControllerState, kind: str, key: str, write: Write) -> str:
     actual = state.world.get(kind, key)
     if write.verb != "patch" or actual is None:
         return ""
-    before, found = msgspec.to_builtins(actual), set[str]()
+    before = msgspec.to_builtins(actual)
+    found = set[str]()
     if kind == "Subnet" and actual.spec.enable_ecmp and actual.status.activate_gateway and "status" in write.body:
         before["status"]["activateGateway"] = ""
         found.add(GATEWAY)

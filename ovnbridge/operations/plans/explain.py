@@ -59,7 +59,8 @@ def unknown(state: ControllerState, name: str) -> InputError:
     """Return the error for a name that is neither a table nor a kind, with suggestions."""
     if (unread := state.unread_table(name)) is not None:
         return InputError(f"the controller does not manage the table {unread}: its rows are foreign, and never touched")
-    tables, kinds = sorted(_TABLES), [kind.resource.kind for kind in FEATURES.kinds]
+    tables = sorted(_TABLES)
+    kinds = [kind.resource.kind for kind in FEATURES.kinds]
     return InputError(
         f"{name} is neither a table nor a kind{_did_you_mean(name, [*tables, *kinds])}\n"
         f"tables: {', '.join(tables)}\nkinds: {', '.join(kinds)}"
@@ -123,7 +124,8 @@ def _did_you_mean(name: str, known: Iterable[str]) -> str:
 
 def explain_row(state: ControllerState, row: RowKey) -> dict[str, Any]:
     """Explain a row: its desired and actual columns, the units that produce it, and its pending changes."""
-    desired, actual = state.engine.desired.row(*row), state.replica_of(row[0]).find(*row)
+    desired = state.engine.desired.row(*row)
+    actual = state.replica_of(row[0]).find(*row)
     members = state.engine.desired.members(*row)
     units = state.engine.desired.units_of_row(*row)
     owner = state.engine.desired.row_owner(*row)
@@ -149,7 +151,8 @@ def explain_row(state: ControllerState, row: RowKey) -> dict[str, Any]:
 
 def _verdict(state: ControllerState, row: RowKey) -> str:
     """Describe the state of a row in one sentence."""
-    desired, changes = state.engine.desired.row(*row), state.diff(*row)
+    desired = state.engine.desired.row(*row)
+    changes = state.diff(*row)
     actual = state.replica_of(row[0]).find(*row)
     members = bool(state.engine.desired.members(*row))
     if actual is None and desired is not None and not changes:

@@ -21,7 +21,8 @@ def foreign_entries(state: ControllerState) -> Iterator[Entries]:
     """
     for table, schema in NORTHBOUND.items():
         for key in sorted(state.replica.keys(table), key=str):
-            row, actual = state.engine.desired.row(table, key), state.replica.find(table, key)
+            row = state.engine.desired.row(table, key)
+            actual = state.replica.find(table, key)
             if row is None or actual is None:
                 continue
             for column, value in actual.columns.items():

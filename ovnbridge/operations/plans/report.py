@@ -187,7 +187,8 @@ class PlanReport:
         self._totals[_target(row[0])][outcome] += 1
 
     def _summary(self, writes: int) -> dict[str, Any]:
-        north, south = self._totals["northbound"], self._totals["southbound"]
+        north = self._totals["northbound"]
+        south = self._totals["southbound"]
         foreign = [row for row in self._foreign if row["table"] in NORTHBOUND]
         return {
             "northbound": {

@@ -13,7 +13,8 @@ from ovnbridge.operations.flows.flow import Endpoint
 
 def is_exempt(reader: Reader, seen: Seen) -> bool:
     """Return whether a connection is a pod's own through a Service, or a gateway check in a record without a class."""
-    source, destination = seen.source, seen.destination
+    source = seen.source
+    destination = seen.destination
     if _is_hairpin_source(reader, source):
         return True
     subnet = reader.get(Subnet, destination.subnet or source.subnet)

@@ -71,7 +71,10 @@ class Peers:
         self.used_cidrs: set[str] = set()
         self.guessed: list[str] = []
         """The workloads without a known selector, each with the labels that stand in for it."""
-        self._reader, self._context, self._pods, self._warn = reader, context, pods, warn
+        self._reader = reader
+        self._context = context
+        self._pods = pods
+        self._warn = warn
         self._variants: dict[Workload, list[Any]] = {}
         """The labels of each workload's recorded and present pods."""
         for end in ends:

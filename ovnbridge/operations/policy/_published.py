@@ -25,7 +25,8 @@ class Published(NamedTuple):
 
 def published_ports(state: ControllerState, namespace: str) -> Iterator[Published]:
     """Yield the published ports of the present pods."""
-    world, reader = state.world, Reader(state.engine)
+    world = state.world
+    reader = Reader(state.engine)
     world._add_indexes(INDEXES)
     directory = Directory(world, options(reader).cluster_router)
     for spec in (ip.spec for ip in reader.all(IP) if ip.spec.namespace == namespace):

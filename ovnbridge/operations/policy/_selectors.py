@@ -105,7 +105,8 @@ def _of_files(values: argparse.Namespace) -> Iterator[tuple[Workload, Any]]:
 
 
 async def _of_cluster(kubeconfig: str, wanted: Iterable[Workload]) -> list[tuple[Workload, Any]]:
-    connection, room = await open_connection(kubeconfig), asyncio.Semaphore(_AT_ONCE)
+    connection = await open_connection(kubeconfig)
+    room = asyncio.Semaphore(_AT_ONCE)
     try:
         return await asyncio.gather(*(_get(connection, room, workload) for workload in wanted))
     finally:

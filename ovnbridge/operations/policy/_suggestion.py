@@ -22,7 +22,8 @@ class Suggestion:
     """The policies for a namespace from a tally. `sees` says whether the user may learn the names in a namespace."""
 
     def __init__(self, tally: Tally, namespace: str, sees: Callable[[str], bool] = lambda _: True) -> None:
-        self._namespace, self._sees = namespace, sees
+        self._namespace = namespace
+        self._sees = sees
         self._connections = list(filter(self._is_own, tally.passed()))
         self._midstream = list(filter(self._is_own, tally.midstream()))
 

@@ -56,7 +56,8 @@ class Checker:
 
 def check(checker: Checker, source: str, target: str, port: str) -> Result[Checked]:
     """Check a connection between two endpoints, given as on the command line. Raises InputError."""
-    start, topology = checker.ends.end(source), checker.topology
+    start = checker.ends.end(source)
+    topology = checker.topology
     targets = checker.ends.targets(target, port, start)
     results = [(path, one) for one in targets for path in checker.paths(start, one)]
     path, worst = min(results, key=lambda answer: answer[0].arrives)
@@ -83,7 +84,8 @@ def check(checker: Checker, source: str, target: str, port: str) -> Result[Check
 
 
 def _unwanted_acls(topology: Topology) -> Iterator[str]:
-    desired, keys = topology.state.engine.desired, topology.state.replica.keys("ACL")
+    desired = topology.state.engine.desired
+    keys = topology.state.replica.keys("ACL")
     if count := sum(desired.row("ACL", key) is None and topology.stays("ACL", key) for key in keys):
         yield f"OVN also has {count} ACLs of invalid objects or other programs; only `ovnbridge trace` evaluates them"
 

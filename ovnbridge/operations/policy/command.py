@@ -151,7 +151,8 @@ def _flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, boo
 
 def _some_flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
     """Report the pods that are skipped, then check all pairs of the others. Raises InputError if there is no pair."""
-    reach, every = Reach(state.engine), Reader(state.engine).all(Pod)
+    reach = Reach(state.engine)
+    every = Reader(state.engine).all(Pod)
     pods = {pod.metadata.key: pod for pod in every if alive(pod) and values.namespace in ("", pod.metadata.namespace)}
     if hosts := [key for key, pod in pods.items() if pod.spec.host_network]:
         remark(f"ignored: pods on the host network, which policies do not select: {abridged(hosts, 10)}")
@@ -162,7 +163,8 @@ def _some_flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow
             remark(f"ignored: pod {key}, which gets no port in OVN" + (f": {why}" if why else ""))
     if flows := _flows(values, state):
         return flows
-    names, where = [end.name for end in reach.pods()], f" in namespace {values.namespace}" if values.namespace else ""
+    names = [end.name for end in reach.pods()]
+    where = f" in namespace {values.namespace}" if values.namespace else ""
     if len(names) < 2 or not pods.keys() & names:
         found = abridged(names) or "none"
         raise InputError(
@@ -180,7 +182,8 @@ def _table(found: Sequence[Cell]) -> Iterator[str]:
 
     A cell is `.` if all ports are open, `X` if none is, and otherwise lists the open ports.
     """
-    sources, targets = sorted({cell.source for cell in found}), sorted({cell.target for cell in found})
+    sources = sorted({cell.source for cell in found})
+    targets = sorted({cell.target for cell in found})
     cells: dict[tuple[str, str], list[Cell]] = {}
     for cell in found:
         cells.setdefault((cell.source, cell.target), []).append(cell)
@@ -202,7 +205,8 @@ def _cell(ports: Sequence[Cell]) -> str:
 async def _suggest(values: argparse.Namespace, compiled: State) -> Result[Any]:
     if not values.namespace:
         raise InputError("--namespace must not be empty")
-    cidrs, tally = parse_cidrs(values.cidr), Tally()
+    cidrs = parse_cidrs(values.cidr)
+    tally = Tally()
     state = await compiled(values)
     for message in (*await recent._read_into(tally.add, values, state.world), *tally.warnings()):
         remark(message)
@@ -248,7 +252,8 @@ def _with_cut(changed: Iterable[Changed], cut: Iterable[Seen]) -> list[Changed]:
 
 
 def _diff(values: argparse.Namespace, state: ControllerState, connections: Sequence[Seen] = ()) -> Result[Any]:
-    before, allowed_before = _some_flows(values, state), _allowed(state, connections)
+    before = _some_flows(values, state)
+    allowed_before = _allowed(state, connections)
     kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
     changes = list(_applicable(read_manifests(values.manifest), state, values.namespace or "default"))
     if not changes:
@@ -277,7 +282,8 @@ def _diff(values: argparse.Namespace, state: ControllerState, connections: Seque
 def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str) -> Iterator[Json]:
     """Yield the objects of a manifest that affect the state. A workload is replaced by the pod that represents it."""
     for found in (one for one in objects if "metadata" in one):
-        name, pod = found["metadata"]["name"], manifests.pod_of(found, namespace)
+        name = found["metadata"]["name"]
+        pod = manifests.pod_of(found, namespace)
         if pod is not None and state.world.get("Pod", f"{pod['metadata']['namespace']}/{name}") is not None:
             yield pod
         elif pod is not None:

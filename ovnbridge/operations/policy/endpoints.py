@@ -97,7 +97,8 @@ class Ends:
         return text if "/" in text else f"{self._namespace}/{text}"
 
     def _pod(self, text: str) -> End | None:
-        wanted, topology = self._key(text), self._topology
+        wanted = self._key(text)
+        topology = self._topology
         keys = (key for key in sorted(self._world.keys("Pod")) if key == wanted or wanted in _workloads(key))
         return next(filter(None, (topology.pods.get(key) or topology.host_pod(key) for key in keys)), None)
 
@@ -107,11 +108,13 @@ class Ends:
         """Return the targets for a port of a Service; none if `text` is no Service, or a pod of that name has
         the port.
         """
-        host, topology = canonical(text) if _is_address(text) else "", self._topology
+        host = canonical(text) if _is_address(text) else ""
+        topology = self._topology
         named = topology.service_named(self._key(text), protocol, port)
         services = topology.services_at(host) if host else [named] if named is not None else []
         for service in services:
-            key, ports = service.metadata.key, service.spec.ports or ()
+            key = service.metadata.key
+            ports = service.spec.ports or ()
             wanted = [p for p in ports if p.protocol.lower() == protocol and port in (p.port, p.name)]
             if not wanted:
                 continue
@@ -129,7 +132,9 @@ class Ends:
         return []
 
     def _behind(self, service: Service, port: ServicePort, source: End | None) -> Iterator[Target]:
-        key, protocol, wanted = service.metadata.key, port.protocol.lower(), service.spec.selector
+        key = service.metadata.key
+        protocol = port.protocol.lower()
+        wanted = service.spec.selector
         if not wanted:
             for family in (4, 6):
                 for address, number in self._topology.backends(service, port, family):

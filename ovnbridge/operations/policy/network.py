@@ -26,7 +26,8 @@ class WantedNetwork:
     """A `path.Network` that evaluates the desired rows. Its methods raise `evaluate.Unreadable`."""
 
     def __init__(self, topology: Topology) -> None:
-        self._topology, self._reach = topology, topology.reach
+        self._topology = topology
+        self._reach = topology.reach
         self._reasons: dict[Key, tuple[str, ...]] = {}
         self._routes: dict[str, list[Mapping[str, Any]]] = {}
         self._policies: dict[str, list[Mapping[str, Any]]] = {}
@@ -163,7 +164,8 @@ class WantedNetwork:
                 yield _lost(leg, entry, "the router answers only pings at its own addresses")
 
     def _routed(self, leg: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
-        topology, flow = self._topology, leg.flow
+        topology = self._topology
+        flow = leg.flow
         host = self._next_hop(entry, flow)
         if not host:
             yield _lost(leg, entry, f"no route to {flow.target}")
@@ -201,7 +203,8 @@ class WantedNetwork:
         found = [(_length(network), 2, flow.target) for network in networks if address.contains(network, flow.target)]
         for route in self._routes.get(entry.router, ()):
             by_target = route.get("policy") != "src-ip"
-            host, prefix = flow.target if by_target else flow.source, route["ip_prefix"]
+            host = flow.target if by_target else flow.source
+            prefix = route["ip_prefix"]
             if (route.get("route_table") or "") == entry.table and address.contains(
                 str(ip_network(prefix, False)), host
             ):

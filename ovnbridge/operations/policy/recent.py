@@ -96,7 +96,8 @@ class Replay:
         """Return whether the state allows a connection, or None if it cannot be checked. Raises InputError."""
         if is_exempt(self.checker.topology.reader, seen):
             return True
-        source, target = self._end(seen.source), self._end(seen.destination)
+        source = self._end(seen.source)
+        target = self._end(seen.destination)
         if source is None or target is None or seen.protocol not in _PROTOCOLS:
             return None
         if source.port and target.port and source.port != target.port:

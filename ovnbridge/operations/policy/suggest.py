@@ -42,7 +42,9 @@ class Suggester:
         self, reader: Reader, namespace: str, *, dry_run: bool = False, context: Context | None = None
     ) -> None:
         self.warnings: dict[str, None] = {}
-        self._reader, self._namespace, self._dry_run = reader, namespace, dry_run
+        self._reader = reader
+        self._namespace = namespace
+        self._dry_run = dry_run
         self._context = context or Context()
         running = (pod for pod in reader.all(Pod) if alive(pod) and not pod.spec.host_network)
         self._pods = [pod for pod in running if self._context.sees(pod.metadata.namespace)]
@@ -104,7 +106,8 @@ class Suggester:
     def _unrecorded(self) -> Iterator[str]:
         used = {ip.spec.subnet for ip in self._reader.all(IP) if ip.spec.namespace == self._namespace}
         for subnet in filter(None, (self._reader.get(Subnet, name) for name in sorted(used))):
-            sampling, name = sampling_of(subnet.metadata), subnet.metadata.name
+            sampling = sampling_of(subnet.metadata)
+            name = subnet.metadata.name
             if is_ovn(subnet.spec.provider) and (sampling is None or sampling.mode != ALL):
                 yield f"subnet {name} does not record all connections, so rules may be missing: set {MODE}=all on it"
 

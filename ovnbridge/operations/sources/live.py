@@ -93,7 +93,8 @@ async def from_cluster(
     southbound = (
         Database(name="OVN_Southbound", remotes=sb, columns=sb_columns, leader_only=False, tls=tls) if sb else None
     )
-    state, notes = ControllerState(database, southbound, now=time.time), Notes(unseen="" if sb else GIVE_SB)
+    state = ControllerState(database, southbound, now=time.time)
+    notes = Notes(unseen="" if sb else GIVE_SB)
     connection = await open_connection(kubeconfig)
     reading = [asyncio.create_task(_objects(connection, state, notes))]
     if isinstance(database, Database):

@@ -62,7 +62,8 @@ def applied(objects: Iterable[Json], namespace: str, warn: Callable[[str], None]
 
     `namespace` is the default namespace. Objects from an API server are left unchanged.
     """
-    lists, others = list[Json](), Counter[str]()
+    lists = list[Json]()
+    others = Counter[str]()
     found: dict[tuple[str, str, str], Json] = {}
     for one in objects:
         if "metadata" not in one:

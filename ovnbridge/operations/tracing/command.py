@@ -103,10 +103,8 @@ def trace(
     """Trace a packet. `run` returns the output of ovn-trace. Raises InputError."""
     tracer = Tracer(state, run, request.mac)
     topology = tracer.topology
-    source, target = (
-        sender(topology, request.source),
-        receiver(topology, request.target, request.protocol, request.port),
-    )
+    source = sender(topology, request.source)
+    target = receiver(topology, request.target, request.protocol, request.port)
     name = f"pod {source.name}" if source.port else f"node {source.node}"
     if not source.port and (
         request.mac or request.protocol == "arp"

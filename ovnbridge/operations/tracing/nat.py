@@ -27,7 +27,8 @@ class Nat:
     """The NAT rows and the OvnDnatRules' load balancers that exist in NB."""
 
     def __init__(self, topology: Topology) -> None:
-        self._topology, self._state = topology, topology.state
+        self._topology = topology
+        self._state = topology.state
         replica = self._state.replica
         self._rows = [tuple(map(str, key)) for key in replica.keys("NAT")]
         self._forwarded: dict[tuple[str, str], tuple[str, str]] = {}

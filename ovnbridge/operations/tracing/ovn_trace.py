@@ -99,7 +99,8 @@ def read(text: str) -> list[Hop]:
     hops: list[Hop] = []
     for head, body in _sections(text):
         direction, datapath, inport, _ = head.groups()
-        steps, outputs = tuple(_steps(body)), tuple(_OUTPUT.findall(body))
+        steps = tuple(_steps(body))
+        outputs = tuple(_OUTPUT.findall(body))
         # After a flood to a router's port, the switch's remaining ports follow the router's hop.
         at = next(
             (n for n in reversed(range(len(hops))) if (hops[n].datapath, hops[n].inport) == (datapath, inport)), None

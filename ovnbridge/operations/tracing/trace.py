@@ -55,7 +55,9 @@ class Tracer:
         self.texts: list[str] = []
         """The output of ovn-trace for each of `packets`."""
         self.limits: list[str] = []
-        self._state, self._run, self._mac = state, run, mac
+        self._state = state
+        self._run = run
+        self._mac = mac
         self._nat = Nat(self.topology)
 
     def packet(self, source: str, target: str, protocol: str, port: int) -> Packet:
@@ -177,13 +179,15 @@ class Tracer:
         if not hops:
             text = "before it enters OVN, which does not know the sender's port: `ovnbridge doctor` shows why"
             return Leg(flow=flow, verdict="dropped", text=text)
-        leg, host = Leg(flow=flow), flow.target
+        leg = Leg(flow=flow)
+        host = flow.target
         for number, hop in enumerate(hops):
             place = self._place(hop)
             for step in hop.steps if not flow.reply else ():
                 translated, note = self._nat.apply(hop.datapath, step, leg.flow)
                 if translated != leg.flow:
-                    leg, place = replace(leg, flow=translated), replace(place, notes=(*place.notes, note))
+                    leg = replace(leg, flow=translated)
+                    place = replace(place, notes=(*place.notes, note))
             leg = replace(leg, places=(*leg.places, place))
             for at, step in enumerate(hop.steps):
                 if found := _NEXT_HOP.search(step.actions):
@@ -270,7 +274,8 @@ class Tracer:
         if not hops or hops[0].dropped:
             leg = self._leg(flow, hops[:1])
             return Path(flow=flow, verdict="dropped", text=leg.text, places=leg.places)
-        path, topology = Path(flow=flow, places=(self._place(hops[0]),)), self.topology
+        path = Path(flow=flow, places=(self._place(hops[0]),))
+        topology = self.topology
         answering = next((hop for hop in hops for step in hop.steps if "arp.op = 2" in step.actions), None)
         if answering is not None:
             owner = topology.neighbour(entry.switch, flow.target)

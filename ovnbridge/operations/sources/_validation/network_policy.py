@@ -84,7 +84,8 @@ def _selector(selector: _Json, path: str) -> Iterator[str]:
     for key, value in selector.get("matchLabels", {}).items():
         yield from _label(key, [value], f"{path}.matchLabels")
     for expression_path, expression in _items(selector, "matchExpressions", path):
-        operator, values = expression.get("operator"), expression.get("values", [])
+        operator = expression.get("operator")
+        values = expression.get("values", [])
         yield from _label(expression.get("key", ""), values, expression_path)
         if operator in ("In", "NotIn") and not values:
             yield f"{expression_path}.values: the operator {operator} needs values"

@@ -130,7 +130,8 @@ def _strict(schema: _Schema, *, complete: bool) -> _Schema:
 
 def _described(error: ValidationError) -> Iterator[str]:
     """Yield the messages for one failed keyword."""
-    path, value = _path(error.absolute_path), error.instance
+    path = _path(error.absolute_path)
+    value = error.instance
     schema = error.schema if isinstance(error.schema, Mapping) else {}
     if value is None:
         return  # A null item of a list decodes as an empty one.
