@@ -97,30 +97,30 @@ class KubernetesAccess:
             user = await authenticated(self._connection, token)
         if user is None:
             raise Rejected(401, "The API server does not accept the token. It may have expired.")
-        if await self._may(user, ""):
+        if await self._is_allowed(user, ""):
             return Viewer(user["user"])
         return Viewer(user["user"], await self._namespaces(user))
 
     async def _namespaces(self, user: Mapping[str, Any]) -> frozenset[str]:
         # Each token of a service account has other `extra` values, and must not cause a search of its own.
         identity = _digest(repr((user["user"], sorted(user["groups"]))))
-        until, found = self._searches.get(identity, (0.0, frozenset[str]()))
+        until, namespaces = self._searches.get(identity, (0.0, frozenset[str]()))
         if self._clock() >= until:
             async with self._searching:
-                until, found = self._searches.get(identity, (0.0, frozenset[str]()))
+                until, namespaces = self._searches.get(identity, (0.0, frozenset[str]()))
                 if self._clock() >= until:
                     listed = orjson.loads(await self._connection.request("GET", NAMESPACE.path("")))["items"]
-                    found = await self._permitted(user, (one["metadata"]["name"] for one in listed))
-                    _remember(self._searches, identity, (self._clock() + _SEARCH_SECONDS, found))
-                    return found
-        return await self._permitted(user, found)
+                    namespaces = await self._permitted(user, (one["metadata"]["name"] for one in listed))
+                    _remember(self._searches, identity, (self._clock() + _SEARCH_SECONDS, namespaces))
+                    return namespaces
+        return await self._permitted(user, namespaces)
 
     async def _permitted(self, user: Mapping[str, Any], namespaces: Iterable[str]) -> frozenset[str]:
         names = list(namespaces)
-        answers = await asyncio.gather(*(self._may(user, name) for name in names))
+        answers = await asyncio.gather(*(self._is_allowed(user, name) for name in names))
         return frozenset(name for name, answer in zip(names, answers) if answer)
 
-    async def _may(self, user: Mapping[str, Any], namespace: str) -> bool:
+    async def _is_allowed(self, user: Mapping[str, Any], namespace: str) -> bool:
         async with self._room:
             return await allowed(self._connection, user, {"resourceAttributes": {**PERMISSION, "namespace": namespace}})
 

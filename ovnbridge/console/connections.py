@@ -234,16 +234,16 @@ def for_tenant(flow: Flow, viewer: Viewer) -> Flow:
             return replace(given, services=services, eip="")
         return Endpoint(address=given.address, port=given.port, services=services)
 
-    own = tuple(policy for policy in flow.policies if viewer.sees(policy.namespace))
+    visible_policies = tuple(policy for policy in flow.policies if viewer.sees(policy.namespace))
     deciding = flow.source if flow.direction == "egress" else flow.destination
-    whole = len(own) == len(flow.policies) and viewer.sees(deciding.namespace)
+    whole = len(visible_policies) == len(flow.policies) and viewer.sees(deciding.namespace)
     return replace(
         flow,
         node="",
         vpc=flow.vpc if viewer.sees(deciding.namespace) else "",
         source=end(flow.source),
         destination=end(flow.destination),
-        policies=own,
+        policies=visible_policies,
         explanation=flow.explanation if whole else "decided outside your namespaces",
     )
 

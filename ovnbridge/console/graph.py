@@ -102,15 +102,15 @@ def visible(whole: Graph, viewer: Viewer) -> Graph:
     if not viewer.is_tenant:
         return whole
     by_id = {item.id: item for item in whole.items}
-    own = [item for item in whole.items if item.namespace and viewer.sees(item.namespace)]
-    subnets = {item.parent for item in own}
+    in_namespaces = [item for item in whole.items if item.namespace and viewer.sees(item.namespace)]
+    subnets = {item.parent for item in in_namespaces}
     around = subnets | {by_id[name].parent for name in subnets if name}
     items = [
         Item(id=one.id, kind=one.kind, name=one.name, parent=one.parent, summary=one.summary if one.parent else "")
         for one in whole.items
         if one.id in around
     ]
-    items += [replace(item, findings=()) for item in own]
+    items += [replace(item, findings=()) for item in in_namespaces]
     known = {item.id for item in items}
     links = tuple(link for link in whole.links if link.source in known and link.target in known)
     others = [replace(item, findings=()) for item in whole.others if viewer.sees(item.namespace)]
@@ -161,7 +161,9 @@ def _vpcs(topology: Topology) -> Iterator[Item]:
     for vpc in sorted(vpcs, key=lambda vpc: (vpc.metadata.name != topology.default_vpc, vpc.metadata.name)):
         name = vpc.metadata.name
         spec = vpc.spec
-        routes = (("Static route", f"{one.cidr} via {one.next_hop_ip}") for one in spec.static_routes[:_MOST_RULES])
+        routes = (
+            ("Static route", f"{route.cidr} via {route.next_hop_ip}") for route in spec.static_routes[:_MOST_RULES]
+        )
         summary = "default VPC" if name == topology.default_vpc else ""
         yield _item("Vpc", name, ("Namespaces", _joined(*spec.namespaces)), *routes, summary=summary)
 

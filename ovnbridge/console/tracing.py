@@ -104,7 +104,7 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
     # The command traces IPv4 between dual-stack pods, unless it gets an address.
     destination = target.end.address(6) if question.family == 6 else question.target
     words = ["trace", source.name, destination, *port] if tracer and source.port else []
-    found = Trace(
+    result = Trace(
         source=source.name,
         target=target.end.name,
         port="/".join(port),
@@ -117,8 +117,8 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
         command=shlex.join(["kubectl", "ko", *(words or ["policy", "check", *msgspec.structs.astuple(question)[:3]])]),
     )
     if viewer.is_tenant:
-        found = _for_tenant(found, path, question, snapshot, viewer)
-    return replace(found, notes=(*replaced, *found.notes))
+        result = _for_tenant(result, path, question, snapshot, viewer)
+    return replace(result, notes=(*replaced, *result.notes))
 
 
 def _with_present_pods(topology: Topology, question: Question) -> Question:
@@ -171,7 +171,7 @@ def _check_tenant(question: Question, viewer: Viewer, *, seen: bool) -> None:
         raise Rejected(403, "A trace starts at one of your pods, or repeats one of your recent flows.")
 
 
-def _for_tenant(found: Trace, path: Path, question: Question, snapshot: Snapshot, viewer: Viewer) -> Trace:
+def _for_tenant(result: Trace, path: Path, question: Question, snapshot: Snapshot, viewer: Viewer) -> Trace:
     """Rebuild a trace from the parts that are known to be the tenant's. Free text may name anything, and is dropped."""
     networks = {(item.kind.lower(), item.name) for item in visible(snapshot.graph, viewer).items}
 
@@ -180,13 +180,13 @@ def _for_tenant(found: Trace, path: Path, question: Question, snapshot: Snapshot
         return Place(place.kind, place.name if (place.kind, place.name) in networks else "", (*dict.fromkeys(notes),))
 
     return replace(
-        found,
+        result,
         source=question.source,
         target=question.target,
         text=_ENDINGS[path.verdict].format(question.target),
-        hops=tuple(map(hop, found.hops)),
-        sender=found.sender if viewer.sees_key(found.sender) else "",
-        receiver=found.receiver if viewer.sees_key(found.receiver) else "",
+        hops=tuple(map(hop, result.hops)),
+        sender=result.sender if viewer.sees_key(result.sender) else "",
+        receiver=result.receiver if viewer.sees_key(result.receiver) else "",
         notes=(_SIMULATED,),
     )
 

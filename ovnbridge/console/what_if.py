@@ -175,23 +175,23 @@ def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Ite
     documents = _documents(question.manifest)
     if not 0 < len(documents) <= MOST_POLICIES:
         raise InputError(f"the manifest has {len(documents)} objects: give 1 to {MOST_POLICIES} policies")
-    for found in documents:
-        if not isinstance(found, dict) or str(found.get("kind")) not in _KINDS or not manifests.is_read(found):
+    for document in documents:
+        if not isinstance(document, dict) or str(document.get("kind")) not in _KINDS or not manifests.is_read(document):
             raise InputError(f"each document must be one of {', '.join(_KINDS)}")
-        name = found["kind"]
-        kind = _KINDS[found["kind"]]
-        metadata = found.get("metadata")
+        name = document["kind"]
+        kind = _KINDS[document["kind"]]
+        metadata = document.get("metadata")
         if not isinstance(metadata, dict) or not metadata.get("name"):
             raise InputError(f"a {name} lacks metadata.name")
         if name in _CLUSTER_KINDS and not cluster_policies:
             raise InputError(f"the controller enforces {name} only with --enable-anp")
-        if reason := _validation.rejection(found):
+        if reason := _validation.rejection(document):
             raise InputError(f"{name} {metadata['name']}: {reason}")
         namespace = metadata.get("namespace") or question.namespace or "default"
         metadata = {key: metadata[key] for key in ("name", "labels", "annotations") if key in metadata}
         metadata["namespace"] = namespace if kind.resource.namespaced else ""
         try:
-            value = convert({**found, "metadata": metadata}, kind.type)
+            value = convert({**document, "metadata": metadata}, kind.type)
         except msgspec.ValidationError as error:
             raise InputError(f"{name} {metadata['name']}: {error}") from error
         if "/" in value.metadata.name + value.metadata.namespace:
@@ -203,24 +203,24 @@ def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Ite
 
 @contextlib.contextmanager
 def _applied(state: ControllerState, policies: Sequence[_Policy], *, delete: bool) -> Iterator[None]:
-    before = [state.world.get(one.kind.resource.kind, one.key) for one in policies]
+    before = [state.world.get(policy.kind.resource.kind, policy.key) for policy in policies]
     try:
-        for one in policies:
-            state.source.apply(one.kind.resource, one.key, None if delete else one.value)
+        for policy in policies:
+            state.source.apply(policy.kind.resource, policy.key, None if delete else policy.value)
         state.reactor.settle()
         yield
     finally:
-        for one, value in zip(policies, before):
-            state.source.apply(one.kind.resource, one.key, value)
+        for policy, value in zip(policies, before):
+            state.source.apply(policy.kind.resource, policy.key, value)
         state.reactor.settle()
 
 
 def _warnings(state: ControllerState, policies: Iterable[_Policy]) -> Iterator[str]:
     """Yield the warnings that the controller would put on the policies."""
-    for one in policies:
-        kind = one.kind.resource.kind
-        events = (item for item in state.engine.desired.items(kind, one.key) if isinstance(item, Event))
-        yield from (f"{kind} {one.key}: {event.message}" for event in events if event.type == "Warning")
+    for policy in policies:
+        kind = policy.kind.resource.kind
+        events = (item for item in state.engine.desired.items(kind, policy.key) if isinstance(item, Event))
+        yield from (f"{kind} {policy.key}: {event.message}" for event in events if event.type == "Warning")
 
 
 # -- the connections

@@ -164,8 +164,8 @@ async def _plan(values: argparse.Namespace) -> Result[Any]:
 
 async def _explain(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
-        return Result(node_report.explained(await _node_rows(values), values.what, values.name), _explanations)
-    return Result(await _explained(values), _explanations)
+        return Result(node_report.explained(await _node_rows(values), values.what, values.name), _explanation_lines)
+    return Result(await _explained(values), _explanation_lines)
 
 
 async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
@@ -198,9 +198,9 @@ async def _status(values: argparse.Namespace) -> Result[Any]:
             daemons, warnings = await status.read(connection, facts.options.namespace)
         finally:
             await connection.close()
-        found = status.summary(facts, daemons, warnings, findings)
-        if found.well or asyncio.get_running_loop().time() >= deadline:
-            return Result(found, status.lines, 0 if found.well else NEGATIVE)
+        summary = status.summary(facts, daemons, warnings, findings)
+        if summary.well or asyncio.get_running_loop().time() >= deadline:
+            return Result(summary, status.lines, 0 if summary.well else NEGATIVE)
         await asyncio.sleep(_RETRY_SECONDS)
 
 
@@ -217,12 +217,12 @@ async def _trace(values: argparse.Namespace) -> Result[Any]:
     return trace_command.trace(state, request, run, texts=values.ovn_trace, openflow=values.openflow)
 
 
-def _explanations(found: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    for number, entry in enumerate(found):
-        yield from [""] * bool(number) + _text(entry)
+def _explanation_lines(entries: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    for number, entry in enumerate(entries):
+        yield from [""] * bool(number) + _entry_lines(entry)
 
 
-def _text(entry: Mapping[str, Any], indent: str = "") -> list[str]:
+def _entry_lines(entry: Mapping[str, Any], indent: str = "") -> list[str]:
     """Format an explanation as indented lines. List entries begin with a dash."""
     lines = []
     for name, value in entry.items():
@@ -233,11 +233,11 @@ def _text(entry: Mapping[str, Any], indent: str = "") -> list[str]:
         if not value and value is not False and value != 0:
             lines.append(f"{indent}{name}: none")
         elif isinstance(value, dict):
-            lines += [f"{indent}{name}:", *_text(value, indent + "  ")]
+            lines += [f"{indent}{name}:", *_entry_lines(value, indent + "  ")]
         elif isinstance(value, list | tuple):
             lines.append(f"{indent}{name}:")
             for part in value:
-                first, *more = _text(part) if isinstance(part, dict) else [str(part)]
+                first, *more = _entry_lines(part) if isinstance(part, dict) else [str(part)]
                 lines += [f"{indent}  - {first}", *(f"{indent}    {line}" for line in more)]
         else:
             lines.append(f"{indent}{name}: {value}")

@@ -102,7 +102,7 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
     """Take a snapshot of the cluster and run the cluster-wide checks on it."""
     state, notes, settings = await read(values, _SB_COLUMNS)
     southbound = southbound_of(state.southbound.database.rows) if state.southbound is not None else None
-    servers = [] if values.from_dir is not None else await _servers(values, settings)
+    servers = [] if values.from_dir is not None else await _database_states(values, settings)
     facts = await gather(state, notes, settings, southbound, servers)
     if values.from_dir is None:
         connection = await open_connection(values.kubeconfig)
@@ -112,8 +112,8 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
         finally:
             await connection.close()
     has_nb = values.nb or (values.from_dir is None and northbound_remotes(settings.ovn_nb_addr))
-    found = examine(facts) if has_nb and not notes.nb_problem else examine_objects(facts)
-    return facts, notes, [_unreadable(problem) for problem in notes.problems] + found
+    findings = examine(facts) if has_nb and not notes.nb_problem else examine_objects(facts)
+    return facts, notes, [_unreadable(problem) for problem in notes.problems] + findings
 
 
 async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
@@ -173,7 +173,7 @@ async def gather(
         objects=objects,
         rows=rows,
         wanted=frozenset(desired.row_keys()),
-        held=frozenset(_held(state)),
+        held=frozenset(_held_rows(state)),
         planned=planned(state, run),
         usage={name: value for name, value in usage.items() if value is not None},
         southbound=southbound,
@@ -194,21 +194,21 @@ def planned(state: ControllerState, run: DryRun) -> tuple[Planned, ...]:
 
     One-time takeover corrections are left out. They are not defects, and `plan` lists them.
     """
-    first = corrections.taken_over(state)
-    found: dict[tuple[str, str, str], list[str]] = {}
+    is_takeover = corrections.taken_over(state)
+    details: dict[tuple[str, str, str], list[str]] = {}
     for (table, key), change in run.changes:
-        if first and corrections.of_row(change):
+        if is_takeover and corrections.of_row(change):
             continue
         verb = type(change).__name__.lower()
-        found.setdefault((verb, table, key_text(key)), []).append(change_text(state, change))
+        details.setdefault((verb, table, key_text(key)), []).append(change_text(state, change))
     for (kind, key), write in run.writes:
-        if first and corrections.of_write(state, kind, key, write):
+        if is_takeover and corrections.of_write(state, kind, key, write):
             continue
-        found.setdefault((write.verb, kind, key), []).append(write_text(state, kind, key, write))
-    return tuple(Planned(*named, detail="; ".join(filter(None, texts))) for named, texts in found.items())
+        details.setdefault((write.verb, kind, key), []).append(write_text(state, kind, key, write))
+    return tuple(Planned(*named, detail="; ".join(filter(None, texts))) for named, texts in details.items())
 
 
-def _held(state: ControllerState) -> Iterator[tuple[str, Key]]:
+def _held_rows(state: ControllerState) -> Iterator[tuple[str, Key]]:
     for table in NORTHBOUND:
         for key in state.replica.keys(table):
             row = state.replica.find(table, key)
@@ -234,7 +234,7 @@ def report(findings: Sequence[Finding], *, southbound: bool, node: str, fix: Map
 
 def text(findings: Sequence[Finding], *, unseen: str, fix: Mapping[str, Any]) -> str:
     """Format the findings as text. `unseen` is the reason why OVN SB was not examined, or ""."""
-    lines = [_fixed(fix)] if fix else []
+    lines = [_repair_summary(fix)] if fix else []
     lines += [finding.text() for finding in findings if finding.severity != "note"]
     for finding in findings:
         if finding.severity == "note":
@@ -246,7 +246,7 @@ def text(findings: Sequence[Finding], *, unseen: str, fix: Mapping[str, Any]) ->
     return as_text(lines)
 
 
-def _fixed(fix: Mapping[str, Any]) -> str:
+def _repair_summary(fix: Mapping[str, Any]) -> str:
     """Summarise the repairs of a self-check in one line."""
     repaired = sum(fix["drift"].values()) + sum(fix["differences"].values())
     done = f"{repaired} repaired" if repaired else "nothing to repair"
@@ -260,12 +260,18 @@ def _counted(number: int, noun: str) -> str:
 # -- OVN SB and the servers
 
 
-async def _servers(values: argparse.Namespace, settings: argparse.Namespace) -> list[DatabaseState]:
+async def _database_states(values: argparse.Namespace, settings: argparse.Namespace) -> list[DatabaseState]:
     """Query the state of each NB and SB server."""
     tls = tls_files(settings)
     return await asyncio.gather(
-        *(_server("OVN_Northbound", remote, tls) for remote in northbound_remotes(values.nb or settings.ovn_nb_addr)),
-        *(_server("OVN_Southbound", remote, tls) for remote in southbound_remotes(values.sb or settings.ovn_sb_addr)),
+        *(
+            _database_state("OVN_Northbound", remote, tls)
+            for remote in northbound_remotes(values.nb or settings.ovn_nb_addr)
+        ),
+        *(
+            _database_state("OVN_Southbound", remote, tls)
+            for remote in southbound_remotes(values.sb or settings.ovn_sb_addr)
+        ),
     )
 
 
@@ -285,7 +291,7 @@ def southbound_of(rows: Mapping[str, Mapping[str, Mapping[str, Any]]]) -> Southb
     )
 
 
-async def _server(name: str, remote: str, tls: TlsFiles | None = None) -> DatabaseState:
+async def _database_state(name: str, remote: str, tls: TlsFiles | None = None) -> DatabaseState:
     """Read a server's state from its `_Server` database, which is available even without a Raft leader."""
     columns = {"Database": ("name", "model", "connected", "leader")}
     database = Database(name="_Server", remotes=[remote], columns=columns, leader_only=False, tls=tls)
@@ -305,7 +311,7 @@ async def _server(name: str, remote: str, tls: TlsFiles | None = None) -> Databa
 
 async def fix(values: argparse.Namespace) -> dict[str, Any]:
     """Request a self-check from the leading controller and wait until its repairs are written. Raises InputError."""
-    url = values.controller or await _leader(values.kubeconfig, controller_settings(values).pod_namespace)
+    url = values.controller or await _leader_url(values.kubeconfig, controller_settings(values).pod_namespace)
     if not url.startswith(("http://", "https://")):
         raise InputError(f"--controller {url}: give http://HOST:PORT")
     timeout = aiohttp.ClientTimeout(total=SECONDS)
@@ -320,7 +326,7 @@ async def fix(values: argparse.Namespace) -> dict[str, Any]:
     return {"controller": url, **orjson.loads(body)}
 
 
-async def _leader(kubeconfig: str, namespace: str) -> str:
+async def _leader_url(kubeconfig: str, namespace: str) -> str:
     """Return the URL of the pod that holds the Lease `kube-ovn-controller`.
 
     If the holder is not a pod (a controller started by hand or by the lab), the URL is on localhost.

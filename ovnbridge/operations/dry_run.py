@@ -76,25 +76,25 @@ async def dry_run(state: ControllerState, options: Options) -> DryRun:
     writes = [(key, write) for key, carried_out in done.items() for write in carried_out]
     for kind, key in sorted(objects.keys):
         if (kind, key) not in done:
-            writes += [((kind, key), write) for write in _writes(state, kind, key)]
+            writes += [((kind, key), write) for write in _pending_writes(state, kind, key)]
     return DryRun(changes, writes)
 
 
-def _writes(state: ControllerState, kind: str, key: str) -> tuple[Write, ...]:
+def _pending_writes(state: ControllerState, kind: str, key: str) -> tuple[Write, ...]:
     reactor = state.reactor
     actual = state.world.get(kind, key)
     return plan_writes(
         reactor.items(kind, key),
         actual,
         body=reactor.lease_body(kind, key),
-        unwanted=_unwanted(state, kind, key),
+        unwanted=_is_unwanted(state, kind, key),
         now=_NEVER,
         own_finalizers=FINALIZERS,
         add_generations=False,  # Kube-OVN's conditions lack observedGeneration; that is no takeover change
     )
 
 
-def _unwanted(state: ControllerState, kind: str, key: str) -> bool:
+def _is_unwanted(state: ControllerState, kind: str, key: str) -> bool:
     actual = state.world.get(kind, key)
     return actual is not None and state.reactor.owned(kind, key, actual)
 
@@ -104,12 +104,12 @@ def _simulate_writes(state: ControllerState, objects: _Objects, done: dict[Objec
     any_new = False
     for kind, key in list(objects.keys):
         actual = state.world.get(kind, key)
-        writes = _writes(state, kind, key)
+        writes = _pending_writes(state, kind, key)
         before = done.get((kind, key), [])
         made = gone = None
         if actual is None and writes and all(write.verb != "create" for write in before):
             made = _decoded(kind, writes[0].body)
-        elif actual is not None and not before and _unwanted(state, kind, key):
+        elif actual is not None and not before and _is_unwanted(state, kind, key):
             gone = set(actual.metadata.finalizers or ()) <= FINALIZERS
         if made is None and not gone:
             continue

@@ -127,12 +127,12 @@ def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
 
 def _short(value: Any) -> str:
     """Format a value as one line of limited length."""
-    found = plain(value)
-    if isinstance(found, list):
-        return _shortened(f"[{', '.join(map(str, found))}]")
-    if isinstance(found, dict):
-        return _shortened(f"{{{', '.join(f'{name}={entry}' for name, entry in found.items())}}}")
-    return "nothing" if found is None or found == "" else _shortened(str(found))
+    converted = plain(value)
+    if isinstance(converted, list):
+        return _shortened(f"[{', '.join(map(str, converted))}]")
+    if isinstance(converted, dict):
+        return _shortened(f"{{{', '.join(f'{name}={entry}' for name, entry in converted.items())}}}")
+    return "nothing" if converted is None or converted == "" else _shortened(str(converted))
 
 
 def _shortened(text: str) -> str:

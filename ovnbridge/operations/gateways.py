@@ -31,7 +31,7 @@ class Gateway(msgspec.Struct, frozen=True):
 
 def gateways(reader: Reader) -> Iterator[Gateway]:
     """Yield all gateways by kind and name."""
-    for nat in sorted(reader.all(VpcNatGateway), key=lambda one: one.metadata.name):
+    for nat in sorted(reader.all(VpcNatGateway), key=lambda gateway: gateway.metadata.name):
         name = nat.metadata.name
         nodes = nat.status.workload.nodes
         if nat_workload.is_left_to_kube_ovn(reader, nat):
@@ -39,5 +39,5 @@ def gateways(reader: Reader) -> Iterator[Gateway]:
         elif not nat.metadata.deleting:
             problem, _ = nat_gateway.unready(reader, name, nat_workload.previous_plan(nat))
             yield Gateway("VpcNatGateway", name, not problem, nodes[:1], nodes[1:], problem)
-    for egress in sorted(reader.all(VpcEgressGateway), key=lambda one: one.metadata.key):
+    for egress in sorted(reader.all(VpcEgressGateway), key=lambda gateway: gateway.metadata.key):
         yield Gateway("VpcEgressGateway", egress.metadata.key, egress.status.ready, egress.status.workload.nodes)

@@ -58,13 +58,13 @@ def given_flags(values: argparse.Namespace) -> list[str]:
     except ValueError as error:
         raise InputError(f"{FLAGS_VARIABLE}: {error}") from error
     if not inherited and getattr(values, "from_dir", None) is None:
-        inherited = _beside()
+        inherited = _flags_of_first_process()
     if installation := getattr(values, "installation", ""):
         inherited.append(f"--pod-namespace={installation}")
     return [*inherited, *values.rest]
 
 
-def _beside(path: Path = Path("/proc/1/cmdline")) -> list[str]:
+def _flags_of_first_process(path: Path = Path("/proc/1/cmdline")) -> list[str]:
     """Return the flags of the container's first process if it is the controller. `kubectl ko` runs commands there."""
     try:
         return flags_of(path.read_text(errors="replace").split("\0")[:-1])

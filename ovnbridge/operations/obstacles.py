@@ -32,11 +32,11 @@ def of_objects(state: ControllerState) -> Iterator[Obstacle]:
     """Yield the unsupported settings of objects and of NB_Global. The state must have been started."""
     reader = Reader(state.engine)
     for kind in BY_KIND:
-        found = defaultdict(list)
+        keys_by_setting = defaultdict(list)
         for key, value in _values(state, kind):
             for setting in settings_of(reader, kind, value):
-                found[setting].append(key)
-        for setting, keys in found.items():
+                keys_by_setting[setting].append(key)
+        for setting, keys in keys_by_setting.items():
             objects = tuple(filter(None, keys))
             yield Obstacle(kind, setting.name, objects, setting.effect, setting.advice, setting.advisory)
 
@@ -57,8 +57,8 @@ def of_flags(settings: argparse.Namespace) -> Iterator[Obstacle]:
 
 def lines(obstacles: Iterable[Obstacle]) -> Iterator[str]:
     """Yield the section of `plan`'s text that lists unsupported settings, if there are any."""
-    for number, found in enumerate(obstacles):
+    for number, obstacle in enumerate(obstacles):
         if number == 0:
             yield "obstacles to a takeover (settings without their full effect):"
-        subject = " ".join(filter(None, (found.kind, abridged(found.objects) if found.objects else "")))
-        yield f"  {subject}{',' if found.objects else ''} {found.setting}: {found.effect}. {found.advice}."
+        subject = " ".join(filter(None, (obstacle.kind, abridged(obstacle.objects) if obstacle.objects else "")))
+        yield f"  {subject}{',' if obstacle.objects else ''} {obstacle.setting}: {obstacle.effect}. {obstacle.advice}."

@@ -119,10 +119,10 @@ async def read(connection: Connection, namespace: str) -> tuple[list[Daemon], li
         )
     except ApiError as error:
         raise InputError(f"the Kubernetes API: {error.message}") from error
-    return list(map(daemon, orjson.loads(pods)["items"])), list(_latest(orjson.loads(events)["items"]))
+    return list(map(daemon, orjson.loads(pods)["items"])), list(_latest_warnings(orjson.loads(events)["items"]))
 
 
-def _latest(events: Iterable[Mapping[str, Any]]) -> Iterator[Happened]:
+def _latest_warnings(events: Iterable[Mapping[str, Any]]) -> Iterator[Happened]:
     """Yield the latest warnings that the network's components emitted, newest first."""
     emitted = [event for event in events if "ovn" in _component(event)]
     for event in sorted(emitted, key=_time, reverse=True)[:_EVENTS]:
@@ -144,16 +144,16 @@ def summary(
     facts: Facts, daemons: Sequence[Daemon], happened: Sequence[Happened], findings: Sequence[Finding]
 ) -> Status:
     """Combine the snapshot, pods, events and findings into a `Status`."""
-    wrong = (*_missing(daemons), *(d for d in daemons if d.problem))
+    wrong = (*_missing_daemons(daemons), *(d for d in daemons if d.problem))
     actionable = tuple(finding for finding in findings if finding.severity != "note")
     return Status(
         well=not wrong and not actionable,
         parts={name: _count({d.pod: not d.problem for d in daemons if d.part == part}) for part, name in PARTS.items()
                if any(d.part == part for d in daemons)},
-        nodes=_count({name: _ready(node) for name, node in facts.all("Node").items()}),
-        chassis=_observed(facts, "agent", ("ovn-controller", "ovs")),
-        probes=_observed(facts, "pinger", ("cluster",)),
-        pods=_count(dict(_pods(facts))),
+        nodes=_count({name: _is_ready(node) for name, node in facts.all("Node").items()}),
+        chassis=_count_healthy(facts, "agent", ("ovn-controller", "ovs")),
+        probes=_count_healthy(facts, "pinger", ("cluster",)),
+        pods=_count(dict(_pod_readiness(facts))),
         subnets={name: _addresses(usage) for name, usage in sorted(facts.usage.items())},
         daemons=wrong,
         findings=actionable,
@@ -173,18 +173,18 @@ def lines(status: Status) -> Iterator[str]:
     yield ""
     for name, part in status.parts.items():
         yield f"{name:<14} {part.good} of {part.total} ready"
-    for name, found, what in (
+    for name, counted, description in (
         ("nodes", status.nodes, "ready"),
         ("chassis", status.chassis, "are working"),
         ("probes", status.probes, "nodes reach the API server, all nodes and all pingers"),
         ("pods", status.pods, "have their network"),
     ):
-        if found.total or name in ("nodes", "pods"):
-            others = f": not {abridged(found.bad)}" if found.bad else ""
-            yield f"{name:<14} {found.good} of {found.total} {what}{others}"
-    yield from [f"{'subnet':<14} {name}: {_free(usage)}" for name, usage in status.subnets.items()][:_LINES]
-    worst_first = sorted(status.gateways, key=lambda one: one.ready)
-    yield from (f"{'gateway':<14} {one.text()}" for one in worst_first[:_LINES])
+        if counted.total or name in ("nodes", "pods"):
+            others = f": not {abridged(counted.bad)}" if counted.bad else ""
+            yield f"{name:<14} {counted.good} of {counted.total} {description}{others}"
+    yield from [f"{'subnet':<14} {name}: {_usage_text(usage)}" for name, usage in status.subnets.items()][:_LINES]
+    worst_first = sorted(status.gateways, key=lambda gateway: gateway.ready)
+    yield from (f"{'gateway':<14} {gateway.text()}" for gateway in worst_first[:_LINES])
     if not status.well:
         yield from ("", "needs attention")
         yield from (f"  {d.part} {d.pod or 'has no pod'} on {d.node or 'no node'}: {d.problem}" for d in status.daemons)
@@ -208,7 +208,7 @@ def screen(
     return list(lines(status)), status.well
 
 
-def _missing(daemons: Iterable[Daemon]) -> Iterator[Daemon]:
+def _missing_daemons(daemons: Iterable[Daemon]) -> Iterator[Daemon]:
     """Yield the required components that have no pod. A lab runs all of them as processes, and yields none."""
     there = {d.part for d in daemons}
     if os.environ.get("OVN_DB_EXTERNAL", "").lower() == "true" and there:
@@ -221,11 +221,11 @@ def _count(good: Mapping[str, bool]) -> Count:
     return Count(sum(good.values()), len(good), tuple(sorted(name for name, fine in good.items() if not fine)))
 
 
-def _ready(node: Node) -> bool:
+def _is_ready(node: Node) -> bool:
     return any(c.type == "Ready" and c.status == "True" for c in node.status.conditions or ())
 
 
-def _observed(facts: Facts, role: str, subjects: Sequence[str]) -> Count:
+def _count_healthy(facts: Facts, role: str, subjects: Sequence[str]) -> Count:
     """Count the nodes whose agent or pinger answers and reports no problem with these subjects."""
     return _count(
         {
@@ -236,7 +236,7 @@ def _observed(facts: Facts, role: str, subjects: Sequence[str]) -> Count:
     )
 
 
-def _pods(facts: Facts) -> Iterator[tuple[str, bool]]:
+def _pod_readiness(facts: Facts) -> Iterator[tuple[str, bool]]:
     """Yield each scheduled pod, and whether the kubelet reports its address and OVN reports its port as up."""
     for key, pod in connected(facts):
         if pod.spec.node_name and not pod.metadata.deleting:
@@ -251,7 +251,7 @@ def _addresses(usage: SubnetUsage) -> Addresses:
     return Addresses(usage.using, usage.v4_available if four else None, usage.v6_available if six else None)
 
 
-def _free(usage: Addresses) -> str:
+def _usage_text(usage: Addresses) -> str:
     families = [
         f"{free:,} {name} addresses free" + (" (nearly full)" if free < usage.used * (1 / _NEARLY_FULL - 1) else "")
         for name, free in (("IPv4", usage.free_v4), ("IPv6", usage.free_v6))

@@ -133,11 +133,11 @@ class _Collector:
         (self._place / OBJECTS).mkdir()
         # Read objects and databases concurrently: changes between the reads would appear as drift in `plan`.
         await asyncio.gather(
-            self._part("OVN NB", self._database("OVN_Northbound", self._sources.nb, NB)),
-            self._part("OVN SB", self._database("OVN_Southbound", self._sources.sb, SB)),
+            self._part("OVN NB", self._dump_database("OVN_Northbound", self._sources.nb, NB)),
+            self._part("OVN SB", self._dump_database("OVN_Southbound", self._sources.sb, SB)),
             self._part("Kubernetes objects", self._from_kubernetes()),
         )
-        await self._part("versions", self._versions())
+        await self._part("versions", self._dump_versions())
         for command in ("status", "doctor"):
             await self._part(f"{command}.txt", self._output_of(command))
         if self._missing:
@@ -157,7 +157,7 @@ class _Collector:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)
 
-    async def _database(self, name: str, remotes: Sequence[str], file: str) -> None:
+    async def _dump_database(self, name: str, remotes: Sequence[str], file: str) -> None:
         if not remotes:
             raise InputError("its address is unknown: give --nb and --sb")
         remote = ",".join(remotes)
@@ -172,22 +172,22 @@ class _Collector:
         connection = await open_connection(self._values.kubeconfig)
         try:
             for kind in FEATURES.kinds:
-                await self._part(kind.resource.plural, self._kind(connection, kind))
-            await self._part("events", self._events(connection))
-            await self._part("flow records", self._flows(connection))
-            await self._part("logs", self._logs(connection))
+                await self._part(kind.resource.plural, self._dump_kind(connection, kind))
+            await self._part("events", self._dump_events(connection))
+            await self._part("flow records", self._dump_flows(connection))
+            await self._part("logs", self._dump_logs(connection))
             self._write("kubernetes-version.json", await connection.request("GET", "/version", timeout=_SECONDS))
         finally:
             await connection.close()
 
-    async def _kind(self, connection: Connection, kind: Kind) -> None:
+    async def _dump_kind(self, connection: Connection, kind: Kind) -> None:
         """Write the objects of a kind that any feature selects."""
         asked = {(one.fields, one.labels): one for one in FEATURES.asked if one.resource == kind.resource}
         numbers = itertools.count(1)
         for one in [asked["", ""]] if ("", "") in asked else asked.values():
-            await self._objects(connection, one, numbers)
+            await self._dump_objects(connection, one, numbers)
 
-    async def _objects(self, connection: Connection, kind: Kind, numbers: Iterator[int]) -> None:
+    async def _dump_objects(self, connection: Connection, kind: Kind, numbers: Iterator[int]) -> None:
         """Write the selected objects, one file per page, so that memory use does not grow with the cluster."""
         selectors = {"fieldSelector": kind.fields, "labelSelector": kind.labels}
         params = {"limit": str(_PAGE), **{name: text for name, text in selectors.items() if text}}
@@ -208,11 +208,11 @@ class _Collector:
                 return
             params["continue"] = more
 
-    async def _events(self, connection: Connection) -> None:
+    async def _dump_events(self, connection: Connection) -> None:
         params = {"fieldSelector": "type=Warning", "limit": str(_PAGE)}
         self._write("warnings.json", await connection.request("GET", EVENT.path(), params=params, timeout=_SECONDS))
 
-    async def _flows(self, connection: Connection) -> None:
+    async def _dump_flows(self, connection: Connection) -> None:
         """Write the recent flows with their names, which the objects in the archive may no longer have."""
         scope = Scope(backlog=_FLOWS_OF_NODE, keep=_FLOWS_OF_RING, per_ring=True)
         namespace = self._sources.options.namespace
@@ -222,7 +222,7 @@ class _Collector:
         if failed := [node for node in page.nodes if node.state in ("unreachable", "forbidden")]:
             raise InputError(f"{abridged([node.node for node in failed])}: {failed[0].reason}")
 
-    async def _logs(self, connection: Connection) -> None:
+    async def _dump_logs(self, connection: Connection) -> None:
         namespace = self._sources.options.namespace
         selector = {"labelSelector": f"app in ({','.join(PARTS)})"}
         pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector, timeout=_SECONDS))
@@ -230,11 +230,13 @@ class _Collector:
             raise InputError(f"no pods of ovnbridge in namespace {namespace} (select another with -n)")
         for pod in pods["items"]:
             for container in pod.get("status", {}).get("containerStatuses", ()):
-                await self._log(connection, pod, container["name"], previous=False)
+                await self._dump_log(connection, pod, container["name"], previous=False)
                 if container.get("restartCount"):
-                    await self._log(connection, pod, container["name"], previous=True)
+                    await self._dump_log(connection, pod, container["name"], previous=True)
 
-    async def _log(self, connection: Connection, pod: Mapping[str, Any], container: str, *, previous: bool) -> None:
+    async def _dump_log(
+        self, connection: Connection, pod: Mapping[str, Any], container: str, *, previous: bool
+    ) -> None:
         name = pod["metadata"]["name"]
         node = pod["spec"].get("nodeName", "no-node")
         params = {"container": container, "tailLines": str(self._values.lines), "limitBytes": str(_LOG_BYTES)}
@@ -247,7 +249,7 @@ class _Collector:
 
         await self._part(file, read())
 
-    async def _versions(self) -> None:
+    async def _dump_versions(self) -> None:
         lines = [f"ovnbridge {__version__}", f"Python {sys.version.split()[0]}"]
         for program in ("ovn-nbctl", "ovs-vsctl"):
             if shutil.which(program):

@@ -47,26 +47,26 @@ def of_object(state: ControllerState, kind: str, key: str) -> list[str]:
         return _of_pod(state, key)
     rules = [(user.kind, user.key) for user in users(Reader(state.engine), key)] if kind == "OvnEip" else [(kind, key)]
     units = (UnitKey(RULES[rule], name) for rule, name in rules if rule in RULES)
-    return [text for unit in units for row in _rows(state, unit) for text in describe(state, row)]
+    return [text for unit in units for row in _rows_of_unit(state, unit) for text in describe(state, row)]
 
 
-def _rows(state: ControllerState, unit: UnitKey) -> Iterator[Row]:
+def _rows_of_unit(state: ControllerState, unit: UnitKey) -> Iterator[Row]:
     return (item for item in state.engine.desired.snapshot_of(unit) if isinstance(item, Row))
 
 
 def _of_pod(state: ControllerState, key: str) -> list[str]:
     desired = state.engine.desired
-    found = []
-    ports = (row.key for row in _rows(state, UnitKey("pod", key)) if row.table == "Logical_Switch_Port")
+    texts = []
+    ports = (row.key for row in _rows_of_unit(state, UnitKey("pod", key)) if row.table == "Logical_Switch_Port")
     for lease in (state.world.get("IP", str(port)) for port in ports):
         subnet = state.world.get("Subnet", lease.spec.subnet) if isinstance(lease, IP) else None
         if subnet is None or not isinstance(lease, IP):
             continue
         hosts = [host for host in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if host]
-        rows = (desired.row(*one) for one in desired.row_keys() if one[0] in ("NAT", "Load_Balancer"))
+        rows = (desired.row(*row_key) for row_key in desired.row_keys() if row_key[0] in ("NAT", "Load_Balancer"))
         for row in filter(None, rows):
-            found += describe(state, row) if _applies(row, subnet.spec.vpc, hosts) else []
-    return sorted(found)
+            texts += describe(state, row) if _applies(row, subnet.spec.vpc, hosts) else []
+    return sorted(texts)
 
 
 def _applies(row: Row, vpc: str, hosts: list[str]) -> bool:

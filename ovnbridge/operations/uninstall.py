@@ -168,7 +168,7 @@ class Uninstaller:
         await self._stop(_CENTRAL)
         if "ovnbridge" in image:  # Kube-OVN's rules stay until ovnbridge's agents have installed theirs
             await self._clean_nodes(image, "--keep-pods")
-        switch = await self._app(*_SWITCH)
+        switch = await self._app_label(*_SWITCH)
         await self._delete(_SWITCH, propagation="Orphan")  # the next DaemonSet of that name adopts its pods
         # The next DaemonSet also starts at generation 1, and would treat pods with an equal label as up to date.
         for pod in await self._pods({switch or "ovs"}):
@@ -183,8 +183,8 @@ class Uninstaller:
         """
         for kind, name in (*_AGENTS, _SWITCH, *_CENTRAL, (DAEMON_SET, CLEANER)):
             try:
-                found = await self._connection.get(kind, self._namespace, name)
-                return str(found["spec"]["template"]["spec"]["containers"][0]["image"])
+                workload = await self._connection.get(kind, self._namespace, name)
+                return str(workload["spec"]["template"]["spec"]["containers"][0]["image"])
             except ApiError as error:
                 if error.status != 404:
                     raise
@@ -192,7 +192,7 @@ class Uninstaller:
 
     async def _host_directories(self) -> dict[str, str]:
         """Return the host directories that the installed workloads mount, by the cleaner's volume names."""
-        found: dict[str, str] = {}
+        directories: dict[str, str] = {}
         for kind, name in ((DAEMON_SET, CLEANER), *_AGENTS, _SWITCH, *_CENTRAL):
             try:
                 pod = (await self._connection.get(kind, self._namespace, name))["spec"]["template"]["spec"]
@@ -203,25 +203,25 @@ class Uninstaller:
             paths = {one["name"]: one["hostPath"]["path"] for one in pod.get("volumes", ()) if "hostPath" in one}
             for mount in (mount for one in pod["containers"] for mount in one.get("volumeMounts", ())):
                 if mount["mountPath"] in _MOUNTS and mount["name"] in paths:
-                    found[_MOUNTS[mount["mountPath"]]] = paths[mount["name"]]
-        return found
+                    directories[_MOUNTS[mount["mountPath"]]] = paths[mount["name"]]
+        return directories
 
     async def _stop(self, workloads: Sequence[tuple[Resource, str]]) -> None:
         """Delete workloads and wait until their pods are gone."""
         self._report_step(f"stopping {', '.join(sorted({name for _, name in workloads}))}")
-        apps = {await self._app(kind, name) for kind, name in workloads} - {""}
+        apps = {await self._app_label(kind, name) for kind, name in workloads} - {""}
         await self._delete(*workloads)
         if apps:
-            await self._until("their pods are gone", lambda: self._pods(apps), lambda pods: not pods)
+            await self._wait_until("their pods are gone", lambda: self._pods(apps), lambda pods: not pods)
 
-    async def _app(self, kind: Resource, name: str) -> str:
+    async def _app_label(self, kind: Resource, name: str) -> str:
         try:
-            found = await self._connection.get(kind, self._namespace, name)
+            workload = await self._connection.get(kind, self._namespace, name)
         except ApiError as error:
             if error.status == 404:
                 return ""
             raise
-        return str(found["spec"]["selector"]["matchLabels"]["app"])
+        return str(workload["spec"]["selector"]["matchLabels"]["app"])
 
     async def _pods(self, apps: set[str]) -> list[dict[str, Any]]:
         selector = {"labelSelector": f"app in ({','.join(sorted(apps))})"}
@@ -241,7 +241,7 @@ class Uninstaller:
             wanted = status.get("desiredNumberScheduled", 0)
             return "observedGeneration" in status and status.get("numberReady", 0) >= wanted > 0
 
-        await self._until("every node is clean", numbers, all_ready)
+        await self._wait_until("every node is clean", numbers, all_ready)
         await self._stop([(DAEMON_SET, CLEANER)])
 
     async def _delete_custom_resources(self) -> None:
@@ -252,13 +252,13 @@ class Uninstaller:
             if spec["group"] != GROUP:
                 continue
             names = spec["names"]
-            version = next(one["name"] for one in spec["versions"] if one["storage"])
+            version = next(entry["name"] for entry in spec["versions"] if entry["storage"])
             kind = Resource(GROUP, version, names["plural"], names["kind"], spec["scope"] == "Namespaced")
             objects = (await self._connection.list(kind))["items"]
             if objects:
                 self._report_step(f"removing {len(objects)} {names['plural']}")
-            for found in objects:
-                metadata = found["metadata"]
+            for resource in objects:
+                metadata = resource["metadata"]
                 place = (kind, metadata.get("namespace", ""), metadata["name"])
                 if metadata.get("finalizers"):
                     await self._patch(*place, {"metadata": {"finalizers": None}})
@@ -269,8 +269,8 @@ class Uninstaller:
         """Remove the network's annotations and labels from Pods, Namespaces, Nodes and Services."""
         self._report_step("removing annotations")
         for kind in (POD, NAMESPACE, NODE, SERVICE):
-            for found in (await self._connection.list(kind))["items"]:
-                metadata = found["metadata"]
+            for resource in (await self._connection.list(kind))["items"]:
+                metadata = resource["metadata"]
                 gone = {
                     part: {key: None for key in metadata.get(part) or () if is_mark(key)}
                     for part in ("annotations", "labels")
@@ -296,11 +296,11 @@ class Uninstaller:
                 if error.status != 404:
                     raise
 
-    async def _until(self, what: str, ask: Callable[[], Any], ready: Callable[[Any], bool]) -> None:
+    async def _wait_until(self, condition: str, ask: Callable[[], Any], ready: Callable[[Any], bool]) -> None:
         end = time.monotonic() + _DEADLINE
         while not ready(await ask()):
             if time.monotonic() > end:
-                raise TimeoutError(f"timed out after {_DEADLINE:g} s waiting until {what}")
+                raise TimeoutError(f"timed out after {_DEADLINE:g} s waiting until {condition}")
             await asyncio.sleep(0.5)
 
 

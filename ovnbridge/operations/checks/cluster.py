@@ -50,27 +50,27 @@ def foreign_rows(facts: Facts) -> Iterator[Finding]:
 
     Pods may depend on any of them, so no message may suggest deleting them.
     """
-    gone = {(p.where, p.key) for p in facts.planned}
+    planned = {(p.where, p.key) for p in facts.planned}
     for table, rows in sorted(facts.rows.items()):
         if table == "NB_Global":
             continue
         groups: dict[str, list[str]] = defaultdict(list)
         for key, row in rows.items():
-            if (table, key) not in facts.wanted and (table, key_text(key)) not in gone:
-                groups[_origin(facts, table, key, ActualRow("", row, None))].append(key_text(key))
-        for origin, found in sorted(groups.items()):
+            if (table, key) not in facts.wanted and (table, key_text(key)) not in planned:
+                groups[_foreign_row_origin(facts, table, key, ActualRow("", row, None))].append(key_text(key))
+        for origin, keys in sorted(groups.items()):
             check, words, action = _FOREIGN[origin]
-            yield Finding(check, "note", tuple(f"{table} {n}" for n in sorted(found)), f"{len(found)} {words}", action)
+            yield Finding(check, "note", tuple(f"{table} {n}" for n in sorted(keys)), f"{len(keys)} {words}", action)
     for table, count in sorted(facts.unread.items()):
         words, action = _FOREIGN["unbuilt"][1:]
         yield Finding("foreign-rows", "note", (table,), f"{count} {words}", action)
-    for found_in in facts.entries:
-        where = f"{found_in.table} {key_text(found_in.key)}"
-        message = f"{len(found_in.names)} {found_in.column} that ovnbridge does not manage: {abridged(found_in.names)}"
+    for entry in facts.entries:
+        where = f"{entry.table} {key_text(entry.key)}"
+        message = f"{len(entry.names)} {entry.column} that ovnbridge does not manage: {abridged(entry.names)}"
         yield Finding("foreign-entries", "note", (where,), message, _LEAVE)
 
 
-def _origin(facts: Facts, table: str, key: Key, row: ActualRow) -> str:
+def _foreign_row_origin(facts: Facts, table: str, key: Key, row: ActualRow) -> str:
     pod = facts.all("Pod").get(external_id(row, "pod")) if table == "Logical_Switch_Port" else None
     if (table, key) in facts.held or (pod is not None and alive(pod)):
         return "held"
@@ -105,19 +105,19 @@ def chassis_and_nodes(facts: Facts) -> Iterator[Finding]:
     """Report SB chassis without a node, and nodes without a chassis."""
     if facts.southbound is None:
         return
-    known = _nodes_of_chassis(facts)
+    node_of_chassis = _nodes_of_chassis(facts)
     for name, host in sorted(facts.southbound.chassis.items()):
-        if name not in known:
+        if name not in node_of_chassis:
             message = f"no node is called {host}" if host else "it has no host name, and no node refers to it"
             where = ("Chassis", name)
-            found = facts.remedied("chassis-without-node", "warning", (" ".join(where),), message, where)
+            finding = facts.remedied("chassis-without-node", "warning", (" ".join(where),), message, where)
             action = f"only if that host is permanently removed: ovn-sbctl chassis-del {name}"
-            if found.about:
-                yield found
+            if finding.about:
+                yield finding
             elif not has_neutron(facts):  # Otherwise the chassis is probably one of OpenStack's compute hosts.
-                yield msgspec.structs.replace(found, action=action)
+                yield msgspec.structs.replace(finding, action=action)
     sharing = {node for nodes in _shared_chassis(facts).values() for node in nodes}
-    for node in sorted(set(facts.all("Node")) - set(known.values()) - sharing):
+    for node in sorted(set(facts.all("Node")) - set(node_of_chassis.values()) - sharing):
         message = "ovn-controller of this node has not registered"
         action = "run `ovnbridge doctor --node` there"
         yield Finding("node-without-chassis", "error", (f"Node {node}",), message, action)
@@ -248,16 +248,16 @@ def stuck_deletions(facts: Facts) -> Iterator[Finding]:
         for key, value in sorted(objects.items()):
             if kind == "Pod" or not value.metadata.deleting or not value.metadata.finalizers:
                 continue
-            users = _users(facts, kind, key)
+            users = _objects_using(facts, kind, key)
             waits = f"waits for {', '.join(users[:5])}" if users else "nothing uses it any more"
             message = f"deletion was requested at {value.metadata.deletion_timestamp}; {waits}"
-            found = facts.remedied("stuck-deletion", "warning", (f"{kind} {key}", *users[:5]), message, (kind, key))
-            if not found.about:
+            finding = facts.remedied("stuck-deletion", "warning", (f"{kind} {key}", *users[:5]), message, (kind, key))
+            if not finding.about:
                 finalizers = ", ".join(value.metadata.finalizers)
                 action = f"its finalizers are {finalizers}: the controllers that added them must remove them"
                 action = _COMPLETION[kind] if users else action
-                found = msgspec.structs.replace(found, action=action)
-            yield found
+                finding = msgspec.structs.replace(finding, action=action)
+            yield finding
 
 
 _COMPLETION: Final = {
@@ -271,7 +271,7 @@ _COMPLETION: Final = {
 """What completes a deletion, for each kind that `_users` handles."""
 
 
-def _users(facts: Facts, kind: str, key: str) -> list[str]:
+def _objects_using(facts: Facts, kind: str, key: str) -> list[str]:
     if kind == "Subnet":
         leases = (f"IP {n}" for n, ip in facts.all("IP").items() if isinstance(ip, IP) and ip.spec.subnet == key)
         return sorted((*leases, *(f"Vip {n}" for n, vip in facts.all("Vip").items() if vip_subnet(vip) == key)))
@@ -292,20 +292,20 @@ def databases(facts: Facts) -> Iterator[Finding]:
             yield Finding("database-unreachable", "error", where, server.reason or "no answer", _START)
         elif not server.connected:
             message = "the server is not connected to its cluster (no leader, or it was removed)"
-            yield Finding("database-disconnected", "error", where, message, _status(server.name))
+            yield Finding("database-disconnected", "error", where, message, _raft_status_command(server.name))
     for name in sorted({s.name for s in facts.databases if s.clustered}):
         members = [s for s in facts.databases if s.name == name and s.clustered and s.reached]
         leaders = [s.remote for s in members if s.leader]
         if len(members) > 1 and len(leaders) != 1:
             message = f"{len(leaders)} of {len(members)} servers report that they are the leader"
             servers = tuple(f"{name} {s.remote}" for s in members)
-            yield Finding("database-leader", "error", servers, message, _status(name))
+            yield Finding("database-leader", "error", servers, message, _raft_status_command(name))
 
 
 _START: Final = "start it (ovn-central), or correct the address; running pods keep working, but new pods get no network"
 
 
-def _status(name: str) -> str:
+def _raft_status_command(name: str) -> str:
     """Return the command that shows a server's Raft status."""
     socket = "ovnnb_db" if name == "OVN_Northbound" else "ovnsb_db"
     return f"on each server: ovn-appctl -t /run/ovn/{socket}.ctl cluster/status {name}"
@@ -352,11 +352,11 @@ def examine(facts: Facts) -> list[Finding]:
     A rejection is omitted if `pod-without-lease` includes it, and drift is omitted if another finding names the same
     write.
     """
-    found = [finding for check in CHECKS if check not in (refusals, drift) for finding in check(facts)]
-    reported = {finding.objects[0] for finding in found if finding.check == "pod-without-lease"}
-    found += [finding for finding in refusals(facts) if finding.objects[0] not in reported]
-    written = {finding.about for finding in found if finding.about}
-    return found + [finding for finding in drift(facts) if finding.objects[0] not in written]
+    findings = [finding for check in CHECKS if check not in (refusals, drift) for finding in check(facts)]
+    reported = {finding.objects[0] for finding in findings if finding.check == "pod-without-lease"}
+    findings += [finding for finding in refusals(facts) if finding.objects[0] not in reported]
+    written = {finding.about for finding in findings if finding.about}
+    return findings + [finding for finding in drift(facts) if finding.objects[0] not in written]
 
 
 def examine_objects(facts: Facts) -> list[Finding]:

@@ -17,10 +17,10 @@ _SHOWN: Final = 5
 
 def conflicts(facts: Facts) -> Iterator[Finding]:
     """Yield a finding for each conflict. It names the objects for which the units run."""
-    for found in facts.conflicts:
-        about = (found.where, key_text(found.key))
-        owners = tuple(dict.fromkeys(map(_owner, found.units[:_SHOWN])))
-        message = f"{' and '.join(owners)} disagree about {found.part}, and only one value can take effect"
+    for conflict in facts.conflicts:
+        about = (conflict.where, key_text(conflict.key))
+        owners = tuple(dict.fromkeys(map(_owner, conflict.units[:_SHOWN])))
+        message = f"{' and '.join(owners)} disagree about {conflict.part}, and only one value can take effect"
         action = (
             f"change one of these objects. If they do not contradict each other, report a bug with the output of"
             f" `ovnbridge explain {shlex.join(about)}`"

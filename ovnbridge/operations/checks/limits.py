@@ -21,9 +21,9 @@ LARGE_SUBNET: Final = 5000
 
 def unsupported_settings(facts: Facts) -> Iterator[Finding]:
     """Report each unsupported setting once, with all objects that have it."""
-    for found in facts.obstacles:
-        objects = tuple(f"{found.kind} {key}" for key in found.objects) or (found.kind,)
-        yield Finding("not-supported", "note", objects, f"{found.setting}: {found.effect}", found.advice)
+    for obstacle in facts.obstacles:
+        objects = tuple(f"{obstacle.kind} {key}" for key in obstacle.objects) or (obstacle.kind,)
+        yield Finding("not-supported", "note", objects, f"{obstacle.setting}: {obstacle.effect}", obstacle.advice)
 
 
 def tunnel_keys_low(facts: Facts) -> Iterator[Finding]:

@@ -81,7 +81,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     """With `hw-offload`, a summary of the datapath flows."""
 
 
-def _pods(facts: Facts, node: NodeFacts) -> Iterator[tuple[str, Pod]]:
+def _pods_of_node(facts: Facts, node: NodeFacts) -> Iterator[tuple[str, Pod]]:
     for key, pod in facts.all("Pod").items():
         here = isinstance(pod, Pod) and pod.spec.node_name == node.name and not pod.spec.host_network
         if here and alive(pod):
@@ -114,17 +114,17 @@ def agent(_: Facts, node: NodeFacts) -> _Found:
 
 def cni_configuration(facts: Facts, node: NodeFacts) -> _Found:
     """Report the CNI configuration in force, unless it is the default one, and what keeps its plug-ins from working."""
-    found = node.cni
+    cni = node.cni
     where = (f"Node {node.name}",)
-    if not found.file or (found.plugins in (("kube-ovn",), ("kube-ovn", "portmap")) and not found.missing):
+    if not cni.file or (cni.plugins in (("kube-ovn",), ("kube-ovn", "portmap")) and not cni.missing):
         return
-    runs = f"the container runtime uses {found.file}, which runs {', '.join(found.plugins) or 'no plug-in'}"
-    if found.missing:
-        message = f"{runs}; no pod starts without {', '.join(found.missing)}"
+    runs = f"the container runtime uses {cni.file}, which runs {', '.join(cni.plugins) or 'no plug-in'}"
+    if cni.missing:
+        message = f"{runs}; no pod starts without {', '.join(cni.missing)}"
         yield Finding("cni-configuration", "error", where, message, "install the plug-in, or remove it from the file")
     else:
         yield Finding("cni-configuration", "note", where, runs, "the runtime uses the first file by name")
-    if CILIUM not in found.plugins:
+    if CILIUM not in cni.plugins:
         return
     if node.userspace:
         yield Finding("cilium-bypassed", "error", where, USERSPACE, "use the kernel datapath")
@@ -140,17 +140,17 @@ def cni_configuration(facts: Facts, node: NodeFacts) -> _Found:
 def chassis(facts: Facts, node: NodeFacts) -> _Found:
     """Check that this host's system-id is the chassis in the node's annotation."""
     known = facts.all("Node").get(node.name)
-    own = node.ids.get("system-id", "")
+    system_id = node.ids.get("system-id", "")
     annotated = known.metadata.annotation(annotation("chassis")) if isinstance(known, Node) else ""
-    if own and annotated and own != annotated:
-        message = f"this host is chassis {own}, the node's annotation has {annotated}"
+    if system_id and annotated and system_id != annotated:
+        message = f"this host is chassis {system_id}, the node's annotation has {annotated}"
         action = "this is another host, or the agent has not annotated the Node yet"
         yield Finding("chassis-differs", "error", (f"Node {node.name}",), message, action)
 
 
 def ports_without_pod(facts: Facts, node: NodeFacts) -> _Found:
     """Report OVS ports that are broken, or whose pod or sandbox is no longer on this node."""
-    known = owners(pod for _, pod in _pods(facts, node))
+    known = owners(pod for _, pod in _pods_of_node(facts, node))
     for port in node.ports:
         where = (f"Interface {port.name}",)
         if port.pod not in known:
@@ -195,8 +195,8 @@ def stale_links(_: Facts, node: NodeFacts) -> _Found:
 
 def mtu(facts: Facts, node: NodeFacts) -> _Found:
     """Check that each pod's interface has the MTU of its subnet, or else of ovn0, and that ovn0's fits the tunnel."""
-    by_name = {lease_name(facts, pod): (key, pod) for key, pod in _pods(facts, node)}
-    own = node.links.get(NODE_INTERFACE)
+    by_name = {lease_name(facts, pod): (key, pod) for key, pod in _pods_of_node(facts, node)}
+    node_link = node.links.get(NODE_INTERFACE)
     for port in node.ports:
         link = node.links.get(port.name)
         found = by_name.get(port.iface_id)
@@ -207,26 +207,28 @@ def mtu(facts: Facts, node: NodeFacts) -> _Found:
         subnet = facts.all("Subnet").get(name)
         if not isinstance(subnet, Subnet) or (subnet.spec.vlan and not subnet.spec.mtu):
             continue
-        wanted, source = (subnet.spec.mtu, f"subnet {name}") if subnet.spec.mtu else (own.mtu if own else 0, "ovn0")
+        wanted, source = (
+            (subnet.spec.mtu, f"subnet {name}") if subnet.spec.mtu else (node_link.mtu if node_link else 0, "ovn0")
+        )
         if wanted and link.mtu != wanted:
             message = f"the interface has MTU {link.mtu}, {source} has {wanted}"
             where = (f"Pod {key}", f"Link {link.name}")
             yield Finding("mtu-mismatch", "warning", where, message, _RECREATE)
-    yield from _tunnel_mtu(node, own)
+    yield from _tunnel_mtu(node, node_link)
 
 
-def _tunnel_mtu(node: NodeFacts, own: HostLink | None) -> _Found:
+def _tunnel_mtu(node: NodeFacts, node_link: HostLink | None) -> _Found:
     """Check that ovn0's MTU fits the tunnel. The agent sets it at start-up and when the underlying link changes."""
     encap_ip = node.ids.get("ovn-encap-ip", "")
     kind = node.ids.get("ovn-encap-type", "").partition(",")[0]
     addresses = node.host.addresses if node.host is not None else ()
     name = next((entry.link for entry in addresses if entry.address.partition("/")[0] == encap_ip), "")
     under = node.links.get(name)
-    if own is None or under is None or not under.mtu or kind not in plan.OVERHEAD:
+    if node_link is None or under is None or not under.mtu or kind not in plan.OVERHEAD:
         return
     room = plan.tunnel_mtu(under.mtu, kind, encap_ip)
-    if own.mtu > room:
-        message = f"{NODE_INTERFACE} has MTU {own.mtu}, of which {room} fit through {name} (MTU {under.mtu})"
+    if node_link.mtu > room:
+        message = f"{NODE_INTERFACE} has MTU {node_link.mtu}, of which {room} fit through {name} (MTU {under.mtu})"
         yield Finding("mtu-mismatch", "error", (f"Link {NODE_INTERFACE}", f"Link {name}"), message, _REPAIRED)
 
 
@@ -240,17 +242,17 @@ def node_interface(facts: Facts, node: NodeFacts) -> _Found:
         return  # `nodes_without_join` reports a node without an address
     link = node.links.get(NODE_INTERFACE)
     if link is None:
-        yield _broken("it does not exist")
+        yield _broken_interface("it does not exist")
         return
-    held = {entry.address for entry in node.host.addresses if entry.link == NODE_INTERFACE}
+    addresses = {entry.address for entry in node.host.addresses if entry.link == NODE_INTERFACE}
     if not link.up:
-        yield _broken("it is down")
+        yield _broken_interface("it is down")
     if link.mac != wanted.mac:
-        yield _broken(f"its MAC is {link.mac}, the node's annotation has {wanted.mac}")
-    if missing := set(wanted.addresses) - held:
-        yield _broken(f"it lacks {', '.join(sorted(missing))}")
+        yield _broken_interface(f"its MAC is {link.mac}, the node's annotation has {wanted.mac}")
+    if missing := set(wanted.addresses) - addresses:
+        yield _broken_interface(f"it lacks {', '.join(sorted(missing))}")
     if node.mtu_request and link.mtu != node.mtu_request:
-        yield _broken(f"its MTU is {link.mtu}, the agent requested {node.mtu_request}")
+        yield _broken_interface(f"its MTU is {link.mtu}, the agent requested {node.mtu_request}")
 
 
 def kernel(_: Facts, node: NodeFacts) -> _Found:
@@ -265,7 +267,7 @@ def _offloaded_flows(_: Facts, node: NodeFacts) -> _Found:
         yield Finding("hardware-offload", "note", (f"Node {node.name}",), node.offload, action)
 
 
-def _broken(message: str) -> Finding:
+def _broken_interface(message: str) -> Finding:
     return Finding("node-interface", "error", (f"Link {NODE_INTERFACE}",), message, _REPAIRED)
 
 

@@ -60,7 +60,9 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
     host = await asyncio.to_thread(host_kernel.read)
     facts = NodeFacts(name=node.metadata.name, host=host, links=host.links)
     if agent_port:
-        facts = msgspec.structs.replace(facts, agent=await _agent(agent_port), cni=await _cni(agent_port))
+        facts = msgspec.structs.replace(
+            facts, agent=await _agent_problem(agent_port), cni=await _cni_in_force(agent_port)
+        )
     database = Database(name="Open_vSwitch", remotes=[remote], columns=COLUMNS, leader_only=False)
     try:
         async with loaded(database, [remote]):
@@ -78,7 +80,7 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
         userspace=LocalSwitch(database).userspace,
         ports=ports,
         attached=frozenset(requests),
-        kernel=await _kernel(cluster, _guessed_options(cluster, node, ids), database, agent_port),
+        kernel=await _pending_changes(cluster, _guessed_options(cluster, node, ids), database, agent_port),
         mtu_request=requests.get(NODE_INTERFACE, 0),
         links=await asyncio.to_thread(_with_links, host, ports),
         controller=await _controller_status(),
@@ -98,7 +100,9 @@ def _guessed_options(cluster: Facts, node: Node, ids: Mapping[str, str]) -> Node
     )
 
 
-async def _kernel(cluster: Facts, options: NodeOptions, database: Database, agent_port: int) -> tuple[str, ...]:
+async def _pending_changes(
+    cluster: Facts, options: NodeOptions, database: Database, agent_port: int
+) -> tuple[str, ...]:
     """Return the agent's pending changes to Open vSwitch and the kernel.
 
     If the agent does not answer, its units are run in this process.
@@ -106,15 +110,15 @@ async def _kernel(cluster: Facts, options: NodeOptions, database: Database, agen
     if agent_port:
         with suppress(InputError):
             rows = await node_rows(agent_port, seconds=SECONDS)
-            return tuple(_would(row.changes[-1], row.table, row.key) for row in rows if row.changes)
+            return tuple(_change_text(row.changes[-1], row.table, row.key) for row in rows if row.changes)
     try:
         changes = await differences(cluster.objects, options, database)
     except (OSError, NftError) as error:
         return (f"the kernel's rules cannot be read: {error}",)
-    return tuple(_would(type(change).__name__.lower(), change.table, change.key) for change in changes)
+    return tuple(_change_text(type(change).__name__.lower(), change.table, change.key) for change in changes)
 
 
-def _would(verb: str, table: str, key: Key) -> str:
+def _change_text(verb: str, table: str, key: Key) -> str:
     return f"the agent would {change_line(verb, table, key)}"
 
 
@@ -123,15 +127,15 @@ def _with_links(host: HostState, ports: tuple[Port, ...]) -> dict[str, HostLink]
     links = dict(host.links)
     with Netlink() as sock:
         for port in ports:
-            found = read_link(sock, port.name)
-            if found is not None:
-                links[port.name] = found
+            link = read_link(sock, port.name)
+            if link is not None:
+                links[port.name] = link
             else:
                 links.pop(port.name, None)
     return links
 
 
-async def _agent(port: int) -> str:
+async def _agent_problem(port: int) -> str:
     """Return why the agent is not ready, or "" if it is."""
     try:
         await ask_agent(port, "GET", "/readyz", _AGENT_SECONDS)
@@ -140,7 +144,7 @@ async def _agent(port: int) -> str:
     return ""
 
 
-async def _cni(port: int) -> InForce:
+async def _cni_in_force(port: int) -> InForce:
     """Return the CNI configuration that the agent sees, or an empty one if it does not answer."""
     try:
         return msgspec.json.decode(await ask_agent(port, "POST", "/cni", _AGENT_SECONDS), type=InForce)

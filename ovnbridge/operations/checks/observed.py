@@ -47,16 +47,18 @@ def observations(facts: Facts) -> Iterator[Finding]:
             message = f"nothing listens on {observer.address}: the agent does not run, and no pod can start there"
             action = "read the log of the node's pod kube-ovn-cni; if the agent has another port, give --agent-port"
             yield Finding("agent-not-ready", "error", node, message, action)
-        for subject in sorted({one.subject for one in observer.observations} & _SUBJECTS.keys()):
+        for subject in sorted({observation.subject for observation in observer.observations} & _SUBJECTS.keys()):
             check, severity, action = _SUBJECTS[subject]
-            texts = [one.text for one in observer.observations if one.subject == subject]
+            texts = [observation.text for observation in observer.observations if observation.subject == subject]
             yield Finding(check, severity, node, abridged(texts), action.format(node=observer.node))
     for role in ("agent", "pinger", "speaker"):
         silent = [observer for observer in facts.observers if observer.role == role and _is_silent(observer)]
         if silent:
             message = f"their {role}s cannot be queried ({silent[0].address}: {silent[0].unknown or 'refused'})"
             action = "run the command where this port is reachable; until then a dead daemon there goes unnoticed"
-            yield Finding("not-observed", "note", tuple(f"Node {one.node}" for one in silent), message, action)
+            yield Finding(
+                "not-observed", "note", tuple(f"Node {observer.node}" for observer in silent), message, action
+            )
 
 
 def _is_silent(observer: Observer) -> bool:

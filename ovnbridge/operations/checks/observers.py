@@ -52,7 +52,7 @@ async def observed(facts: Facts, connection: Connection, namespace: str, agent_p
                 return await ask(session, observer)
 
         observers = await asyncio.gather(*map(in_turn, _observers(facts, pods, agent_port) if agent_port else ()))
-    warnings = await _warnings(facts, connection)
+    warnings = await _pod_warnings(facts, connection)
     return msgspec.structs.replace(facts, observers=tuple(observers), pod_warnings=warnings)
 
 
@@ -62,18 +62,18 @@ def _observers(facts: Facts, pods: list[Mapping[str, Any]], agent_port: int) -> 
         node = pod["spec"].get("nodeName", "")
         status = pod.get("status", {})
         if pod["metadata"]["labels"]["app"] == "kube-ovn-cni":
-            ports[node] = _port(pod) or agent_port
+            ports[node] = _probe_port(pod) or agent_port
         elif status.get("phase") == "Running" and status.get("podIP") and not pod["metadata"].get("deletionTimestamp"):
             role, usual_port = _ROLES[pod["metadata"]["labels"]["app"]]
-            yield Observer(role, node, host_port(status["podIP"], _port(pod) or usual_port))
+            yield Observer(role, node, host_port(status["podIP"], _probe_port(pod) or usual_port))
     for name, node in sorted(facts.all("Node").items()):
-        own = (one.address for one in node.status.addresses or () if one.type == "InternalIP")
-        host = next(filter(host_family, own), "")
+        internal_ips = (entry.address for entry in node.status.addresses or () if entry.type == "InternalIP")
+        host = next(filter(host_family, internal_ips), "")
         if host and node.metadata.annotation(annotation("chassis")):  # an agent has run there
             yield Observer("agent", name, host_port(host, ports.get(name, agent_port)))
 
 
-def _port(pod: Mapping[str, Any]) -> int:
+def _probe_port(pod: Mapping[str, Any]) -> int:
     """Return the port of a pod's HTTP readiness probe, or 0."""
     probes = (container.get("readinessProbe", {}).get("httpGet", {}) for container in pod["spec"]["containers"])
     return next((probe["port"] for probe in probes if isinstance(probe.get("port"), int)), 0)
@@ -87,8 +87,8 @@ async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
             url = f"{scheme}://{observer.address}/observed"
             async with session.get(url, ssl=False, allow_redirects=False) as reply:
                 reply.raise_for_status()
-                found = msgspec.json.decode(await reply.read(), type=tuple[Observation, ...])
-                return msgspec.structs.replace(observer, observations=found)
+                observations = msgspec.json.decode(await reply.read(), type=tuple[Observation, ...])
+                return msgspec.structs.replace(observer, observations=observations)
         except aiohttp.ClientResponseError as error:
             if error.status in (404, 405):
                 return msgspec.structs.replace(observer, unknown="it runs an earlier release")
@@ -103,7 +103,7 @@ async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
     return msgspec.structs.replace(observer, unknown="no answer")
 
 
-async def _warnings(facts: Facts, connection: Connection) -> dict[str, str]:
+async def _pod_warnings(facts: Facts, connection: Connection) -> dict[str, str]:
     """Return the latest network warning of each pod that has not started."""
     waiting = {pod.metadata.uid: key for key, pod in starting(facts)}
     events: list[Mapping[str, Any]] = []

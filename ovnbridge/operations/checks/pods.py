@@ -77,21 +77,21 @@ def double_addresses(facts: Facts) -> Iterator[Finding]:
     yield from _doubled("double-pod-address", pods, _MOVE)
     ports: dict[tuple[str, str], list[str]] = defaultdict(list)
     for port, row in facts.ports().items():
-        for text in hosts(*_of_port(row)) if not row.get("type") else ():
-            ports[_id(row, "ls"), text].append(f"Logical_Switch_Port {key_text(port)}")
+        for text in hosts(*_port_addresses(row)) if not row.get("type") else ():
+            ports[_external_id(row, "ls"), text].append(f"Logical_Switch_Port {key_text(port)}")
     yield from _doubled(
         "double-port-address", ports, "the controller derives ports from IP objects; if this persists, see double-lease"
     )
 
 
-def _doubled(check: Check, found: Mapping[tuple[str, str], list[str]], action: str) -> Iterator[Finding]:
-    for (subnet, text), holders in sorted(found.items()):
+def _doubled(check: Check, holders_by_address: Mapping[tuple[str, str], list[str]], action: str) -> Iterator[Finding]:
+    for (subnet, text), holders in sorted(holders_by_address.items()):
         if len(holders) > 1:
             message = f"{text} of subnet {subnet or '?'} is held {len(holders)} times"
             yield Finding(check, "error", tuple(sorted(holders)), message, action)
 
 
-def _id(row: Mapping[str, Any], name: str) -> str:
+def _external_id(row: Mapping[str, Any], name: str) -> str:
     return external_id(ActualRow("", row, None), name)
 
 
@@ -111,8 +111,8 @@ def leases_without_owner(facts: Facts) -> Iterator[Finding]:
             owner = f"node {ip.spec.pod_name or ip.spec.node_name}"
             gone = (ip.spec.pod_name or ip.spec.node_name) not in nodes
         if gone:
-            held = ip.spec.ip_address or ip.spec.mac_address
-            message = f"{held} of subnet {ip.spec.subnet} is held for {owner}, which is gone"
+            leased = ip.spec.ip_address or ip.spec.mac_address
+            message = f"{leased} of subnet {ip.spec.subnet} is held for {owner}, which is gone"
             yield facts.remedied("lease-without-owner", "warning", (f"IP {name}",), message, ("IP", name))
 
 
@@ -135,7 +135,7 @@ def pods_without_network(facts: Facts) -> Iterator[Finding]:
                 yield facts.remedied(
                     "pod-without-lease", "error", objects, "the pod has no address allocated", ("IP", name)
                 )
-        elif name not in ports and _by_ovn(facts, lease.spec.subnet):
+        elif name not in ports and _is_ovn_subnet(facts, lease.spec.subnet):
             message = f"no port on switch {lease.spec.subnet} for {lease.spec.ip_address}"
             where = ("Logical_Switch_Port", name)
             yield facts.remedied(
@@ -150,20 +150,20 @@ def addresses_that_differ(facts: Facts) -> Iterator[Finding]:
         lease = facts.all("IP").get(name)
         if lease is None or pod.metadata.deleting:
             continue
-        right = {*hosts(lease.spec.v4_ip_address, lease.spec.v6_ip_address)}
+        leased = {*hosts(lease.spec.v4_ip_address, lease.spec.v6_ip_address)}
         annotated = {*hosts(pod_note(pod, "ip_address"))}
         objects = (f"Pod {key}", f"IP {name}")
-        if pod_note(pod, "allocated") == "true" and annotated != right:
-            message = f"the annotation has {_listed(annotated)}, the IP object has {_listed(right)}"
+        if pod_note(pod, "allocated") == "true" and annotated != leased:
+            message = f"the annotation has {_listed(annotated)}, the IP object has {_listed(leased)}"
             yield facts.remedied("address-differs", "error", objects, message, ("Pod", key))
-        port = {*hosts(*_of_port(facts.ports().get(name, {})))}
-        if port and port != right:
-            message = f"the port has {_listed(port)}, the IP object has {_listed(right)}"
+        port = {*hosts(*_port_addresses(facts.ports().get(name, {})))}
+        if port and port != leased:
+            message = f"the port has {_listed(port)}, the IP object has {_listed(leased)}"
             objects = (f"Logical_Switch_Port {name}", f"IP {name}")
             yield facts.remedied("address-differs", "error", objects, message, ("Logical_Switch_Port", name))
-        running = {*hosts(*(found.ip for found in pod.status.pod_ips or ()))}
-        if pod.status.phase == "Running" and not running <= right:
-            message = f"the pod runs with {_listed(running)}, the IP object has {_listed(right)}"
+        running = {*hosts(*(entry.ip for entry in pod.status.pod_ips or ()))}
+        if pod.status.phase == "Running" and not running <= leased:
+            message = f"the pod runs with {_listed(running)}, the IP object has {_listed(leased)}"
             yield Finding("address-differs", "error", (f"Pod {key}", f"IP {name}"), message, "recreate the pod")
 
 
@@ -182,12 +182,12 @@ def _listed(addresses: Iterable[str]) -> str:
     return ",".join(sorted(addresses)) or "nothing"
 
 
-def _of_port(row: Mapping[str, Any]) -> Iterator[str]:
+def _port_addresses(row: Mapping[str, Any]) -> Iterator[str]:
     for element in row.get("addresses") or ():
         yield from str(element).split()[1:]
 
 
-def _by_ovn(facts: Facts, subnet: str) -> bool:
+def _is_ovn_subnet(facts: Facts, subnet: str) -> bool:
     found = facts.all("Subnet").get(subnet)
     return is_ovn(found.spec.provider if found is not None else "")
 
@@ -199,7 +199,7 @@ def ports_without_pod(facts: Facts) -> Iterator[Finding]:
     leases = facts.all("IP")
     for key, row in facts.ports().items():
         name = key_text(key)
-        owner = _id(row, "pod")
+        owner = _external_id(row, "pod")
         if row.get("type") or not ours(ActualRow("", row, None)) or name in leases:
             continue
         pod = pods.get(owner)

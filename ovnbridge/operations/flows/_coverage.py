@@ -69,8 +69,8 @@ def covered(nodes: Sequence[NodeRecords], wanted: FlowFilter) -> Covered:
     missing = tuple(node.node for node in nodes if not _has_records(node))
     if not present:
         return Covered(missing=missing)
-    since = max(_since(node, wanted) for node in present)
-    drops_since = max(_since(node, replace(wanted, verdict="dropped")) for node in present)
+    since = max(_covered_since(node, wanted) for node in present)
+    drops_since = max(_covered_since(node, replace(wanted, verdict="dropped")) for node in present)
     until = min((node.until for node in present if node.until is not None), default=None)
     if until is not None and until < since:
         return Covered(nodes=len(present), missing=missing)
@@ -83,7 +83,7 @@ def _has_records(node: NodeRecords) -> bool:
     return node.since is not None and node.state in ("recording", "paused")
 
 
-def _since(node: NodeRecords, wanted: FlowFilter) -> datetime:
+def _covered_since(node: NodeRecords, wanted: FlowFilter) -> datetime:
     assert node.since is not None
     application = node.since if wanted.verdict in ("", "allowed") else node.drops_since or node.since
     if wanted.traffic == APPLICATION:
@@ -107,7 +107,7 @@ def _has_agent(node: Node | None) -> bool:
 def statements(nodes: Sequence[NodeRecords], wanted: FlowFilter) -> Iterator[str]:
     """Yield the period, and then each reason why flows may be missing."""
     period = covered(nodes, wanted)
-    who = f"{period.nodes} of {len(nodes)} nodes" if period.missing else _counted(nodes)
+    who = f"{period.nodes} of {len(nodes)} nodes" if period.missing else _nodes_text(nodes)
     if period.since is not None:
         end = f" to {_date_and_time(period.until)}" if period.until is not None else ""
         yield f"the records of {who} cover the time from {_date_and_time(period.since)}{end} UTC"
@@ -116,7 +116,7 @@ def statements(nodes: Sequence[NodeRecords], wanted: FlowFilter) -> Iterator[str
     yield from shortcomings(nodes)
 
 
-def _counted(nodes: Sequence[NodeRecords]) -> str:
+def _nodes_text(nodes: Sequence[NodeRecords]) -> str:
     return f"all {len(nodes)} nodes" if len(nodes) != 1 else nodes[0].node or "one node"
 
 

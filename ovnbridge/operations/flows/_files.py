@@ -95,17 +95,17 @@ class ExportedFiles:
             flow = _FLOW.decode(line)
         except msgspec.DecodeError as error:
             try:
-                self._cover(_COVERAGE.decode(line))
+                self._add_coverage(_COVERAGE.decode(line))
             except msgspec.DecodeError:
                 raise ValueError(str(error)) from None
             return None
         family = host_family(flow.source.address)
         if family is None or family != host_family(flow.destination.address) or not 0 <= flow.destination.port < 65536:
             raise ValueError("a flow needs two addresses of one family, and a valid port")
-        self._saw(flow.node, flow.time)
+        self._note_time(flow.node, flow.time)
         return flow
 
-    def _saw(self, name: str, time: datetime) -> _Node:
+    def _note_time(self, name: str, time: datetime) -> _Node:
         if time.tzinfo is None or not 1970 <= time.year < 9999:
             raise ValueError("a time needs a zone, and a year from 1970 on")
         node = self._nodes.get(name)
@@ -117,11 +117,11 @@ class ExportedFiles:
             node.first = time
         return node
 
-    def _cover(self, line: Coverage) -> None:
+    def _add_coverage(self, line: Coverage) -> None:
         period = line.coverage
         if period.since.tzinfo is None:
             raise ValueError("a time needs a zone")
-        periods = self._saw(line.node, period.until).periods
+        periods = self._note_time(line.node, period.until).periods
         if periods and periods[-1].until == period.since:
             periods[-1] = Period(periods[-1].since, period.until, periods[-1].lost + period.lost)
         else:
@@ -129,7 +129,7 @@ class ExportedFiles:
 
     def nodes(self) -> tuple[NodeRecords, ...]:
         """Return the period of each node that occurs in the files."""
-        return tuple(_records(name, node) for name, node in sorted(self._nodes.items()))
+        return tuple(_node_records(name, node) for name, node in sorted(self._nodes.items()))
 
     def warnings(self) -> Iterator[str]:
         """Yield what limits the files as a whole."""
@@ -161,7 +161,7 @@ def _files(path: Path) -> Sequence[Path]:
     return files
 
 
-def _records(name: str, node: _Node) -> NodeRecords:
+def _node_records(name: str, node: _Node) -> NodeRecords:
     """A period can begin in a file that was deleted, so the first line decides where the records begin."""
     periods = sorted(node.periods, key=lambda period: period.since)
     gaps = []

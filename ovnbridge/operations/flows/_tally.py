@@ -103,7 +103,7 @@ class Tally:
         return *numbers, flow.protocol, flow.destination.port, flow.handshake == "midstream"
 
     def _new_counts(self, flow: Flow) -> _Counts | None:
-        source, destination = self._limited(flow)
+        source, destination = self._ends_within_limit(flow)
         key = self._key(source, destination, flow)
         if key in self._counts:
             return self._counts[key]
@@ -119,12 +119,12 @@ class Tally:
 
     def _outside_group(self, flow: Flow) -> Hashable:
         """Return the workload and port of a flow with an outside address, or None."""
-        for own, other in ((flow.source, flow.destination), (flow.destination, flow.source)):
-            if own.pod and _is_outside(other):
-                return self._identity(own), flow.direction, flow.protocol, flow.destination.port
+        for end, other in ((flow.source, flow.destination), (flow.destination, flow.source)):
+            if end.pod and _is_outside(other):
+                return self._identity(end), flow.direction, flow.protocol, flow.destination.port
         return None
 
-    def _limited(self, flow: Flow) -> tuple[Endpoint, Endpoint]:
+    def _ends_within_limit(self, flow: Flow) -> tuple[Endpoint, Endpoint]:
         if self._outside[self._outside_group(flow)] < MOST_OUTSIDE:
             return flow.source, flow.destination
         further = Endpoint(address="::/0" if ":" in flow.source.address else "0.0.0.0/0")

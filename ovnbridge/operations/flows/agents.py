@@ -71,7 +71,7 @@ class Agents:
         body = msgspec.json.encode(msgspec.structs.replace(request, token=await self._current_token()))
         try:
             async with self._room:
-                scheme = self._schemes.get(agent.node) or await self._scheme(agent)
+                scheme = self._schemes.get(agent.node) or await self._detect_scheme(agent)
                 answer = msgspec.json.decode(await self._send(agent, scheme, PATH, body), type=Answer)
         except msgspec.DecodeError as error:
             raise NoAnswer("unreachable", f"The agent's answer is invalid: {error}.") from error
@@ -97,7 +97,7 @@ class Agents:
                 return _NO_API_SERVER
         return "The agent does not answer through the API server's proxy."
 
-    async def _scheme(self, agent: Agent) -> str:
+    async def _detect_scheme(self, agent: Agent) -> str:
         """Find out whether an agent serves TLS, with a request that has no token. Raises ApiError."""
         try:
             await self._send(agent, "http", "livez", None)
@@ -126,7 +126,7 @@ class Agents:
         except (aiohttp.ClientError, TimeoutError) as error:
             raise ApiError(0, "Unreachable", f"{url}: {str(error) or 'timed out'}") from error
         if reply.status != 200:
-            raise ApiError(reply.status, reply.reason or "", _message(content))
+            raise ApiError(reply.status, reply.reason or "", _error_message(content))
         return content
 
     async def _current_token(self) -> str:
@@ -155,7 +155,7 @@ class Agents:
             return NoAnswer("unreachable", f"The API server gives no token for the agents: {error.message}.")
 
 
-def _message(content: bytes) -> str:
+def _error_message(content: bytes) -> str:
     try:
         return str(orjson.loads(content)["message"])
     except (orjson.JSONDecodeError, KeyError, TypeError):

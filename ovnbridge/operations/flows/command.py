@@ -128,17 +128,17 @@ async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerat
     async with opened(values, scope) as reader:
         page = await reader.read(0, wanted, values.last)
         messages = _describe(page, wanted)
-        said = set[str]()
+        printed = set[str]()
         if not (page.flows or page.omitted or values.follow):
             remark(_NO_MATCH)
         while True:
             for flow in page.flows:
                 yield flow
             for message in messages:
-                if message not in said:
+                if message not in printed:
                     remark(message)
             if not values.follow:
                 return
             await asyncio.sleep(_POLL_SECONDS)
             page = await reader.read(page.cursor, wanted, MOST_RECORDS)
-            messages, said = list(shortcomings(page.nodes)), set(messages)
+            messages, printed = list(shortcomings(page.nodes)), set(messages)

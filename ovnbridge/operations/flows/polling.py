@@ -149,11 +149,13 @@ class ClusterFlows:
             if node.asking is None and time.monotonic() >= node.retry_at:
                 cursor = {key: getattr(node.cursor, key) for key in ("run", "after", "changes")}
                 limit = backlog if self._scope.per_ring or not node.cursor.run else request.limit
-                own = msgspec.structs.replace(request, **cursor, limit=limit)
-                node.asking = asyncio.create_task(self._agents.ask(agents[name], own))
+                node_request = msgspec.structs.replace(request, **cursor, limit=limit)
+                node.asking = asyncio.create_task(self._agents.ask(agents[name], node_request))
         if asking := [node.asking for node in self._nodes.values() if node.asking is not None]:
             await asyncio.wait(asking, timeout=None if first else _PATIENCE)
-        await self._add([(name, record) for name, node in self._nodes.items() for record in self._answered(name, node)])
+        await self._add(
+            [(name, record) for name, node in self._nodes.items() for record in self._take_answer(name, node)]
+        )
 
     def _abandon(self, node: _Node) -> None:
         if node.asking is not None:
@@ -168,11 +170,14 @@ class ClusterFlows:
             node = self._world.get("Node", name)
             pod = by_node.get(name)
             assert isinstance(node, Node)
-            own = (one.address for one in node.status.addresses or () if one.type == "InternalIP")
+            internal_ips = (entry.address for entry in node.status.addresses or () if entry.type == "InternalIP")
             if node.metadata.annotation(annotation("chassis")):  # an agent has run there
                 port = _probe_port(pod) if pod is not None else 0
                 yield Agent(
-                    name, next(filter(host_family, own), ""), port or self._port, pod.metadata.name if pod else ""
+                    name,
+                    next(filter(host_family, internal_ips), ""),
+                    port or self._port,
+                    pod.metadata.name if pod else "",
                 )
 
     def _request(self, limit: int) -> Request:
@@ -204,7 +209,7 @@ class ClusterFlows:
         known = self._addresses.of_pods(only.namespace, only.pod)
         return msgspec.structs.replace(request, addresses=known) if len(known) <= _LONGEST_FILTER else request
 
-    def _answered(self, name: str, node: _Node) -> list[Record]:
+    def _take_answer(self, name: str, node: _Node) -> list[Record]:
         """Take an agent's answer if it has arrived, and return its records."""
         if node.asking is None or not node.asking.done():
             return []
@@ -221,17 +226,17 @@ class ClusterFlows:
             self._left_out += answer.omitted
         elif not self._scope.per_ring:  # such a reader polls only on demand, and the period shows what it missed
             node.missed += answer.omitted + answer.overwritten
-        node.incomplete = (node.incomplete if answer.run == node.cursor.run else {}) | _incomplete(answer)
+        node.incomplete = (node.incomplete if answer.run == node.cursor.run else {}) | _ring_starts(answer)
         node.cursor = Request(run=answer.run, after=answer.serial, changes=answer.changes)
-        node.shown = shortened(_shown(name, answer, node.missed), node.incomplete)
+        node.shown = shortened(_node_records(name, answer, node.missed), node.incomplete)
         return [record for record in answer.records if is_rule_number(record.rule)]
 
     async def _add(self, records: list[tuple[str, Record]]) -> None:
-        records.sort(key=lambda one: one[1].time)
+        records.sort(key=lambda entry: entry[1].time)
         await self._rules.settle(time.monotonic())
         newest = self._newest(records)
         for count, (node, record) in enumerate(newest, 1):
-            if self._scope.only.matches(flow := self._named(node, record)):
+            if self._scope.only.matches(flow := self._flow_of(node, record)):
                 self._flows.append(flow)
                 self._cursor += 1
             if not count % _SLICE:
@@ -255,7 +260,7 @@ class ClusterFlows:
         self._left_out += len(records) - len(kept)
         return kept[::-1]
 
-    def _named(self, node: str, record: Record) -> Flow:
+    def _flow_of(self, node: str, record: Record) -> Flow:
         source = self._addresses.endpoint(record.source, record.source_port, record.subnet, record.time)
         destination = self._addresses.endpoint(record.destination, record.destination_port, record.subnet, record.time)
         direction = direction_of(record.rule)
@@ -295,7 +300,7 @@ def _probe_port(pod: Pod) -> int:
     return next((port for port in ports if isinstance(port, int)), 0)
 
 
-def _shown(name: str, answer: Answer, missed: int) -> NodeRecords:
+def _node_records(name: str, answer: Answer, missed: int) -> NodeRecords:
     gaps = tuple(Gap(start=_moment(start), end=None if end is None else _moment(end)) for start, end in answer.gaps)
     if answer.since is None:
         return NodeRecords(node=name, state="off", reason=_STARTING)
@@ -310,7 +315,7 @@ def _shown(name: str, answer: Answer, missed: int) -> NodeRecords:
     return replace(shown, state="paused", reason=_PAUSED) if gaps and gaps[-1].end is None else shown
 
 
-def _incomplete(answer: Answer) -> dict[_Ring, datetime]:
+def _ring_starts(answer: Answer) -> dict[_Ring, datetime]:
     """Return where the answer's rings begin. An agent of 0.2.0 only counts the records that it leaves out."""
     if answer.started is not None or not (answer.omitted or answer.overwritten):
         return {ring: _moment(seconds) for ring, seconds in answer.incomplete.items()}

@@ -83,15 +83,15 @@ class _Archived:
 
     async def read(self, after: int = 0, wanted: FlowFilter = EVERY_FLOW, limit: int = 1000) -> FlowPage:
         """Implement `FlowReader.read`."""
-        every = self._page.flows
-        after = after if 0 <= after <= len(every) else 0
-        flows = [flow for flow in every[after:] if wanted.matches(flow)]
+        all_flows = self._page.flows
+        after = after if 0 <= after <= len(all_flows) else 0
+        flows = [flow for flow in all_flows[after:] if wanted.matches(flow)]
         beyond = max(len(flows) - limit, 0)
         omitted = beyond + (0 if after else self._page.omitted)
         left_out: dict[_Ring, datetime] = {}
         note_left_out(left_out, flows[:beyond])
         nodes = tuple(shortened(node, left_out) for node in self._page.nodes)
-        return FlowPage(flows=tuple(flows[beyond:]), cursor=len(every), nodes=nodes, omitted=omitted)
+        return FlowPage(flows=tuple(flows[beyond:]), cursor=len(all_flows), nodes=nodes, omitted=omitted)
 
 
 def flows_file(directory: Path) -> Path:

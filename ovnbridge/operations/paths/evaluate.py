@@ -73,7 +73,7 @@ def _compile(node: match.Expression) -> Test:
         case bool(literal):
             return lambda packet, sets: literal
         case match.And(operands) | match.Or(operands):
-            tests = [_compile(one) for one in operands]
+            tests = [_compile(operand) for operand in operands]
             combine = all if isinstance(node, match.And) else any
             return lambda packet, sets: combine(test(packet, sets) for test in tests)
         case match.Not(operand):

@@ -66,8 +66,8 @@ class _NatGateway:
             why = self._outage.message if self._outage else "its pod has no port"
             yield Passed(self._at(before).stopped("dropped", f"in VpcNatGateway {self.name}: {why}"))
             return
-        found = self._destinations(flow)
-        for rule in found:
+        rules = self._destinations(flow)
+        for rule in rules:
             after = replace(flow, target=rule.internal, port=rule.internal_port or flow.port)
             shown = f"{rule.internal} port {after.port}" if rule.kind == DNAT else rule.internal
             notes = [f"DNAT by {self._rules[rule]}: the destination becomes {shown}"]
@@ -76,7 +76,7 @@ class _NatGateway:
                 after = replace(after, source=flow.target)
                 notes.append(f"the source becomes {flow.target}, so that the reply returns through the gateway")
             yield Passed(self._at(before, after, *notes), self._side(after.target), self._port)
-        if found:
+        if rules:
             return
         if flow.target in self.eips and flow.protocol == "icmp":
             yield Passed(replace(self._at(before), text=f"to VpcNatGateway {self.name}, which has the EIP"))
@@ -123,7 +123,7 @@ class Gateways:
 
     def __init__(self, topology: Topology) -> None:
         self._reader = reader = topology.reader
-        plans = ((one.metadata.name, nat_workload.previous_plan(one)) for one in reader.all(VpcNatGateway))
+        plans = ((gateway.metadata.name, nat_workload.previous_plan(gateway)) for gateway in reader.all(VpcNatGateway))
         self._nat = [_NatGateway(topology, name, plan) for name, plan in plans if plan is not None]
         self._egress = {
             replica.port: (gateway, replica)
@@ -141,24 +141,24 @@ class Gateways:
 
     def from_outside(self, path: Path) -> list[Passed] | None:
         """Forward a packet on the physical network. Return None unless its destination is an IptablesEIP."""
-        nat = next((one for one in self._nat if path.flow.target in one.eips), None)
+        nat = next((gateway for gateway in self._nat if path.flow.target in gateway.eips), None)
         return list(nat.forward(path, from_vpc=False)) if nat is not None else None
 
     def _leaving(self, before: Path, gateway: VpcEgressGateway, replica: Replica) -> Passed:
         flow = before.flow
         key = gateway.metadata.key
-        found = self._reader.query(egress_sources.sources, key)
-        own = address_of(replica.external, flow.version)
-        routed = found.routed if isinstance(found, egress_sources.Sources) else ()
-        if not own:
+        sources = self._reader.query(egress_sources.sources, key)
+        external = address_of(replica.external, flow.version)
+        routed = sources.routed if isinstance(sources, egress_sources.Sources) else ()
+        if not external:
             path = before.via(Place("VpcEgressGateway", key))
             return Passed(path.stopped("dropped", f"in VpcEgressGateway {key}: it has no external IPv{flow.version}"))
         if gateway.spec.bgp_conf or any(address.contains(cidr, flow.source) for cidr in routed):
             way = f"the VPN of EvpnConf {gateway.spec.evpn_conf}" if gateway.spec.evpn_conf else "the physical network"
             note = "the source stays"
-            before = before.limited(f"{way} must route {flow.source} to {own}")
+            before = before.limited(f"{way} must route {flow.source} to {external}")
         else:
-            note = f"SNAT: the source becomes {own}"
-            flow = replace(flow, source=own)
+            note = f"SNAT: the source becomes {external}"
+            flow = replace(flow, source=external)
         place = Place("VpcEgressGateway", key, (f"pod {replica.key} on node {replica.node}", note))
         return Passed(before.via(place, flow=flow), "outside")

@@ -50,8 +50,8 @@ class Kernel:
             and self._topology.node_at(flow.target)
         ):
             yield self._stop(path, "the ports of OVN's databases are closed to pods")
-        elif (found := self._service(flow)) is not None:
-            yield from self._balance(path, origin, *found)
+        elif (service_and_port := self._service(flow)) is not None:
+            yield from self._balance(path, origin, *service_and_port)
         elif reason := unserved(self._topology, flow):
             yield path.via(Place("node", self._name)).stopped("unanswered", reason)
         else:
@@ -83,26 +83,28 @@ class Kernel:
             yield self._stop(path, f"{flow.source} is not in loadBalancerSourceRanges of {name}")
             return
         sender = self._topology.holder(flow.source, self._topology.default_vpc) if origin == "ovn" else None
-        own = origin == "process" or (sender is not None and sender.node == self._name)
-        inner = flow.target in cluster_addresses(service)
-        local = spec.internal_traffic_policy == "Local" if inner else spec.external_traffic_policy == "Local"
-        if local and (inner or not own):
+        from_this_node = origin == "process" or (sender is not None and sender.node == self._name)
+        to_cluster_ip = flow.target in cluster_addresses(service)
+        local = spec.internal_traffic_policy == "Local" if to_cluster_ip else spec.external_traffic_policy == "Local"
+        if local and (to_cluster_ip or not from_this_node):
             backends = self._topology.backends(service, port, flow.version, self._name)
         if not backends:
-            policy = "internalTrafficPolicy" if inner else "externalTrafficPolicy"
+            policy = "internalTrafficPolicy" if to_cluster_ip else "externalTrafficPolicy"
             yield self._stop(path, f"{name} has {policy} Local, and no endpoint on this node")
             return
         # With policy Local there is no SNAT for external clients, nor for this node's processes at its own node ports.
         outside = origin == "wire" and not self._topology.node_at(flow.source)
-        keeps = local and not inner and (outside or (origin == "process" and flow.target in self._end.addresses))
-        if own and origin == "ovn" and flow.target in self._end.addresses:
+        keeps_source = (
+            local and not to_cluster_ip and (outside or (origin == "process" and flow.target in self._end.addresses))
+        )
+        if from_this_node and origin == "ovn" and flow.target in self._end.addresses:
             path = path.limited(
                 f"egress rules cannot distinguish a node port of the pod's own node {self._name} "
                 "from a process on that node"
             )
         note = f"{name}: one of {backend_names(self._topology, backends, self._topology.default_vpc)}"
         for backend in backends:
-            yield self._route(replace(path, flow=flow.to(backend)), origin, (note,), masquerade=not keeps)
+            yield self._route(replace(path, flow=flow.to(backend)), origin, (note,), masquerade=not keeps_source)
 
     # -- routes
 
@@ -128,13 +130,13 @@ class Kernel:
 
     def _over_ovn0(self, flow: Flow, origin: Origin) -> bool:
         topology = self._topology
-        if self._port is None or not self._join(flow):
+        if self._port is None or not self._join_address(flow):
             return False
         if topology.on_link(self._port.switch, flow.target):
             return True
         if topology.node_at(flow.target):
-            found = node_port(topology, flow)
-            return origin == "process" and found is not None and by_asked_node(found[0])
+            service_and_port = node_port(topology, flow)
+            return origin == "process" and service_and_port is not None and by_asked_node(service_and_port[0])
         subnet = self._subnet(flow.target)
         if subnet is None or address.contains(subnet.cidr_block, self._end.address(flow.version)):
             return False
@@ -147,29 +149,31 @@ class Kernel:
         if here and (origin == "process" or flow.source == flow.target):
             return self._end.address(flow.version)
         direct = origin == "process" and self._topology.on_link(self._port.switch, flow.target)
-        return self._join(flow) if masquerade or direct else flow.source
+        return self._join_address(flow) if masquerade or direct else flow.source
 
     def _source_outside(self, flow: Flow, masquerade: bool) -> str:
         subnet = self._subnet(flow.source)
         snat = subnet is not None and subnet.nat_outgoing and not self._topology.node_at(flow.target)
         return self._end.address(flow.version) or flow.source if masquerade or snat else flow.source
 
-    def _join(self, flow: Flow) -> str:
-        own = self._port.addresses if self._port is not None else ()
-        return next((one for one in own if address.host_family(one) == flow.version), "")
+    def _join_address(self, flow: Flow) -> str:
+        addresses = self._port.addresses if self._port is not None else ()
+        return next((host for host in addresses if address.host_family(host) == flow.version), "")
 
     def _subnet(self, host: str) -> SubnetView | None:
         """Return the subnet of the default VPC that contains an address."""
         topology = self._topology
         views = (topology.subnet(name) for name in topology.reader.keys("Subnet"))
-        ours = (view for view in views if view is not None and view.is_ovn and view.vpc == topology.default_vpc)
-        return next((view for view in ours if address.contains(view.cidr_block, host)), None)
+        in_default_vpc = (
+            view for view in views if view is not None and view.is_ovn and view.vpc == topology.default_vpc
+        )
+        return next((view for view in in_default_vpc if address.contains(view.cidr_block, host)), None)
 
 
 def node_port(topology: Topology, flow: Flow) -> tuple[Service, ServicePort] | None:
     """Return the Service and port whose node port is the packet's destination port."""
     for service in topology.services():
-        if any(address.host_family(one) == flow.version for one in cluster_addresses(service)):
+        if any(address.host_family(host) == flow.version for host in cluster_addresses(service)):
             for port in service.spec.ports or ():
                 if port.node_port and (port.protocol.lower(), port.node_port) == (flow.protocol, flow.port):
                     return service, port
@@ -193,5 +197,7 @@ def unserved(topology: Topology, flow: Flow) -> str:
 
 def backend_names(topology: Topology, backends: list[Backend], vpc: str) -> str:
     """List backends: pods by name, and others by address."""
-    names = [str(topology.holder(one.address, vpc) or f"{one.address} port {one.port}") for one in backends]
+    names = [
+        str(topology.holder(backend.address, vpc) or f"{backend.address} port {backend.port}") for backend in backends
+    ]
     return abridged(names, 8)

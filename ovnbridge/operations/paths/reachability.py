@@ -95,21 +95,21 @@ class Reach:
 
     def ports(self, group: str) -> Set[str]:
         """Return the names of a group's ports."""
-        found = self._ports.get(group)
-        if found is None:
+        names = self._ports.get(group)
+        if names is None:
             members = self._desired.members("Port_Group", group).get("ports", ())
-            found = self._ports[group] = {str(m.key) for m in members if isinstance(m, Ref)}
-        return found
+            names = self._ports[group] = {str(member.key) for member in members if isinstance(member, Ref)}
+        return names
 
     def contains(self, address_set: str, version: int, value: int) -> bool:
         """Return whether an address is in an address set."""
-        found = self._addresses.get(address_set)
-        if found is None:
-            found = self._addresses[address_set] = self._read(address_set, version)
-        single, ranges = found
+        members = self._addresses.get(address_set)
+        if members is None:
+            members = self._addresses[address_set] = self._read_address_set(address_set, version)
+        single, ranges = members
         return value in single or any(low <= value <= high for low, high in ranges)
 
-    def _read(self, name: str, version: int) -> tuple[Set[int], list[tuple[int, int]]]:
+    def _read_address_set(self, name: str, version: int) -> tuple[Set[int], list[tuple[int, int]]]:
         group = name.removesuffix(f"_ip{version}")
         if group != name and self._desired.row("Port_Group", group) is not None:
             own = (self.addresses_of(port) for port in self.ports(group))
@@ -174,14 +174,14 @@ class Reach:
 
     def verdict(self, source: End, target: End, protocol: str, port: int) -> Verdict:
         """Evaluate a connection in each address family that both endpoints have. The first denial is the result."""
-        found: Verdict | None = None
+        verdict: Verdict | None = None
         for version in (4, 6):
             ends = source.address(version), target.address(version)
             if all(ends):
-                found = self._of_family(source, target, version, protocol, port)
-                if not found.allowed:
-                    return found
-        return found or Verdict(False, "they have no address family in common")
+                verdict = self._of_family(source, target, version, protocol, port)
+                if not verdict.allowed:
+                    return verdict
+        return verdict or Verdict(False, "they have no address family in common")
 
     def _of_family(self, source: End, target: End, version: int, protocol: str, port: int) -> Verdict:
         if source.port and source.port == target.port:
@@ -228,17 +228,19 @@ class Reach:
     def _stage(self, switch: str, port: str, direction: str, behind: bool) -> list[Row]:
         """Return the ACLs of one stage for a port, in evaluation order."""
         key = (port, switch, direction, behind)
-        found = self._stages.get(key)
-        if found is None:
+        stage = self._stages.get(key)
+        if stage is None:
             places = [switch, *self._of_port.get(port, ())]
             rows = [*(row for place in places for row in self._rows.get(place, ())), *self._everywhere.get(switch, ())]
             unique = {row.key: row for row in rows if not only_records(row)}.values()
-            found = [row for row in unique if row.columns["direction"] == direction and _behind(row) == behind]
-            found.sort(key=lambda row: (row.columns["tier"], -int(str(row.columns["priority"]))))
-            self._stages[key] = found
-        return found
+            stage = [
+                row for row in unique if row.columns["direction"] == direction and _is_after_balancing(row) == behind
+            ]
+            stage.sort(key=lambda row: (row.columns["tier"], -int(str(row.columns["priority"]))))
+            self._stages[key] = stage
+        return stage
 
 
-def _behind(row: Row) -> bool:
+def _is_after_balancing(row: Row) -> bool:
     options = row.columns.get("options")
     return isinstance(options, Mapping) and options.get("apply-after-lb") == "true"

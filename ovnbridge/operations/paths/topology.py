@@ -89,9 +89,9 @@ class Topology:
         self._by_address: dict[str, list[Port]] = {}
         self._slices: dict[str, list[EndpointSlice]] = {}
         self._index_router_ports(self._index_ports())
-        for found in self.reader.all(EndpointSlice):
-            for key in service_of(found):
-                self._slices.setdefault(key, []).append(found)
+        for endpoint_slice in self.reader.all(EndpointSlice):
+            for key in service_of(endpoint_slice):
+                self._slices.setdefault(key, []).append(endpoint_slice)
 
     def rows(self, table: str) -> Iterator[tuple[Key, Mapping[str, Any], str]]:
         """Yield the key, columns and parent of each desired row, and of each other row that the controller
@@ -147,10 +147,10 @@ class Topology:
         ids = columns.get("external_ids") or {}
         keys = []
         if nat_routes.MARK in ids:
-            keys = [one.key for one in self.reader.query(nat_progress.placed, ids[nat_routes.MARK])[:1]]
+            keys = [pod.key for pod in self.reader.query(nat_progress.placed, ids[nat_routes.MARK])[:1]]
         elif egress_rows.MARK in ids:
-            everyone = self.reader.query(egress_replicas.replicas, ids[egress_rows.MARK])
-            keys = [one.key for one in everyone if one.next_hop_owner == name.partition(":")[0]]
+            replicas = self.reader.query(egress_replicas.replicas, ids[egress_rows.MARK])
+            keys = [pod.key for pod in replicas if pod.next_hop_owner == name.partition(":")[0]]
         parents = (columns.get("options") or {}).get("virtual-parents", "").split(",")
         return next((port for port in map(self.ports.get, parents) if port and port.owner in keys), None)
 
@@ -232,12 +232,14 @@ class Topology:
 
     def services(self) -> Iterator[Service]:
         """Yield the Services that OVN and the nodes implement."""
-        found = (permitted_service(self.reader, key) for key in self.reader.keys("Service"))
-        return (service for service in found if service is not None and not service.metadata.label(OTHER_PROXY))
+        permitted = (permitted_service(self.reader, key) for key in self.reader.keys("Service"))
+        return (service for service in permitted if service is not None and not service.metadata.label(OTHER_PROXY))
 
     def services_at(self, host: str) -> list[Service]:
         """Return the Services that have an address. Several may share an external address."""
-        return [one for one in self.services() if host in (*cluster_addresses(one), *outer_addresses(one))]
+        return [
+            service for service in self.services() if host in (*cluster_addresses(service), *outer_addresses(service))
+        ]
 
     def service_named(self, key: str, protocol: str, port: int | str) -> Service | None:
         """Return the Service that a name refers to. A pod of that name takes precedence, unless only the Service has
@@ -282,9 +284,9 @@ class Topology:
                 chassis = self.reader.query(chassis_of, node) if node else ""
                 entry = self._entry("Chassis_Template_Var", chassis, "variables", entry[1:]) or ""
             if "distributed" in dict(row.columns["options"]):  # type: ignore[arg-type]
-                return [one for one in parse_backends(entry) if self._is_local(balancer, one, node)]
+                return [backend for backend in parse_backends(entry) if self._is_local(balancer, backend, node)]
             # A node without endpoints has a loopback address as its backend.
-            return [one for one in parse_backends(entry) if one.address not in ("127.0.0.1", "::1")]
+            return [backend for backend in parse_backends(entry) if backend.address not in ("127.0.0.1", "::1")]
         return None
 
     def _is_local(self, balancer: str, backend: Backend, node: str) -> bool:
@@ -301,7 +303,7 @@ class Topology:
             *desired.members(table, name).get("load_balancer", ()),
         ]
         names = sorted(str(ref.key) for ref in refs if isinstance(ref, Ref))
-        return [one for one in names if desired.members("Load_Balancer", one).get("vips")]
+        return [balancer for balancer in names if desired.members("Load_Balancer", balancer).get("vips")]
 
     def _entry(self, table: str, key: str, column: str, name: str) -> str | None:
         entries = self.state.engine.desired.members(table, key).get(column)

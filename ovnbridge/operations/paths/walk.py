@@ -38,15 +38,15 @@ class Walker:
         start = Path(flow=flow)
         ports = self._topology.ports
         if source.port and flow.source == flow.target and target.port in ("", source.port):
-            own = ports[source.port]
-            return [replace(start, text=f"to {own}", receiver=str(own), because=(ITSELF,))]
+            port = ports[source.port]
+            return [replace(start, text=f"to {port}", receiver=str(port), because=(ITSELF,))]
         if source.port:
-            found = self._in_ovn(start, ports[source.port])
+            paths = self._in_ovn(start, ports[source.port])
         elif source.node:
-            found = self._at_node(start, source.node, "process")
+            paths = self._at_node(start, source.node, "process")
         else:
-            found = self._from_outside(start, target)
-        return [self._checked(path, source, target) for path in found]
+            paths = self._from_outside(start, target)
+        return [self._checked(path, source, target) for path in paths]
 
     def _checked(self, path: Path, source: End, target: End) -> Path:
         """Fail a path that does not reach the named pod. Another VPC may have a pod with the same address."""
@@ -112,15 +112,15 @@ class Walker:
         return next((answer for answer in answers if answer.verdict != "delivered"), None)
 
     def _at_node(self, before: Path, node: str, origin: Origin) -> Iterator[Path]:
-        for found in Kernel(self._topology, node).handle(before, origin):
-            if not isinstance(found, Forwarded):
-                yield found
-            elif found.to == "ovn":
-                yield from self._in_ovn(found.path, self._topology.ports[node_port_name(node)])
+        for result in Kernel(self._topology, node).handle(before, origin):
+            if not isinstance(result, Forwarded):
+                yield result
+            elif result.to == "ovn":
+                yield from self._in_ovn(result.path, self._topology.ports[node_port_name(node)])
             elif origin == "process":
-                yield from self._on_wire(found.path, f"to the physical network, by the routes of node {node}")
+                yield from self._on_wire(result.path, f"to the physical network, by the routes of node {node}")
             else:
-                yield from self._on_wire(found.path, f"to node {node}, which forwards it")
+                yield from self._on_wire(result.path, f"to node {node}, which forwards it")
 
     def _on_wire(self, before: Path, text: str, switch: str = "") -> Iterator[Path]:
         """Continue the path of a packet on the physical network, which it entered from a node or an underlay
@@ -171,13 +171,13 @@ class Walker:
                 path = start.limited(f"{flow.source} needs a route to subnet {target.switch}")
                 yield from self._in_ovn(path, entry)
                 return
-        nodes = self._receivers(flow)
+        nodes = self._receiving_nodes(flow)
         for node in nodes:
             yield from self._at_node(start, node, "wire")
         if not nodes:
             yield from self._on_wire(start, "to the physical network")
 
-    def _receivers(self, flow: Flow) -> list[str]:
+    def _receiving_nodes(self, flow: Flow) -> list[str]:
         """Return nodes through which an external client reaches a Service: one with a backend and, if usable, one
         without.
         """
@@ -198,5 +198,5 @@ def service_name(topology: Topology, flow: Flow) -> str:
     for service in topology.services_at(flow.target):
         if any((port.protocol.lower(), port.port) == (flow.protocol, flow.port) for port in service.spec.ports or ()):
             return service.metadata.key
-    found = node_port(topology, flow) if topology.node_at(flow.target) else None
-    return found[0].metadata.key if found is not None else ""
+    service_and_port = node_port(topology, flow) if topology.node_at(flow.target) else None
+    return service_and_port[0].metadata.key if service_and_port is not None else ""

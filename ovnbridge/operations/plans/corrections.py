@@ -42,12 +42,12 @@ def of_row(change: Change) -> str:
         return ""
     if change.table == "Logical_Router_Policy" and set(change.columns) == {"external_ids"}:
         return MARK
-    if change.table == "Logical_Switch_Port" and _proxied(change.columns):
+    if change.table == "Logical_Switch_Port" and _is_proxy_change(change.columns):
         return PROXY
-    return ORDER if all(_reordered(change.before.get(n), value) for n, value in change.columns.items()) else ""
+    return ORDER if all(_is_reordered(change.before.get(n), value) for n, value in change.columns.items()) else ""
 
 
-def _proxied(columns: Mapping[str, Any]) -> bool:
+def _is_proxy_change(columns: Mapping[str, Any]) -> bool:
     """Return whether a port only gains `arp_proxy`, or only loses its addresses to the port that gains it.
 
     `compile/workloads/vip.py` makes both changes.
@@ -63,28 +63,32 @@ def of_write(state: ControllerState, kind: str, key: str, write: Write) -> str:
     if write.verb != "patch" or actual is None:
         return ""
     before = msgspec.to_builtins(actual)
-    found = set[str]()
+    kinds = set[str]()
     if kind == "Subnet" and actual.spec.enable_ecmp and actual.status.activate_gateway and "status" in write.body:
         before["status"]["activateGateway"] = ""
-        found.add(GATEWAY)
-    found.update(_corrected(before, write.body))
-    return ", ".join(sorted(found)) if found and "" not in found else ""
+        kinds.add(GATEWAY)
+    kinds.update(_correction_kinds(before, write.body))
+    return ", ".join(sorted(kinds)) if kinds and "" not in kinds else ""
 
 
-def _corrected(before: Any, body: Mapping[str, Any], path: str = "") -> list[str]:
+def _correction_kinds(before: Any, body: Mapping[str, Any], path: str = "") -> list[str]:
     """Return the kind of correction for each differing value of a merge patch; "" marks a real change."""
-    found: list[str] = []
+    kinds: list[str] = []
     for name, value in body.items():
         old = before.get(name) if isinstance(before, Mapping) else None
         if value == old or (path == ".metadata" and name == "uid") or (not path and name in ("apiVersion", "kind")):
             continue
-        if path == ".status" and name == "conditions" and _states(old or ()) in (_states(value), _failed(value, old)):
-            found.append(UNSUPPORTED if any(c.get("type") == CONDITION for c in value) else CONDITIONS)
+        if (
+            path == ".status"
+            and name == "conditions"
+            and _states(old or ()) in (_states(value), _states_without_new_successes(value, old))
+        ):
+            kinds.append(UNSUPPORTED if any(c.get("type") == CONDITION for c in value) else CONDITIONS)
         elif isinstance(value, Mapping) and isinstance(old, Mapping):
-            found += _corrected(old, value, f"{path}.{name}")
+            kinds += _correction_kinds(old, value, f"{path}.{name}")
         else:
-            found.append(ORDER if _reordered(old, value) else "")
-    return found
+            kinds.append(ORDER if _is_reordered(old, value) else "")
+    return kinds
 
 
 def _states(conditions: Any) -> Any:
@@ -92,17 +96,17 @@ def _states(conditions: Any) -> Any:
     return sorted((c.get("type"), c.get("status")) for c in conditions if c.get("type") not in ("Error", CONDITION))
 
 
-def _failed(conditions: Any, old: Any) -> Any:
+def _states_without_new_successes(conditions: Any, old: Any) -> Any:
     """Return the states of the conditions, without those that are new and true. Kube-OVN omits some conditions."""
     known = {condition.get("type") for condition in old or ()}
     return [state for state in _states(conditions) if state[0] in known or state[1] != "True"]
 
 
-def _reordered(before: Any, after: Any) -> bool:
+def _is_reordered(before: Any, after: Any) -> bool:
     """Return whether two values differ only in the order of a list or of a comma-separated string."""
     if isinstance(before, Mapping) and isinstance(after, Mapping):
         return before.keys() == after.keys() and all(
-            v == before[n] or _reordered(before[n], v) for n, v in after.items()
+            v == before[n] or _is_reordered(before[n], v) for n, v in after.items()
         )
     if isinstance(before, str) and isinstance(after, str):
         return "," in after and sorted(before.split(",")) == sorted(after.split(","))

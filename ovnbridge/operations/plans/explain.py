@@ -69,8 +69,8 @@ def unknown(state: ControllerState, name: str) -> InputError:
 
 def rows_named(state: ControllerState, table: str, name: str) -> list[RowKey]:
     """Return the desired or existing rows of a table that match `name` (see `matching`)."""
-    keys = {key for found, key in state.engine.desired.row_keys() if found == table}
-    keys.update(key for found, key in state.engine.desired.member_keys() if found == table)
+    keys = {key for row_table, key in state.engine.desired.row_keys() if row_table == table}
+    keys.update(key for row_table, key in state.engine.desired.member_keys() if row_table == table)
     keys.update(state.replica_of(table).keys(table))
     return [(table, key) for key in matching(table, keys, name)]
 
@@ -85,12 +85,12 @@ def matching(table: str, keys: Collection[Key], name: str) -> list[Key]:
     tests = (
         lambda key: key_text(key) == name or not key,
         lambda key: all(part in _parts(key) for part in wanted),
-        lambda key: all(any(part in own for own in _parts(key)) for part in wanted),
+        lambda key: all(any(part in key_part for key_part in _parts(key)) for part in wanted),
     )
     for test in tests:
-        found = sorted(filter(test, keys), key=str)
-        if found:
-            return found
+        matches = sorted(filter(test, keys), key=str)
+        if matches:
+            return matches
     raise InputError(f"no {table} {name!r} exists or is desired{_did_you_mean(name, map(key_text, keys))}")
 
 
@@ -99,7 +99,10 @@ def object_key(state: ControllerState, kind: str, name: str) -> str:
 
     Raises InputError with suggestions if the object neither exists nor would be created.
     """
-    keys = {*state.world.keys(kind), *(key for found, key in state.engine.desired.object_keys() if found == kind)}
+    keys = {
+        *state.world.keys(kind),
+        *(key for object_kind, key in state.engine.desired.object_keys() if object_kind == kind),
+    }
     if name in keys:
         return name
     same = sorted(key for key in keys if key.rpartition("/")[2] == name)
@@ -182,8 +185,10 @@ def explain_object(state: ControllerState, kind: str, key: str) -> dict[str, Any
 
     The object's own units come first.
     """
-    own = {UnitKey(unit.unit, unit.key) for unit in state.engine.units_for(kind, key)}
-    units = sorted({*state.engine.dependants(Cell(kind, key)), *own}, key=lambda unit: (unit not in own, unit))
+    own_units = {UnitKey(unit.unit, unit.key) for unit in state.engine.units_for(kind, key)}
+    units = sorted(
+        {*state.engine.dependants(Cell(kind, key)), *own_units}, key=lambda unit: (unit not in own_units, unit)
+    )
     return {
         "kind": kind,
         "key": key,
@@ -195,7 +200,7 @@ def explain_object(state: ControllerState, kind: str, key: str) -> dict[str, Any
 
 
 def _explain_unit(state: ControllerState, unit: UnitKey) -> dict[str, Any]:
-    found: dict[str, Any] = {
+    explanation: dict[str, Any] = {
         "unit": unit_text(unit),
         "rows": [f"{t} {key_text(k)}" for t, k in state.engine.desired.rows_of(unit)],
     }
@@ -203,29 +208,29 @@ def _explain_unit(state: ControllerState, unit: UnitKey) -> dict[str, Any]:
     for item in state.engine.desired.snapshot_of(unit):
         match item:
             case Claim():
-                found["claim"] = item.owner
+                explanation["claim"] = item.owner
             case Hold(scope=Ref() as row):
-                found.setdefault("holds", []).append(f"{row.table} {key_text(row.key)}")
+                explanation.setdefault("holds", []).append(f"{row.table} {key_text(row.key)}")
             case Hold():
-                found.setdefault("holds", []).append(item.scope)
+                explanation.setdefault("holds", []).append(item.scope)
             case Event():
-                found.setdefault("events", []).append(f"{item.type} {item.reason}: {item.message}")
+                explanation.setdefault("events", []).append(f"{item.type} {item.reason}: {item.message}")
             case Pool():
-                found["addresses_of"] = item.name
+                explanation["addresses_of"] = item.name
             case _ if hasattr(item, "kind"):
                 objects[f"{type(item).__name__} of {item.kind} {item.key}"] = None
     if objects:
-        found["objects"] = list(objects)
-    return found
+        explanation["objects"] = list(objects)
+    return explanation
 
 
 def _reads(state: ControllerState, units: Iterable[UnitKey]) -> list[str]:
     """Return the objects that units read, directly or through queries."""
-    found: dict[str, None] = {}
+    objects: dict[str, None] = {}
     for unit in units:
         for cell in state.engine.causes(unit):
             if cell.space in _INNER or cell.space.startswith(("keys:", "index:")):
                 continue
             if state.world.get(cell.space, cell.key) is not None:
-                found[f"{cell.space} {cell.key}"] = None
-    return list(found)
+                objects[f"{cell.space} {cell.key}"] = None
+    return list(objects)

@@ -39,5 +39,5 @@ def _preserved(schema: TableFacts, row: Row, column: str, value: Mapping[str, An
     wanted = row.columns.get(column)
     if not isinstance(wanted, Mapping):
         return list(value) if column not in row.columns else []
-    own = schema.own_entries.get(column)
-    return [name for name in value if name not in wanted and name not in own] if own else []
+    managed = schema.own_entries.get(column)
+    return [name for name in value if name not in wanted and name not in managed] if managed else []

@@ -241,8 +241,8 @@ def _owner_hint(identity: Mapping[str, Any]) -> str:
     return f" ({text})" if text else ""
 
 
-def _counted(number: int, one: str, many: str = "") -> str:
-    return f"{number} {one if number == 1 else many or one + 's'}"
+def _counted(number: int, singular: str, plural: str = "") -> str:
+    return f"{number} {singular if number == 1 else plural or singular + 's'}"
 
 
 def _row_line(state: ControllerState, change: Change) -> str:

@@ -28,37 +28,37 @@ def answer(state: ControllerState, kind: str, key: str) -> dict[str, Any]:
     translated = translations.of_object(state, kind, key)
     known: dict[str, Any] = {"translations": translated} if translated else {}
     if isinstance(value, Pod):
-        return {**known, **_pod(state, key, value)}
+        return {**known, **_pod_summary(state, key, value)}
     if isinstance(value, Subnet):
-        known = _subnet(state, key, value)
+        known = _subnet_summary(state, key, value)
     elif isinstance(value, IP):
         owner = "/".join(filter(None, (value.spec.namespace, value.spec.pod_name)))
         known = {"address": value.spec.ip_address, "subnet": value.spec.subnet, "held_for": owner}
     return {**known, "problems": [*_warnings(state, kind, key), *failing(value)]}
 
 
-def _pod(state: ControllerState, key: str, pod: Pod) -> dict[str, Any]:
+def _pod_summary(state: ControllerState, key: str, pod: Pod) -> dict[str, Any]:
     if pod.spec.host_network:
         return {"address": "same as its node (hostNetwork)", "node": pod.spec.node_name, "problems": []}
     annotations = pod.metadata.all_annotations()
-    claims = [item.request for item in _items(state, key) if isinstance(item, Claim)]
+    claims = [item.request for item in _items_of_pod(state, key) if isinstance(item, Claim)]
     wanted = [name for claim in claims if isinstance(claim, AddressRequest) for name in claim.subnets]
     subnet = pod_note(pod, "logical_switch") or ", ".join(dict.fromkeys(wanted))
     address = pod_note(pod, "ip_address")
     if pod_note(pod, "allocated") != "true":  # until then, the annotation is only a request
         address = f"none yet; it requests {address}" if address else ""
-    found = {
+    summary = {
         "address": address or "none yet",
         "subnet": subnet or "none",
         "vpc": pod_note(pod, "logical_router"),
         "node": pod.spec.node_name or "none yet",
-        "further_networks": _secondary(annotations, default_provider(pod)),
+        "further_networks": _secondary_addresses(annotations, default_provider(pod)),
         "problems": list(_blockers(state, key, pod, wanted)),
     }
-    return {name: value for name, value in found.items() if value or name == "problems"}
+    return {name: value for name, value in summary.items() if value or name == "problems"}
 
 
-def _secondary(annotations: Mapping[str, str], first: str) -> dict[str, str]:
+def _secondary_addresses(annotations: Mapping[str, str], first: str) -> dict[str, str]:
     """Return the pod's addresses in its secondary networks, by provider."""
     others = (provider for provider in allocated_providers(annotations) if provider != first)
     return {provider: annotations.get(annotation("ip_address", provider), "") for provider in others}
@@ -85,12 +85,12 @@ def _warnings(state: ControllerState, kind: str, key: str) -> Iterator[str]:
             yield f"{item.reason}: {item.message}"
 
 
-def _items(state: ControllerState, key: str) -> Iterator[Any]:
+def _items_of_pod(state: ControllerState, key: str) -> Iterator[Any]:
     for unit in state.engine.units_for("Pod", key):
         yield from state.engine.desired.snapshot_of(unit)
 
 
-def _subnet(state: ControllerState, key: str, subnet: Subnet) -> dict[str, Any]:
+def _subnet_summary(state: ControllerState, key: str, subnet: Subnet) -> dict[str, Any]:
     usage = state.world.get("SubnetUsage", key)
     counts = {}
     if usage is not None:

@@ -104,12 +104,12 @@ class Peers:
             self.guessed.append(f"{workload.namespace}/{workload.name} ({labels})")
         return selector
 
-    def published(self, own: Peer) -> list[Published]:
+    def published(self, peer: Peer) -> list[Published]:
         """Return the published ports of the pods that a peer selects."""
-        if own not in self._published:
-            names = {pod.metadata.name for pod in self._pods if own.selects(pod)}
-            self._published[own] = sorted({entry for entry in self._context.published if entry.pod in names})
-        return self._published[own]
+        if peer not in self._published:
+            names = {pod.metadata.name for pod in self._pods if peer.selects(pod)}
+            self._published[peer] = sorted({entry for entry in self._context.published if entry.pod in names})
+        return self._published[peer]
 
     def publisher(self, entry: Published) -> str:
         """Name the Service or the EIP that publishes a port."""
@@ -117,42 +117,42 @@ class Peers:
 
     def of_other(self, seen: Seen, direction: str) -> list[Peer]:
         """Return the peers for the other end of a connection. `direction` is that of the rule."""
-        own, other = (seen.destination, seen.source) if direction == "ingress" else (seen.source, seen.destination)
-        rule = f"the {direction} rule of {own.workload} for {seen.port}"
+        local, other = (seen.destination, seen.source) if direction == "ingress" else (seen.source, seen.destination)
+        rule = f"the {direction} rule of {local.workload} for {seen.port}"
         if other.pod and self._context.sees(other.namespace):
             return [self.of_pod(other)]
         if other.pod:
             self._warn(f"{rule} allows all pods, because its peer is outside your namespaces: ask for its labels")
             return [Peer()]
         if other.address in ANYWHERE:
-            return self._for_many(own, other, rule)
+            return self._for_many(local, other, rule)
         if given := [cidr for cidr in self._context.cidrs if address.contains(cidr, other.address)]:
             self.used_cidrs.update(given)
-            self.opened.add((self.of_pod(own), seen.port))
+            self.opened.add((self.of_pod(local), seen.port))
             return [Peer(cidr=cidr) for cidr in given]
-        entries = self.published(self.of_pod(own)) if direction == "ingress" else []
+        entries = self.published(self.of_pod(local)) if direction == "ingress" else []
         entry = next((entry for entry in entries if entry.port in ("", seen.port)), None)
-        if entry is not None and not self._is_in_overlay(own, other):
+        if entry is not None and not self._is_in_overlay(local, other):
             self._warn(f"{rule} allows all outside clients, because {self.publisher(entry)} publishes the port")
-            self.opened.add((self.of_pod(own), seen.port))
-            return self._anywhere(own)
-        self._warn(self._about_one_address(own, other, rule))
+            self.opened.add((self.of_pod(local), seen.port))
+            return self._anywhere(local)
+        self._warn(self._about_one_address(local, other, rule))
         return [Peer(cidr=f"{other.address}/{128 if ':' in other.address else 32}")]
 
-    def _for_many(self, own: Endpoint, other: Endpoint, rule: str) -> list[Peer]:
+    def _for_many(self, local: Endpoint, other: Endpoint, rule: str) -> list[Peer]:
         """The tally keeps only some addresses, so the user's CIDRs cannot be checked against the others."""
         many = f"it has more than {MOST_OUTSIDE} outside peers"
         if any(address.family(cidr) == address.family(other.address) for cidr in self._context.cidrs):
             self._warn(f"{rule} may lack addresses, because {many}: check that the given CIDRs have them all")
             return []
         self._warn(f"{rule} allows all outside addresses, because {many}")
-        return self._anywhere(own)
+        return self._anywhere(local)
 
-    def _anywhere(self, own: Endpoint) -> list[Peer]:
+    def _anywhere(self, local: Endpoint) -> list[Peer]:
         """Return all addresses of the pod's families, without the pods of its own subnet."""
-        subnet = self._reader.get(Subnet, own.subnet)
+        subnet = self._reader.get(Subnet, local.subnet)
         own_cidrs = subnet.spec.cidr_block.split(",") if subnet is not None else []
-        families = {address.family(text) for text in (own.address, *own_cidrs)}
+        families = {address.family(text) for text in (local.address, *own_cidrs)}
         excluded = own_cidrs if subnet is not None and not subnet.spec.vlan else []  # a VLAN also has other hosts
         return [
             Peer(cidr=cidr, excluded=tuple(text for text in excluded if address.family(text) == address.family(cidr)))
@@ -160,17 +160,17 @@ class Peers:
             if address.family(cidr) in families
         ]
 
-    def _is_in_overlay(self, own: Endpoint, other: Endpoint) -> bool:
+    def _is_in_overlay(self, local: Endpoint, other: Endpoint) -> bool:
         """Return whether an address without a name is in the pod's own overlay subnet, as a NAT gateway's is."""
-        subnet = self._reader.get(Subnet, own.subnet)
+        subnet = self._reader.get(Subnet, local.subnet)
         if subnet is None or subnet.spec.vlan:
             return False
         return address._valid_and_contains(subnet.spec.cidr_block, other.address)
 
-    def _about_one_address(self, own: Endpoint, other: Endpoint, rule: str) -> str:
+    def _about_one_address(self, local: Endpoint, other: Endpoint, rule: str) -> str:
         if other.subnet == options(self._reader).node_switch:
             node = f"node {other.workload}" if self._context.sees("") else "a node"
             return f"{other.address} is the join address of {node}: node ports of other nodes stay closed"
-        if other.subnet or self._is_in_overlay(own, other):
+        if other.subnet or self._is_in_overlay(local, other):
             return f"{other.address} is in a subnet, but its pod is unknown: only the address is allowed"
         return f"{rule} allows only the recorded outside addresses, and drops all others: widen it with --cidr"

@@ -73,11 +73,11 @@ def add_command(
         "policy", help="show which connections the policies allow, and the rule that decides"
     )
     commands = parser.add_subparsers(dest="policy_command", metavar="COMMAND", required=True)
-    one = commands.add_parser("check", help="check one connection; exit status 2 if it is denied")
-    one.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")
-    one.add_argument("target", metavar="TO", help="as FROM, or a Service or its address")
-    one.add_argument("port", metavar="PORT", help="80, http, udp/53 or icmp")
-    one.add_argument("-n", "--namespace", default="", help="namespace for unqualified names (default: default)")
+    single = commands.add_parser("check", help="check one connection; exit status 2 if it is denied")
+    single.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")
+    single.add_argument("target", metavar="TO", help="as FROM, or a Service or its address")
+    single.add_argument("port", metavar="PORT", help="80, http, udp/53 or icmp")
+    single.add_argument("-n", "--namespace", default="", help="namespace for unqualified names (default: default)")
     matrix = commands.add_parser("matrix", help="check all pairs of pods, on the ports that their containers declare")
     change = commands.add_parser(
         "diff", help="list the connections that would open or close if a manifest were applied, or deleted"
@@ -109,22 +109,22 @@ def add_command(
         add_inputs(command)
         command.set_defaults(run=runner(run))
 
-    def of(work: Callable[[argparse.Namespace, ControllerState], Result[Any]]) -> Callable[..., int]:
+    def with_state(work: Callable[[argparse.Namespace, ControllerState], Result[Any]]) -> Callable[..., int]:
         async def run(values: argparse.Namespace) -> Result[Any]:
             return work(values, await compiled(values))
 
         return runner(run)
 
-    for command, work in ((one, _check), (matrix, _matrix)):
+    for command, work in ((single, _check), (matrix, _matrix)):
         add_inputs(command)
-        command.set_defaults(run=of(work))
+        command.set_defaults(run=with_state(work))
 
 
 def with_workloads(objects: Iterable[Json]) -> Iterator[Json]:
     """Yield the objects, and one pod for each workload. Manifests rarely contain pods."""
-    for found in objects:
-        yield found
-        if (pod := manifests.pod_of(found)) is not None:
+    for manifest in objects:
+        yield manifest
+        if (pod := manifests.pod_of(manifest)) is not None:
             yield pod
 
 
@@ -132,28 +132,30 @@ def _check(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
     return check(Checker(state, values.namespace), values.source, values.target, values.port)
 
 
-def _flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
+def _check_pairs(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
     """Check the connections between all pairs of pods."""
     checker = Checker(state, values.namespace)
     pods = list(checker.topology.pods.values())
-    found: dict[Flow, bool] = {}
+    allowed: dict[Flow, bool] = {}
     for target in pods:
         ports = checker.ends.ports(target, values.port) if values.port else target.ports or (("icmp", 0),)
         for source in pods:
-            mine = any(end.name.startswith(f"{values.namespace}/") for end in (source, target))
-            if source is target or (values.namespace and not mine):
+            in_namespace = any(end.name.startswith(f"{values.namespace}/") for end in (source, target))
+            if source is target or (values.namespace and not in_namespace):
                 continue
             for protocol, port in ports:
                 flow = (source.name, target.name, f"{protocol}/{port}" if port else protocol)
-                found[flow] = all(path.arrives for path in checker.paths(source, Target(target, protocol, port)))
-    return found
+                allowed[flow] = all(path.arrives for path in checker.paths(source, Target(target, protocol, port)))
+    return allowed
 
 
-def _some_flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
+def _check_pairs_or_explain(values: argparse.Namespace, state: ControllerState) -> dict[Flow, bool]:
     """Report the pods that are skipped, then check all pairs of the others. Raises InputError if there is no pair."""
     reach = Reach(state.engine)
-    every = Reader(state.engine).all(Pod)
-    pods = {pod.metadata.key: pod for pod in every if alive(pod) and values.namespace in ("", pod.metadata.namespace)}
+    all_pods = Reader(state.engine).all(Pod)
+    pods = {
+        pod.metadata.key: pod for pod in all_pods if alive(pod) and values.namespace in ("", pod.metadata.namespace)
+    }
     if hosts := [key for key, pod in pods.items() if pod.spec.host_network]:
         remark(f"ignored: pods on the host network, which policies do not select: {abridged(hosts, 10)}")
     for key in pods:
@@ -161,31 +163,33 @@ def _some_flows(values: argparse.Namespace, state: ControllerState) -> dict[Flow
             events = (item for item in state.engine.desired.items("Pod", key) if isinstance(item, Event))
             why = "; ".join(event.message for event in events if event.type == "Warning")
             remark(f"ignored: pod {key}, which gets no port in OVN" + (f": {why}" if why else ""))
-    if flows := _flows(values, state):
+    if flows := _check_pairs(values, state):
         return flows
     names = [end.name for end in reach.pods()]
     where = f" in namespace {values.namespace}" if values.namespace else ""
     if len(names) < 2 or not pods.keys() & names:
-        found = abridged(names) or "none"
+        listed = abridged(names) or "none"
         raise InputError(
-            f"no connection to check{where}: two pods or workloads with a port are required (found: {found})"
+            f"no connection to check{where}: two pods or workloads with a port are required (found: {listed})"
         )
     raise InputError(f"no container{where} has a port called {values.port}: give --port a number")
 
 
 def _matrix(values: argparse.Namespace, state: ControllerState) -> Result[Any]:
-    return Result([Cell(*flow, allowed) for flow, allowed in _some_flows(values, state).items()], _table)
+    return Result(
+        [Cell(*flow, allowed) for flow, allowed in _check_pairs_or_explain(values, state).items()], _matrix_lines
+    )
 
 
-def _table(found: Sequence[Cell]) -> Iterator[str]:
+def _matrix_lines(matrix: Sequence[Cell]) -> Iterator[str]:
     """Format the matrix, with a row per source and a column per target.
 
     A cell is `.` if all ports are open, `X` if none is, and otherwise lists the open ports.
     """
-    sources = sorted({cell.source for cell in found})
-    targets = sorted({cell.target for cell in found})
+    sources = sorted({cell.source for cell in matrix})
+    targets = sorted({cell.target for cell in matrix})
     cells: dict[tuple[str, str], list[Cell]] = {}
-    for cell in found:
+    for cell in matrix:
         cells.setdefault((cell.source, cell.target), []).append(cell)
     rows = [["from \\ to", *targets]]
     for source in sources:
@@ -242,63 +246,66 @@ def _allowed(state: ControllerState, connections: Sequence[Seen]) -> list[bool |
 
 def _with_cut(changed: Iterable[Changed], cut: Iterable[Seen]) -> list[Changed]:
     """Add the recorded connections that close. They can have other ends and ports than the pairs of pods."""
-    found = {(one.source, one.target, one.port): one for one in changed}
+    by_connection = {(change.source, change.target, change.port): change for change in changed}
     for seen in cut:
         key = (name_of(seen.source), name_of(seen.destination), seen.port)
-        known = found.get(key) or Changed(*key, opens=False)
+        known = by_connection.get(key) or Changed(*key, opens=False)
         last = max(seen.last, known.last_seen or seen.last)
-        found[key] = Changed(*key, opens=False, seen=known.seen + seen.count, last_seen=last)
-    return [found[key] for key in sorted(found)]
+        by_connection[key] = Changed(*key, opens=False, seen=known.seen + seen.count, last_seen=last)
+    return [by_connection[key] for key in sorted(by_connection)]
 
 
 def _diff(values: argparse.Namespace, state: ControllerState, connections: Sequence[Seen] = ()) -> Result[Any]:
-    before = _some_flows(values, state)
+    before = _check_pairs_or_explain(values, state)
     allowed_before = _allowed(state, connections)
     kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
     changes = list(_applicable(read_manifests(values.manifest), state, values.namespace or "default"))
     if not changes:
         raise InputError(f"{values.manifest}: no object in it affects the network")
-    for found in changes:
-        kind = kinds[found["kind"]]
+    for manifest in changes:
+        kind = kinds[manifest["kind"]]
         if kind.resource.namespaced:
-            found["metadata"].setdefault("namespace", values.namespace or "default")
+            manifest["metadata"].setdefault("namespace", values.namespace or "default")
         try:
-            value = convert(found, kind.type)
+            value = convert(manifest, kind.type)
         except msgspec.ValidationError as error:
-            name = found["metadata"]["name"]
+            name = manifest["metadata"]["name"]
             raise InputError(f"{values.manifest}: {kind.resource.kind} {name}: {error}") from error
         state.source.apply(kind.resource, value.metadata.key, None if values.delete else value)
     state.reactor.settle()
-    after = sorted(_flows(values, state).items())
+    after = sorted(_check_pairs(values, state).items())
     changed = [Changed(*flow, allowed) for flow, allowed in after if before.get(flow, allowed) != allowed]
     verdicts = list(zip(connections, allowed_before, _allowed(state, connections), strict=True))
     if unknown := sum(seen.count for seen, was, now in verdicts if was is None or now is None):
         reasons = "workloads that are gone, of other protocols, or of very many outside addresses"
         remark(f"not checked: {unknown} recent connections of {reasons}")
     changed = _with_cut(changed, (seen for seen, was, now in verdicts if was and now is False))
-    return Result(changed, _changes, NEGATIVE if changed else 0)
+    return Result(changed, _change_lines, NEGATIVE if changed else 0)
 
 
 def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str) -> Iterator[Json]:
     """Yield the objects of a manifest that affect the state. A workload is replaced by the pod that represents it."""
-    for found in (one for one in objects if "metadata" in one):
-        name = found["metadata"]["name"]
-        pod = manifests.pod_of(found, namespace)
+    for manifest in (one for one in objects if "metadata" in one):
+        name = manifest["metadata"]["name"]
+        pod = manifests.pod_of(manifest, namespace)
         if pod is not None and state.world.get("Pod", f"{pod['metadata']['namespace']}/{name}") is not None:
             yield pod
         elif pod is not None:
-            remark(f"ignored: {found['kind']} {name}: only connections between the present pods are compared")
-        elif manifests.is_read(found):
-            yield found
+            remark(f"ignored: {manifest['kind']} {name}: only connections between the present pods are compared")
+        elif manifests.is_read(manifest):
+            yield manifest
         else:
-            remark(f"ignored: {manifests.kind_text(found)} {name}: ovnbridge does not read this kind")
+            remark(f"ignored: {manifests.kind_text(manifest)} {name}: ovnbridge does not read this kind")
 
 
-def _changes(changed: Sequence[Changed]) -> list[str]:
-    lines = [f"{'opens ' if one.opens else 'closes'} {one.source} → {one.target} {one.port}" for one in changed]
-    if cut := [(one, one.last_seen) for one in changed if one.last_seen is not None]:
+def _change_lines(changed: Sequence[Changed]) -> list[str]:
+    lines = [
+        f"{'opens ' if change.opens else 'closes'} {change.source} → {change.target} {change.port}"
+        for change in changed
+    ]
+    if cut := [(change, change.last_seen) for change in changed if change.last_seen is not None]:
         lines += ["", "recent flows that it would cut:"]
-        for one, last in cut:
-            count = f"{one.seen} connections, the last" if one.seen > 1 else "1 connection"
-            lines.append(f"  {one.source} → {one.target} {one.port}: {count} at {clock(last)}")
+        for change, last in cut:
+            count = f"{change.seen} connections, the last" if change.seen > 1 else "1 connection"
+            lines.append(f"  {change.source} → {change.target} {change.port}: {count} at {clock(last)}")
     return lines or ["no connection opens or closes"]

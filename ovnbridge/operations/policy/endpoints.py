@@ -45,12 +45,12 @@ class Ends:
         if _is_address(text):
             return self._at(canonical(text))
         node = topology.nodes.get(text.removeprefix("node//"))
-        found = topology.pods.get(self._key(text)) or node or self._pod(text)
-        if found is None:
+        end = topology.pods.get(self._key(text)) or node or self._pod(text)
+        if end is None:
             raise InputError(
                 f"{text} is not a pod with a port in OVN, workload or Service ([namespace/]name), node or address"
             )
-        return found
+        return end
 
     def _at(self, host: str) -> End:
         """Resolve a source address. A pod in the default VPC takes precedence."""
@@ -69,7 +69,7 @@ class Ends:
         A Service from manifests lacks an address or EndpointSlices, so it resolves to the pods that it selects.
         """
         protocol, number = _port(port)
-        if service := self._service(text, protocol, number if number is not None else _name(port), source):
+        if service := self._service_targets(text, protocol, number if number is not None else _name(port), source):
             return service
         end = self._seen(canonical(text), source) if _is_address(text) else self.end(text)
         ports = self.ports(end, port)
@@ -104,7 +104,7 @@ class Ends:
 
     # -- Services
 
-    def _service(self, text: str, protocol: str, port: int | str, source: End | None) -> list[Target]:
+    def _service_targets(self, text: str, protocol: str, port: int | str, source: End | None) -> list[Target]:
         """Return the targets for a port of a Service; none if `text` is no Service, or a pod of that name has
         the port.
         """
@@ -124,18 +124,18 @@ class Ends:
             )
             if addresses and topology.has_slices(service):
                 return [Target(End(f"Service {key}", addresses), protocol, wanted[0].port, key)]
-            if found := list(self._behind(service, wanted[0], source)):
-                return found
+            if targets := list(self._backends(service, wanted[0], source)):
+                return targets
             raise InputError(f"Service {key} has no backend for port {protocol}/{wanted[0].port}")
         if services and host in cluster_addresses(services[0]):
             raise InputError(f"{text} is Service {services[0].metadata.key}, which has no port {protocol}/{port}")
         return []
 
-    def _behind(self, service: Service, port: ServicePort, source: End | None) -> Iterator[Target]:
+    def _backends(self, service: Service, port: ServicePort, source: End | None) -> Iterator[Target]:
         key = service.metadata.key
         protocol = port.protocol.lower()
-        wanted = service.spec.selector
-        if not wanted:
+        selector = service.spec.selector
+        if not selector:
             for family in (4, 6):
                 for address, number in self._topology.backends(service, port, family):
                     yield Target(self._seen(address, source), protocol, number, key)
@@ -143,12 +143,12 @@ class Ends:
         for end in self._topology.pods.values():
             pod = self._world.get("Pod", end.name)
             assert isinstance(pod, Pod)
-            mine = pod.metadata.namespace == service.metadata.namespace
-            if mine and wanted.items() <= pod.metadata.all_labels().items():
+            in_namespace = pod.metadata.namespace == service.metadata.namespace
+            if in_namespace and selector.items() <= pod.metadata.all_labels().items():
                 given = port.target_port or port.port
-                at = given if isinstance(given, int) else self._reach.port_number(end, protocol, given)
-                if at is not None:
-                    yield Target(end, protocol, at, key)
+                target_port = given if isinstance(given, int) else self._reach.port_number(end, protocol, given)
+                if target_port is not None:
+                    yield Target(end, protocol, target_port, key)
 
 
 def _is_address(text: str) -> bool:

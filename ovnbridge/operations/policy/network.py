@@ -61,13 +61,13 @@ class WantedNetwork:
             yield leg
             return
         balanced = self._balanced(leg, "Logical_Switch", entry.switch, sender) if entry.kind != "router" else [leg]
-        for one in balanced:
-            if one.flow != leg.flow and one.flow.target in entry.addresses and entry.kind == "pod":
-                yield replace(one, port=entry, because=(ITSELF,))
-            elif one.verdict == "delivered":
-                yield from self._switched(one, sender, entry, hop, host, ttl)
+        for backend_leg in balanced:
+            if backend_leg.flow != leg.flow and backend_leg.flow.target in entry.addresses and entry.kind == "pod":
+                yield replace(backend_leg, port=entry, because=(ITSELF,))
+            elif backend_leg.verdict == "delivered":
+                yield from self._switched(backend_leg, sender, entry, hop, host, ttl)
             else:
-                yield one
+                yield backend_leg
 
     def _switched(
         self, leg: Leg, sender: Port, entry: Port, hop: Port | RouterPort | None, host: str, ttl: int
@@ -172,7 +172,7 @@ class WantedNetwork:
             return
         packet = _packet(flow, entry.name, "")
         policies = self._policies.get(entry.router, ())
-        policy = next((one for one in policies if compiled(one["match"])(packet, self._reach)), None)
+        policy = next((candidate for candidate in policies if compiled(candidate["match"])(packet, self._reach)), None)
         if policy is not None and policy["action"] == "drop":
             text = f"Vpc {entry.router}, policy route {policy['priority']} drops {policy['match']}"
             yield replace(leg, verdict="dropped", text=f"in {entry.router}", because=(text,))

@@ -74,7 +74,7 @@ class Suggester:
             self._others({_DENY, *names.values()}),
         ):
             self.warnings.update(dict.fromkeys(warnings))
-        allowing = [self._policy(name, own, self._rules[own]) for own, name in names.items()]
+        allowing = [self._policy(name, subject, self._rules[subject]) for subject, name in names.items()]
         # kubectl applies them in this order, so the namespace is isolated only when the other policies exist.
         return [*sorted(allowing, key=lambda policy: policy["metadata"]["name"]), self._policy(_DENY, Peer(), {})]
 
@@ -94,10 +94,10 @@ class Suggester:
         self.warnings[text] = None
 
     def _allow(self, peers: Peers, direction: str, end: Endpoint, seen: Seen) -> None:
-        own = peers.of_pod(end)
-        if not any(own.selector):
+        subject = peers.of_pod(end)
+        if not any(subject.selector):
             raise InputError(f"pod {name_of(end)} has no label by which a policy could select it: give it one")
-        rules = self._rules.setdefault(own, {}).setdefault(direction, {})
+        rules = self._rules.setdefault(subject, {}).setdefault(direction, {})
         for peer in peers.of_other(seen, direction):
             rules.setdefault(peer, set()).add((seen.protocol, seen.destination.port))
 
@@ -131,12 +131,12 @@ class Suggester:
             yield f"no connection of {abridged(names, 10)} was recorded, so all of them will be dropped"
 
     def _closed(self, peers: Peers) -> Iterator[str]:
-        for own in self._rules:
-            opened = {port for peer, port in peers.opened if peer == own}
-            for entry in peers.published(own):
+        for subject in self._rules:
+            opened = {port for peer, port in peers.opened if peer == subject}
+            for entry in peers.published(subject):
                 is_open = entry.port in opened if entry.port else bool(opened)
                 if not is_open:
-                    name = f"{min(peers.workloads[own])} {entry.port}".strip()
+                    name = f"{min(peers.workloads[subject])} {entry.port}".strip()
                     yield (
                         f"{peers.publisher(entry)} publishes {name}, but no outside client was recorded, "
                         "so all of them will be dropped"
@@ -157,13 +157,17 @@ class Suggester:
     # -- manifests
 
     def _policy_names(self, peers: Peers) -> dict[Peer, str]:
-        wanted = {own: re.sub("[^a-z0-9]+", "-", min(peers.workloads[own]).lower())[:200] for own in self._rules}
+        wanted = {
+            subject: re.sub("[^a-z0-9]+", "-", min(peers.workloads[subject]).lower())[:200] for subject in self._rules
+        }
         taken = [_DENY, *wanted.values()]
-        return {own: f"{name}-{_digest(own)}" if taken.count(name) > 1 else name for own, name in wanted.items()}
+        return {
+            subject: f"{name}-{_digest(subject)}" if taken.count(name) > 1 else name for subject, name in wanted.items()
+        }
 
-    def _policy(self, name: str, own: Peer, rules: Mapping[str, _Rules]) -> Json:
+    def _policy(self, name: str, subject: Peer, rules: Mapping[str, _Rules]) -> Json:
         metadata: Json = {"name": _PREFIX + name, "namespace": self._namespace}
-        spec: Json = {"podSelector": own.selector.spec(), "policyTypes": ["Ingress", "Egress"]}
+        spec: Json = {"podSelector": subject.selector.spec(), "policyTypes": ["Ingress", "Egress"]}
         for direction, field in (("ingress", "from"), ("egress", "to")):
             by_ports: dict[tuple[tuple[str, int], ...], list[Json]] = {}
             for peer, ports in sorted(rules.get(direction, {}).items()):
@@ -178,8 +182,8 @@ class Suggester:
         return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
 
 
-def _digest(own: Peer) -> str:
-    terms = own.selector.labels + own.selector.expressions
+def _digest(subject: Peer) -> str:
+    terms = subject.selector.labels + subject.selector.expressions
     return hashlib.sha256(repr(terms).encode()).hexdigest()[:6]
 
 

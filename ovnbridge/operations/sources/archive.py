@@ -51,7 +51,7 @@ def scrubbed(kind: Kind, entry: Mapping[str, Any]) -> dict[str, Any]:
 
 def _without_environment(value: Any) -> Any:
     if isinstance(value, list):
-        return [_without_environment(one) for one in value]
+        return [_without_environment(entry) for entry in value]
     if not isinstance(value, dict):
         return value
     if value.get("password"):

@@ -111,14 +111,14 @@ def read_objects(
             warn(f"{path}: it is not applied; use the output of `kubectl kustomize`")
             continue
         try:
-            found = list(_documents(path))
+            parsed = list(_documents(path))
         except (yaml.YAMLError, OSError, ValueError) as error:
             if broken is None:
                 raise InputError(f"{path}: {why(error)}") from error
             broken(path, why(error))
             continue
-        for number, document in enumerate(found):
-            place = f"{path}, document {number + 1}" if len(found) > 1 else str(path)
+        for number, document in enumerate(parsed):
+            place = f"{path}, document {number + 1}" if len(parsed) > 1 else str(path)
             yield from _objects(document, place, warn)
 
 
@@ -133,7 +133,7 @@ def _files(directory: Path, warn: Callable[[str], None]) -> Iterator[Path]:
         yield from (path for path in paths if path.suffix.lower() in _SUFFIXES and path.is_file())
 
 
-def _unparsed(path: Path, reason: str) -> str:
+def _parse_warning(path: Path, reason: str) -> str:
     """Return the warning for a manifest that cannot be parsed.
 
     Raises InputError if it seems to define a relevant kind.
@@ -227,19 +227,19 @@ def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malfor
     tables: dict[str, dict[str, Any]] = {kind: {} for kind in _BY_KIND}
     problems: list[Malformed] = []
     unknown = set(_BY_KIND)  # a dump may omit any kind; only an empty list proves that there are no objects
-    for found in objects:
-        unknown.discard(str(found.get("kind")).removesuffix("List"))
-        entry = _BY_KIND.get(str(found.get("kind")))
-        if entry is None or "metadata" not in found:
+    for manifest in objects:
+        unknown.discard(str(manifest.get("kind")).removesuffix("List"))
+        entry = _BY_KIND.get(str(manifest.get("kind")))
+        if entry is None or "metadata" not in manifest:
             continue
         resource, kind = entry
-        group = str(found.get("apiVersion") or resource.api_version).rpartition("/")[0]
+        group = str(manifest.get("apiVersion") or resource.api_version).rpartition("/")[0]
         if group != resource.group:
             continue  # another product's Subnet, Vpc, …
         try:
-            value = convert(found, kind)
+            value = convert(manifest, kind)
         except msgspec.ValidationError as error:
-            problems.append(Malformed(f"{resource.kind} {found['metadata']['name']}", str(error)))
+            problems.append(Malformed(f"{resource.kind} {manifest['metadata']['name']}", str(error)))
             continue
         known = tables[resource.kind].get(value.metadata.key)
         if known is None or value.metadata.uid or not known.metadata.uid:
@@ -262,8 +262,8 @@ async def from_files(
     Without `nb`, the database is empty. Manifests are completed as if they were applied in `namespace`. `also` may add
     objects to those that were read.
     """
-    database = await _database(nb, NB_COLUMNS, NB_SCHEMA) if nb is not None else FileDatabase.empty(NB_COLUMNS)
-    southbound = await _database(sb, sb_columns, SB_SCHEMA) if sb is not None else None
+    database = await _read_database(nb, NB_COLUMNS, NB_SCHEMA) if nb is not None else FileDatabase.empty(NB_COLUMNS)
+    southbound = await _read_database(sb, sb_columns, SB_SCHEMA) if sb is not None else None
     notes = Notes(unread=database.unread, unseen=GIVE_SB if southbound is None else "")
     broken: dict[Path, str] = {}
     leave = [path for path in (nb, sb) if path is not None]
@@ -271,8 +271,8 @@ async def from_files(
     notes.manifests = not manifests.is_dump(objects)
     for path, reason in broken.items():
         if not objects or (nb is not None and not notes.manifests):  # an incomplete dump would plan deletions
-            raise InputError(f"{path}: {reason}" if objects else _unparsed(path, reason))
-        notes.warnings.append(_unparsed(path, reason))
+            raise InputError(f"{path}: {reason}" if objects else _parse_warning(path, reason))
+        notes.warnings.append(_parse_warning(path, reason))
     objects = list(_accepted(objects, notes))
     if notes.manifests or nb is None:
         objects = manifests.applied(objects, namespace, notes.warnings.append)
@@ -307,7 +307,7 @@ def _accepted(objects: Iterable[Json], notes: Notes) -> Iterator[Json]:
             yield candidate
 
 
-async def _database(path: Path, columns: Mapping[str, Sequence[str]], stand_in: Path) -> FileDatabase:
+async def _read_database(path: Path, columns: Mapping[str, Sequence[str]], stand_in: Path) -> FileDatabase:
     try:
         return await FileDatabase.read(path, columns, stand_in)
     except (OSError, ValueError) as error:
@@ -320,7 +320,7 @@ def held(state: ControllerState) -> Iterator[str]:
     kept = {world.get(STICKY, owner) for owner in world.keys(STICKY)}
     networks = any(pod.metadata.annotation(NETWORKS) for key in world.keys("Pod") if (pod := world.get("Pod", key)))
     balanced = any(world.size(kind) for kind in (SERVICE.kind, ENDPOINT_SLICE.kind))
-    for kinds, needed, what in (
+    for kinds, needed, effect in (
         ((STATEFUL_SET,), STATEFUL_SET in kept, "the addresses of their pods stay"),
         ((VIRTUAL_MACHINE, f"{VIRTUAL_MACHINE}Instance"), VIRTUAL_MACHINE in kept, "their addresses stay"),
         (("NetworkAttachmentDefinition",), networks, "networks that pods are attached to stay"),
@@ -328,7 +328,7 @@ def held(state: ControllerState) -> Iterator[str]:
     ):
         missing = [kind for kind in kinds if world.get(UNKNOWN_KINDS, kind)]
         if needed and missing:
-            yield f"the absence of {', '.join(missing)} objects: {what}"
+            yield f"the absence of {', '.join(missing)} objects: {effect}"
 
 
 def _take_uuids(state: ControllerState) -> None:

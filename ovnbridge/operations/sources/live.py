@@ -96,11 +96,11 @@ async def from_cluster(
     state = ControllerState(database, southbound, now=time.time)
     notes = Notes(unseen="" if sb else GIVE_SB)
     connection = await open_connection(kubeconfig)
-    reading = [asyncio.create_task(_objects(connection, state, notes))]
+    reading = [asyncio.create_task(_read_objects(connection, state, notes))]
     if isinstance(database, Database):
-        reading.append(asyncio.create_task(_northbound(database, nb, notes)))
+        reading.append(asyncio.create_task(_read_northbound(database, nb, notes)))
     if southbound is not None:
-        reading.append(asyncio.create_task(_southbound(southbound, sb, state, notes)))
+        reading.append(asyncio.create_task(_read_southbound(southbound, sb, state, notes)))
     try:
         await asyncio.gather(*reading)
     except _NoNorthbound as error:
@@ -150,7 +150,7 @@ async def may_read(connection: Connection, resource: Resource) -> None:
         # Other errors may be transient, and the reflectors retry them.
 
 
-async def _northbound(database: Database, remotes: Sequence[str], notes: Notes) -> None:
+async def _read_northbound(database: Database, remotes: Sequence[str], notes: Notes) -> None:
     """Read NB, and count the rows of the tables that the controller does not monitor."""
     try:
         async with loaded(database, remotes, _READ_SECONDS):
@@ -163,7 +163,7 @@ async def _northbound(database: Database, remotes: Sequence[str], notes: Notes) 
     notes.unread = {name: len(result["rows"]) for name, result in zip(tables, counts, strict=True) if result["rows"]}
 
 
-async def _southbound(database: Database, remotes: Sequence[str], state: ControllerState, notes: Notes) -> None:
+async def _read_southbound(database: Database, remotes: Sequence[str], state: ControllerState, notes: Notes) -> None:
     """Read SB. If that fails, remove it from the state and record the reason."""
     try:
         async with loaded(database, remotes, _READ_SECONDS):
@@ -172,7 +172,7 @@ async def _southbound(database: Database, remotes: Sequence[str], state: Control
         state.southbound, notes.unseen = None, str(error)
 
 
-async def _objects(connection: Connection, state: ControllerState, notes: Notes) -> None:
+async def _read_objects(connection: Connection, state: ControllerState, notes: Notes) -> None:
     """Read the objects of all kinds. Raises InputError."""
     await asyncio.gather(*(may_read(connection, kind.resource) for kind in FEATURES.kinds))
     reflectors = [

@@ -18,7 +18,9 @@ _NAME_LABEL: Final = "kubernetes.io/metadata.name"
 
 def is_dump(objects: Iterable[Json]) -> bool:
     """Return whether the objects come from a cluster. Manifests have no Nodes, IP objects or uids."""
-    return any(one.get("kind") in ("Node", "IP") or one.get("metadata", {}).get("uid") for one in objects)
+    return any(
+        manifest.get("kind") in ("Node", "IP") or manifest.get("metadata", {}).get("uid") for manifest in objects
+    )
 
 
 def is_read(found: Json) -> bool:
@@ -36,8 +38,8 @@ def kind_text(found: Json) -> str:
     return f"{kind}.{_group(found)}" if kind in _KINDS else kind
 
 
-def _group(found: Json, default: str = "") -> str:
-    return str(found.get("apiVersion") or default).rpartition("/")[0]
+def _group(manifest: Json, default: str = "") -> str:
+    return str(manifest.get("apiVersion") or default).rpartition("/")[0]
 
 
 def pod_of(found: Json, namespace: str = "default") -> Json | None:
@@ -64,55 +66,61 @@ def applied(objects: Iterable[Json], namespace: str, warn: Callable[[str], None]
     """
     lists = list[Json]()
     others = Counter[str]()
-    found: dict[tuple[str, str, str], Json] = {}
-    for one in objects:
-        if "metadata" not in one:
-            lists.append(one)
-        elif is_read(one) or pod_of(one) is not None:
-            _add(found, _placed(one, namespace), warn)
+    by_key: dict[tuple[str, str, str], Json] = {}
+    for manifest in objects:
+        if "metadata" not in manifest:
+            lists.append(manifest)
+        elif is_read(manifest) or pod_of(manifest) is not None:
+            _add_definition(by_key, _with_namespace(manifest, namespace), warn)
         else:
-            others[kind_text(one)] += 1
+            others[kind_text(manifest)] += 1
     if others:
         counted = ", ".join(f"{count} {kind}" for kind, count in sorted(others.items()))
         warn(f"objects of kinds that ovnbridge does not read: {counted}")
-    for one in list(found.values()):
-        if not one["metadata"].get("uid") and (pod := pod_of(one)) is not None:
-            if _key(pod) in found:  # workloads of two kinds may have one name
-                pod["metadata"]["name"] += f"-{str(one['kind']).lower()}"
-            found[_key(pod)] = pod
-    return [*lists, *(one for one in found.values() if one["kind"] != "Namespace"), *_namespaces(found)]
+    for manifest in list(by_key.values()):
+        if not manifest["metadata"].get("uid") and (pod := pod_of(manifest)) is not None:
+            if _key(pod) in by_key:  # workloads of two kinds may have one name
+                pod["metadata"]["name"] += f"-{str(manifest['kind']).lower()}"
+            by_key[_key(pod)] = pod
+    return [
+        *lists,
+        *(manifest for manifest in by_key.values() if manifest["kind"] != "Namespace"),
+        *_namespaces(by_key),
+    ]
 
 
-def _placed(found: Json, namespace: str) -> Json:
-    resource = _KINDS.get(str(found["kind"]))
-    if found["metadata"].get("namespace") or (resource is not None and not resource.namespaced):
-        return found
-    return {**found, "metadata": {**found["metadata"], "namespace": namespace}}
+def _with_namespace(manifest: Json, namespace: str) -> Json:
+    resource = _KINDS.get(str(manifest["kind"]))
+    if manifest["metadata"].get("namespace") or (resource is not None and not resource.namespaced):
+        return manifest
+    return {**manifest, "metadata": {**manifest["metadata"], "namespace": namespace}}
 
 
-def _key(found: Json) -> tuple[str, str, str]:
-    return str(found["kind"]), str(found["metadata"].get("namespace") or ""), str(found["metadata"]["name"])
+def _key(manifest: Json) -> tuple[str, str, str]:
+    return str(manifest["kind"]), str(manifest["metadata"].get("namespace") or ""), str(manifest["metadata"]["name"])
 
 
-def _add(found: dict[tuple[str, str, str], Json], one: Json, warn: Callable[[str], None]) -> None:
+def _add_definition(by_key: dict[tuple[str, str, str], Json], manifest: Json, warn: Callable[[str], None]) -> None:
     """Keep one definition of an object: one with a uid, else one with a selector (not a kustomize patch), else the
     first.
     """
-    key = _key(one)
-    known = found.setdefault(key, one)
-    if known == one:
+    key = _key(manifest)
+    known = by_key.setdefault(key, manifest)
+    if known == manifest:
         return
-    found[key] = max(known, one, key=lambda it: (bool(it["metadata"].get("uid")), bool(_at(it, "spec", "selector"))))
-    if not found[key]["metadata"].get("uid"):
+    by_key[key] = max(
+        known, manifest, key=lambda it: (bool(it["metadata"].get("uid")), bool(_at(it, "spec", "selector")))
+    )
+    if not by_key[key]["metadata"].get("uid"):
         name = f"{key[0]} {'/'.join(filter(None, key[1:]))}"
         warn(f"a second, different definition of {name}: give the directory of one variant, or render it first")
 
 
-def _namespaces(found: Mapping[tuple[str, str, str], Json]) -> Iterator[Json]:
+def _namespaces(by_key: Mapping[tuple[str, str, str], Json]) -> Iterator[Json]:
     """Yield all namespaces, with the name label that the API server adds."""
-    names = {name if kind == "Namespace" else space for kind, space, name in found}
+    names = {name if kind == "Namespace" else space for kind, space, name in by_key}
     for name in sorted(names - {""}):
-        given = found.get(("Namespace", "", name)) or {"apiVersion": "v1", "kind": "Namespace", "metadata": {}}
+        given = by_key.get(("Namespace", "", name)) or {"apiVersion": "v1", "kind": "Namespace", "metadata": {}}
         labels = given["metadata"].get("labels") or {}
         labels = {**labels, _NAME_LABEL: name} if isinstance(labels, Mapping) else labels
         yield {**given, "metadata": {**given["metadata"], "name": name, "labels": labels}}

@@ -19,9 +19,9 @@ def sender(topology: Topology, text: str) -> End:
             raise InputError(f"{text}: there is no such node; `kubectl get nodes` lists them")
         return node
     key = _key(text)
-    found = topology.pods.get(key) or topology.host_pod(key)
-    if found is not None:
-        return found
+    pod = topology.pods.get(key) or topology.host_pod(key)
+    if pod is not None:
+        return pod
     if topology.reader.get(Pod, key) is not None:
         raise InputError(f"pod {key} has no address: `ovnbridge explain pod {key}` shows why")
     raise InputError(f"there is no pod {key}: give NAMESPACE/POD, or node//NODE for a node")
@@ -54,10 +54,10 @@ def first_flow(source: End, target: End, protocol: str, port: int) -> Flow:
 
 def first_port(topology: Topology, source: End) -> Port:
     """Return the port that attaches a pod or node to OVN. Raises InputError."""
-    found = topology.ports.get(source.port or node_port_name(source.node))
-    if found is None:
+    port = topology.ports.get(source.port or node_port_name(source.node))
+    if port is None:
         raise InputError(f"node {source.node} has no port in OVN: `ovnbridge explain node {source.node}` shows why")
-    return found
+    return port
 
 
 def _key(text: str) -> str:

@@ -49,7 +49,7 @@ class Nat:
             if owner == vpc and (backends := parse_backends(found[1] or "")):
                 origin = origin_of(self._state, "Load_Balancer", name)
                 return flow.to(backends[0]), f"DNAT by {origin}: the destination becomes {backends[0]}"
-            if key := next((key for key in self._floating(flow.target) if key[0] == vpc), None):
+            if key := next((key for key in self._floating_ip_keys(flow.target) if key[0] == vpc), None):
                 origin = origin_of(self._state, "NAT", key)
                 return replace(flow, target=key[3]), f"DNAT by {origin}: the destination becomes {key[3]}"
         return flow, ""
@@ -62,7 +62,9 @@ class Nat:
         attached = self._topology.reader.query(attached_subnets, vpc)
 
         def on_this_port(external: str) -> bool:
-            return switch == next((one for one in attached if self._topology.on_link(one, external)), attached[0])
+            return switch == next(
+                (subnet for subnet in attached if self._topology.on_link(subnet, external)), attached[0]
+            )
 
         return self._translate_source(vpc, flow, on_this_port) if switch in attached else (flow, "")
 
@@ -78,7 +80,7 @@ class Nat:
     def entry(self, flow: Flow) -> tuple[Port, str] | None:
         """Return the localnet port and the router's MAC address if a rule translates the packet's destination."""
         forwarded = self._forwarded.get((flow.protocol, str(Backend(flow.target, flow.port))))
-        vpc = forwarded[0] if forwarded else next((key[0] for key in self._floating(flow.target)), "")
+        vpc = forwarded[0] if forwarded else next((key[0] for key in self._floating_ip_keys(flow.target)), "")
         reader = self._topology.reader
         subnets = reader.query(attached_subnets, vpc) if vpc else ()
         for subnet in sorted(subnets, key=lambda name: not self._topology.on_link(name, flow.target)):
@@ -88,7 +90,7 @@ class Nat:
                 return self._topology.localnets[subnet], mac
         return None
 
-    def _floating(self, host: str) -> list[tuple[str, ...]]:
+    def _floating_ip_keys(self, host: str) -> list[tuple[str, ...]]:
         return [key for key in self._rows if key[1:3] == ("dnat_and_snat", host)]
 
 

@@ -120,9 +120,9 @@ def _sections(text: str) -> Iterator[tuple[re.Match[str], str]]:
 
 
 def _steps(body: str) -> Iterator[Step]:
-    found = list(_STAGE.finditer(body))
-    for number, stage in enumerate(found):
-        end = found[number + 1].start() if number + 1 < len(found) else len(body)
+    stages = list(_STAGE.finditer(body))
+    for number, stage in enumerate(stages):
+        end = stages[number + 1].start() if number + 1 < len(stages) else len(body)
         actions = " ".join(body[stage.end() : end].split())
         yield Step(stage[1], stage[2], int(stage[3]), actions)
 

@@ -124,12 +124,12 @@ class Tracer:
         note = f"{f'Service {name}' if name else f'load balancer of {vip}'}: one of {names}"
         first = leg if picked else None
         legs = self._to_backends(entry, packet, flow, backends[:_MOST_BACKENDS], first, only=len(backends) == 1)
-        return [_noted(one, entry.switch, note) for one in legs]
+        return [_with_note(backend_leg, entry.switch, note) for backend_leg in legs]
 
     def eip_entry(self, flow: Flow) -> Port | None:
         """Return the port at which a packet from the physical network enters OVN, if a NAT rule has its destination."""
-        found = self._nat.entry(flow)
-        return found[0] if found is not None else None
+        entry = self._nat.entry(flow)
+        return entry[0] if entry is not None else None
 
     def _untracked(self, packet: Packet, hops: Sequence[Hop], leg: Leg) -> Leg:
         """Trace a routed reply through the ACLs of its last switch again, without connection state.
@@ -165,9 +165,9 @@ class Tracer:
                 self.limits.append(
                     f"an ACL of subnet {entry.switch} keeps ovn-trace from tracing the path to {backend}"
                 )
-                found = self._leg(flow.to(backend), hops) if first is None else first
-                there = found.port.addresses if found.port is not None and found.port.kind == "pod" else ()
-                yield replace(found, flow=flow.to(Backend(next(iter(there), backend.address), backend.port)))
+                traced = self._leg(flow.to(backend), hops) if first is None else first
+                there = traced.port.addresses if traced.port is not None and traced.port.kind == "pod" else ()
+                yield replace(traced, flow=flow.to(Backend(next(iter(there), backend.address), backend.port)))
 
     # -- hops
 
@@ -227,19 +227,19 @@ class Tracer:
         # OVN with ACL tiers matches an ACL in one stage, and drops the packet in a later one.
         ending = steps[-1].stage.removesuffix("_action") if steps else ""
         stage = [step for step in steps if step.stage.removesuffix("_eval") in (ending, steps[-1].stage)]
-        rule = next(filter(None, (self._rule(hop, step) for step in reversed(stage))), "")
+        rule = next(filter(None, (self._rule_text(hop, step) for step in reversed(stage))), "")
         if rule.startswith("stopped"):
             return replace(leg, verdict="dropped", text=f"in {hop.datapath}, {rule}", because=(rule,))
-        return replace(leg, verdict="dropped", text=f"in {hop.datapath}: {_own_reason(steps, leg.flow)}")
+        return replace(leg, verdict="dropped", text=f"in {hop.datapath}: {_built_in_reason(steps, leg.flow)}")
 
     def _port(self, name: str, switch: str) -> Port:
         return self.topology.ports.get(name) or Port(name, switch, "port")
 
     def _place(self, hop: Hop) -> Place:
-        rules = tuple(dict.fromkeys(filter(None, (self._rule(hop, step) for step in hop.steps))))
+        rules = tuple(dict.fromkeys(filter(None, (self._rule_text(hop, step) for step in hop.steps))))
         return Place("vpc" if hop.steps and hop.steps[0].stage.startswith("lr_") else "subnet", hop.datapath, rules)
 
-    def _rule(self, hop: Hop, step: Step) -> str:
+    def _rule_text(self, hop: Hop, step: Step) -> str:
         """Describe the ACL or router policy behind a logical flow, and its unit. Returns "" for a built-in flow."""
         table = "ACL" if "_acl" in step.stage else "Logical_Router_Policy" if step.stage == "lr_in_policy" else ""
         key = max(self._rows(table, hop.datapath, step), key=lambda key: len(str(key)), default=None) if table else None
@@ -292,12 +292,12 @@ def _stopped_before_balancing(hops: Sequence[Hop]) -> bool:
     return not hops or (hops[0].dropped and (not hops[0].steps or hops[0].steps[-1].stage in _BEFORE_BALANCING))
 
 
-def _noted(leg: Leg, switch: str, note: str) -> Leg:
+def _with_note(leg: Leg, switch: str, note: str) -> Leg:
     first, *rest = leg.places or (Place("subnet", switch),)
     return replace(leg, places=(replace(first, notes=(note, *first.notes)), *rest))
 
 
-def _own_reason(steps: Sequence[Step], flow: Flow) -> str:
+def _built_in_reason(steps: Sequence[Step], flow: Flow) -> str:
     """Return the reason why a built-in flow of OVN drops a packet."""
     stage = steps[-1].stage if steps else ""
     if "port_sec" in stage:

@@ -23,13 +23,13 @@ def is_one(manifest: _Json) -> bool:
 def errors(policy: _Json) -> Iterator[str]:
     """Yield the errors of a policy, each with its field's path."""
     spec = policy.get("spec", {})
-    yield from _selector(spec.get("podSelector", {}), "spec.podSelector")
+    yield from _selector_errors(spec.get("podSelector", {}), "spec.podSelector")
     for direction, peers in (("ingress", "from"), ("egress", "to")):
         for rule_path, rule in _items(spec, direction, "spec"):
             for path, port in _items(rule, "ports", rule_path):
-                yield from _port(port, path)
+                yield from _port_errors(port, path)
             for path, peer in _items(rule, peers, rule_path):
-                yield from _peer(peer, path)
+                yield from _peer_errors(peer, path)
 
 
 def _items(parent: _Json, field: str, path: str) -> Iterator[tuple[str, _Json]]:
@@ -37,7 +37,7 @@ def _items(parent: _Json, field: str, path: str) -> Iterator[tuple[str, _Json]]:
         yield f"{path}.{field}[{index}]", item or {}
 
 
-def _port(port: _Json, path: str) -> Iterator[str]:
+def _port_errors(port: _Json, path: str) -> Iterator[str]:
     if port.get("port") == "":
         yield f"{path}.port: it is empty; remove it to match all ports"
     if "endPort" not in port:
@@ -48,17 +48,17 @@ def _port(port: _Json, path: str) -> Iterator[str]:
         yield f"{path}.endPort: {port['endPort']} is lower than port"
 
 
-def _peer(peer: _Json, path: str) -> Iterator[str]:
+def _peer_errors(peer: _Json, path: str) -> Iterator[str]:
     selectors = [field for field in ("podSelector", "namespaceSelector") if field in peer]
     if bool(selectors) == ("ipBlock" in peer):
         yield f"{path}: set either ipBlock, or podSelector, namespaceSelector or both"
     for field in selectors:
-        yield from _selector(peer[field], f"{path}.{field}")
+        yield from _selector_errors(peer[field], f"{path}.{field}")
     if "ipBlock" in peer:
-        yield from _block(peer["ipBlock"], f"{path}.ipBlock")
+        yield from _block_errors(peer["ipBlock"], f"{path}.ipBlock")
 
 
-def _block(block: _Json, path: str) -> Iterator[str]:
+def _block_errors(block: _Json, path: str) -> Iterator[str]:
     outer = _network(block["cidr"])
     if outer is None:
         yield f"{path}.cidr: {block['cidr']!r} is not a CIDR"
@@ -80,20 +80,20 @@ def _network(text: str | None) -> ipaddress.IPv4Network | ipaddress.IPv6Network 
         return None
 
 
-def _selector(selector: _Json, path: str) -> Iterator[str]:
+def _selector_errors(selector: _Json, path: str) -> Iterator[str]:
     for key, value in selector.get("matchLabels", {}).items():
-        yield from _label(key, [value], f"{path}.matchLabels")
+        yield from _label_errors(key, [value], f"{path}.matchLabels")
     for expression_path, expression in _items(selector, "matchExpressions", path):
         operator = expression.get("operator")
         values = expression.get("values", [])
-        yield from _label(expression.get("key", ""), values, expression_path)
+        yield from _label_errors(expression.get("key", ""), values, expression_path)
         if operator in ("In", "NotIn") and not values:
             yield f"{expression_path}.values: the operator {operator} needs values"
         elif operator in ("Exists", "DoesNotExist") and values:
             yield f"{expression_path}.values: the operator {operator} takes no values"
 
 
-def _label(key: str, values: list[str | None], path: str) -> Iterator[str]:
+def _label_errors(key: str, values: list[str | None], path: str) -> Iterator[str]:
     if not _LABEL_KEY.fullmatch(key):
         yield f"{path}: {key!r} is not a label key"
     for value in values:

@@ -57,7 +57,7 @@ def errors(manifest: Mapping[str, Any]) -> Iterator[str]:
     api_version = str(manifest.get("apiVersion") or next(iter(served), ""))
     if api_version in served:
         for error in _validator(api_version, kind).iter_errors(manifest):
-            yield from _described(error)
+            yield from _messages(error)
     elif any(_group(version) == _group(api_version) for version in served):
         yield f"apiVersion: the API server has {kind} only in {' and '.join(served)}"
 
@@ -128,9 +128,9 @@ def _strict(schema: _Schema, *, complete: bool) -> _Schema:
     return strict
 
 
-def _described(error: ValidationError) -> Iterator[str]:
+def _messages(error: ValidationError) -> Iterator[str]:
     """Yield the messages for one failed keyword."""
-    path = _path(error.absolute_path)
+    path = _path_text(error.absolute_path)
     value = error.instance
     schema = error.schema if isinstance(error.schema, Mapping) else {}
     if value is None:
@@ -139,7 +139,7 @@ def _described(error: ValidationError) -> Iterator[str]:
         for name in sorted(set(value) - set(schema["properties"])):
             similar = difflib.get_close_matches(name, schema["properties"], n=1)
             advice = f"did you mean {similar[0]}?" if similar else f"the fields are {', '.join(schema['properties'])}"
-            yield f"{_path([*error.absolute_path, name])}: unknown field; {advice}"
+            yield f"{_path_text([*error.absolute_path, name])}: unknown field; {advice}"
     elif error.validator == "enum":
         yield f"{path}: {value!r} is not one of {', '.join(str(choice) for choice in schema['enum'] if choice != '')}"
     elif error.validator == "pattern" and "message" in schema:
@@ -150,5 +150,5 @@ def _described(error: ValidationError) -> Iterator[str]:
         yield f"{path or 'the object'}: {error.message}"
 
 
-def _path(steps: Iterable[str | int]) -> str:
+def _path_text(steps: Iterable[str | int]) -> str:
     return "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in steps).removeprefix(".")
