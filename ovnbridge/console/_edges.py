@@ -46,10 +46,11 @@ def edges_of(flows: Sequence[Flow]) -> list[Edge]:
     groups: dict[tuple[str, str, Verdict], list[Flow]] = {}
     for flow in flows:
         groups.setdefault((name(flow.source), name(flow.destination), flow.verdict), []).append(flow)
-    return [
-        Edge(*pair, tuple(sorted({port_text(flow) for flow in group})[:10]), sum(flow.packets for flow in group))
-        for pair, group in groups.items()
-    ]
+    edges = []
+    for key, group in groups.items():
+        ports = sorted({port_text(flow) for flow in group})
+        edges.append(Edge(*key, tuple(ports[:10]), sum(flow.packets for flow in group)))
+    return edges
 
 
 def _map_name(end: Endpoint) -> str:

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
-import orjson
 
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.kube.connection import ApiError, Connection
@@ -109,8 +108,9 @@ class KubernetesAccess:
             async with self._searching:
                 until, namespaces = self._searches.get(identity, (0.0, frozenset[str]()))
                 if self._clock() >= until:
-                    listed = orjson.loads(await self._connection.request("GET", NAMESPACE.path("")))["items"]
-                    namespaces = await self._permitted(user, (one["metadata"]["name"] for one in listed))
+                    body = await self._connection.request("GET", NAMESPACE.path(""))
+                    names = (namespace["metadata"]["name"] for namespace in msgspec.json.decode(body)["items"])
+                    namespaces = await self._permitted(user, names)
                     _remember(self._searches, identity, (self._clock() + _SEARCH_SECONDS, namespaces))
                     return namespaces
         return await self._permitted(user, namespaces)

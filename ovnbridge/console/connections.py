@@ -204,13 +204,16 @@ class Connections:
         if viewer.is_tenant:
             flow = for_tenant(flow, viewer)
         # A row stands for the time from its first flow to its last.
-        spans_end = wanted.until is not None and row.first <= wanted.until < flow.time
-        compared = replace(flow, time=wanted.until) if spans_end and wanted.until is not None else flow
+        compared = flow
+        if wanted.until is not None and row.first <= wanted.until < flow.time:
+            compared = replace(flow, time=wanted.until)
         return Row(flow, row.first) if wanted.matches(compared) else None
 
     def _arrivals(self, key: _Key, row: Row) -> Iterator[Row]:
         """Yield the rows that have the destination's verdict on the packets that an egress row let pass."""
-        for verdict in _ORDER if key.verdict == "allowed" else ():
+        if key.verdict != "allowed":
+            return
+        for verdict in _ORDER:
             arrival = self._find(_Key(key.connection, "ingress", verdict))
             if arrival is not None and arrival.flow.time >= row.flow.time - _SAME_ATTEMPT:
                 yield arrival

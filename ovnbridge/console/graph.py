@@ -105,18 +105,17 @@ def visible(whole: Graph, viewer: Viewer) -> Graph:
     in_namespaces = [item for item in whole.items if item.namespace and viewer.sees(item.namespace)]
     subnets = {item.parent for item in in_namespaces}
     around = subnets | {by_id[name].parent for name in subnets if name}
-    items = [
-        Item(id=one.id, kind=one.kind, name=one.name, parent=one.parent, summary=one.summary if one.parent else "")
-        for one in whole.items
-        if one.id in around
-    ]
+    items = []
+    for item in whole.items:
+        if item.id in around:
+            summary = item.summary if item.parent else ""
+            items.append(Item(id=item.id, kind=item.kind, name=item.name, parent=item.parent, summary=summary))
     items += [replace(item, findings=()) for item in in_namespaces]
     known = {item.id for item in items}
     links = tuple(link for link in whole.links if link.source in known and link.target in known)
     others = [replace(item, findings=()) for item in whole.others if viewer.sees(item.namespace)]
-    return _with_findings(
-        items, links, [finding for finding in whole.findings if concerns_only(finding, viewer)], others
-    )
+    findings = [finding for finding in whole.findings if concerns_only(finding, viewer)]
+    return _with_findings(items, links, findings, others)
 
 
 def concerns_only(finding: Finding, viewer: Viewer) -> bool:
@@ -218,7 +217,10 @@ def _gateways(facts: Facts) -> Iterator[Item]:
 
 def _ovn_eips(topology: Topology, facts: Facts) -> Iterator[Item]:
     """Yield each OvnEip inside the VPC whose rules use it, or else inside its external subnet."""
-    vpcs = {rule.spec.ovn_eip: rule.status.vpc for kind in RULES for rule in facts.all(kind).values()}
+    vpcs = {}
+    for kind in RULES:
+        for rule in facts.all(kind).values():
+            vpcs[rule.spec.ovn_eip] = rule.status.vpc
     for name, eip in sorted(facts.all("OvnEip").items()):
         rules = (("Translation", text) for text in of_object(topology.state, "OvnEip", name)[:_MOST_RULES])
         parent = f"Vpc {vpcs[name]}" if vpcs.get(name) else f"Subnet {eip.spec.external_subnet}"
@@ -286,19 +288,27 @@ def _services_and_policies(facts: Facts, items: Sequence[Item]) -> Iterator[Item
 def _links(
     topology: Topology, facts: Facts, subnets: dict[str, SubnetView | None], roots: dict[str, str]
 ) -> Iterator[Link]:
+    yield from _vpc_links(topology, facts, roots)
+    for name, view in subnets.items():
+        if view is not None and view.vlan and view.needs_router:
+            yield Link(f"Vpc {view.vpc}", roots[name], f"routes {name}")
+    yield from _gateway_links(topology, facts, roots)
+
+
+def _vpc_links(topology: Topology, facts: Facts, roots: dict[str, str]) -> Iterator[Link]:
     vpcs = facts.all("Vpc")
     for name, vpc in sorted(vpcs.items()):
         for peering in vpc.spec.vpc_peerings:
             other = vpcs.get(peering.remote_vpc)
-            if other is None or all(one.remote_vpc != name for one in other.spec.vpc_peerings):
+            if other is None or all(reverse.remote_vpc != name for reverse in other.spec.vpc_peerings):
                 yield Link(f"Vpc {name}", f"Vpc {peering.remote_vpc}", "peering, declared on one side only")
             elif name < peering.remote_vpc:
                 yield Link(f"Vpc {name}", f"Vpc {peering.remote_vpc}", "peering")
         for subnet in topology.reader.query(attached_subnets, name):
             yield Link(f"Vpc {name}", roots.get(subnet, ""), f"attached to {subnet}")
-    for name, view in subnets.items():
-        if view is not None and view.vlan and view.needs_router:
-            yield Link(f"Vpc {view.vpc}", roots[name], f"routes {name}")
+
+
+def _gateway_links(topology: Topology, facts: Facts, roots: dict[str, str]) -> Iterator[Link]:
     for name, gateway in sorted(facts.all("VpcNatGateway").items()):
         yield Link(f"Vpc {gateway.spec.vpc}", f"VpcNatGateway {name}", gateway.spec.subnet)
         for subnet in gateway.status.external_subnets or gateway.spec.external_subnets:

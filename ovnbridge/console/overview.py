@@ -44,11 +44,16 @@ def overview(snapshot: Snapshot, viewer: Viewer) -> Overview:
     used: dict[str, int] = {}
     for item in seen.items:
         used[item.parent] = used.get(item.parent, 0) + len(item.pods)
-    for item in (one for one in seen.items if one.kind == "Subnet"):
+    for item in seen.items:
+        if item.kind != "Subnet":
+            continue
         usage = None if viewer.is_tenant else snapshot.status.subnets.get(item.name)
-        counts = [count for count in (usage.free_v4, usage.free_v6) if count is not None] if usage else []
-        count = usage.used if usage else used.get(item.id, 0)
-        subnets.append(SubnetUse(item.name, item.summary, item.parent, count, str(min(counts)) if counts else None))
+        if usage is None:
+            subnets.append(SubnetUse(item.name, item.summary, item.parent, used.get(item.id, 0), None))
+            continue
+        counts = [count for count in (usage.free_v4, usage.free_v6) if count is not None]
+        free = str(min(counts)) if counts else None
+        subnets.append(SubnetUse(item.name, item.summary, item.parent, usage.used, free))
     return Overview(
         taken=snapshot.taken,
         status=None if viewer.is_tenant else msgspec.structs.replace(snapshot.status, subnets={}, findings=()),

@@ -68,7 +68,10 @@ class _Role:
             async with started(values, KubernetesAccess(await shared.connection()), local=False) as (runner, _):
                 await web.TCPSite(runner, settings.console_address, settings.console_port, ssl_context=context).start()
                 log.info("console listening", port=settings.console_port)
-                await (_reload(context, Path(directory), pair) if directory else asyncio.Event().wait())
+                if directory:
+                    await _reload(context, Path(directory), pair)
+                else:
+                    await asyncio.Event().wait()
         except InputError as error:
             raise Unusable(str(error)) from error
 
@@ -78,9 +81,10 @@ async def _reload(context: ssl.SSLContext, directory: Path, known: KeyPair) -> N
     while True:
         await asyncio.sleep(_RELOAD_SECONDS)
         try:
-            if (found := read_key_pair(directory)) != known:
-                load_key_pair(context, found)
-                known = found
+            current = read_key_pair(directory)
+            if current != known:
+                load_key_pair(context, current)
+                known = current
         except CertificateError as error:
             log.warning("certificate not loaded", directory=directory, error=error)
 

@@ -96,10 +96,13 @@ async def take(values: argparse.Namespace) -> Snapshot:
         if has_nb and not notes.nb_problem and state.southbound is not None and shutil.which("ovn-trace"):
             remotes = southbound_remotes(values.sb or settings.ovn_sb_addr)
             run = functools.partial(ovn_trace.run, remotes, tls_files(settings))
-    limits = [] if has_nb else ["OVN NB was not read, so only Kubernetes objects are examined. Give --nb."]
+    limits = []
+    if not has_nb:
+        limits.append("OVN NB was not read, so only Kubernetes objects are examined. Give --nb.")
     warnings_of_graph = (_WITHOUT_NB,) if notes.nb_problem else ()
     limits += warnings_of_graph
-    limits += [f"OVN SB was not read, so ports and chassis are not examined: {notes.unseen}."] if notes.unseen else []
+    if notes.unseen:
+        limits.append(f"OVN SB was not read, so ports and chassis are not examined: {notes.unseen}.")
     return Snapshot(
         taken=datetime.now(UTC),
         state=state,
@@ -129,12 +132,14 @@ class Snapshots:
 
     async def get(self, freshness: Freshness = FOR_VIEWS) -> Snapshot:
         """Return a snapshot that is fresh enough, taking one if necessary. Raises InputError."""
-        if (found := self._usable(freshness)) is not None:
-            return found
+        snapshot = self._usable(freshness)
+        if snapshot is not None:
+            return snapshot
         async with self._lock:
-            if (found := self._usable(freshness)) is None:
-                found = await asyncio.get_running_loop().run_in_executor(self._worker, self._take)
-        return found
+            snapshot = self._usable(freshness)  # Another request may have taken one meanwhile.
+            if snapshot is None:
+                snapshot = await asyncio.get_running_loop().run_in_executor(self._worker, self._take)
+        return snapshot
 
     async def compute(self, viewer: Viewer, work: Callable[[Snapshot], T]) -> T:
         """Run a trace, a what-if or a suggestion, in turn. Raises Rejected if too many wait, and InputError."""

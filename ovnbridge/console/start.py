@@ -46,7 +46,10 @@ async def started(
     async with AsyncExitStack() as stack:
         snapshots = Snapshots(values)
         stack.callback(snapshots.close)
-        connections = await (_of_export(values, snapshots) if _files.given(values) else _of_source(values, stack))
+        if _files.given(values):
+            connections = await _of_export(values, snapshots)
+        else:
+            connections = await _of_source(values, stack)
         console = Console(access, snapshots, connections, local=local)
         runner = web.AppRunner(console.application(), access_log=None, shutdown_timeout=1)
         await runner.setup()
@@ -74,7 +77,8 @@ async def _of_export(values: argparse.Namespace, snapshots: Snapshots) -> Connec
     connections = Connections(reader)
     remark("reading the exported flows")
     connections._take(files.flows())
-    connections._from_export, connections._warnings = True, tuple(files.warnings())
+    connections._from_export = True
+    connections._warnings = tuple(files.warnings())
     reader.nodes = with_absent(files.nodes(), world)
     return connections
 
@@ -91,8 +95,10 @@ async def _running_flags(values: argparse.Namespace) -> list[str]:
         return []
     finally:
         await connection.close()
-    containers = deployment["spec"]["template"]["spec"]["containers"]
-    return [flag for one in containers for flag in flags_of([*one.get("command", ()), *one.get("args", ())])]
+    flags = []
+    for container in deployment["spec"]["template"]["spec"]["containers"]:
+        flags += flags_of([*container.get("command", ()), *container.get("args", ())])
+    return flags
 
 
 class _OnlyNodes:

@@ -84,11 +84,10 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
     replaced = [f"{gone} is gone, so {pod} takes its place." for gone, pod in _replacements(asked, question)]
     try:
         source = _in_family(_source(topology, ends, question), question.family)
-        paths = [
-            (path, one)
-            for one in ends.targets(question.target, question.port, source)
-            for path in walker.paths(source, one.end, first_flow(source, one.end, one.protocol, one.port))
-        ]
+        paths = []
+        for target in ends.targets(question.target, question.port, source):
+            flow = first_flow(source, target.end, target.protocol, target.port)
+            paths += [(path, target) for path in walker.paths(source, target.end, flow)]
     except Unreadable as error:
         match = "a rule" if viewer.is_tenant else f"the match {error}"
         raise InputError(f"cannot evaluate {match}: use `kubectl ko trace`, which queries OVN") from error
@@ -96,14 +95,18 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
         if not viewer.is_tenant:
             raise
         raise InputError("cannot trace this: check that the pods or the Service exist and have the port") from error
-    path, target = min(paths, key=lambda found: found[0].arrives)
+    path, target = min(paths, key=lambda pair: pair[0].arrives)
     port = [target.protocol, str(target.port)] if target.port else [target.protocol]
     notes = [*path.limits, *(tracer.limits if tracer else [_SIMULATED])]
     if len(paths) > 1:
-        notes.insert(0, f"{sum(one.arrives for one, _ in paths)} of {len(paths)} backends can be reached.")
-    # The command traces IPv4 between dual-stack pods, unless it gets an address.
-    destination = target.end.address(6) if question.family == 6 else question.target
-    words = ["trace", source.name, destination, *port] if tracer and source.port else []
+        reached = sum(backend_path.arrives for backend_path, _ in paths)
+        notes.insert(0, f"{reached} of {len(paths)} backends can be reached.")
+    if tracer and source.port:
+        # The command traces IPv4 between dual-stack pods, unless it gets an address.
+        destination = target.end.address(6) if question.family == 6 else question.target
+        words = ["trace", source.name, destination, *port]
+    else:
+        words = ["policy", "check", question.source, question.target, question.port]
     result = Trace(
         source=source.name,
         target=target.end.name,
@@ -112,9 +115,9 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
         text=path.text,
         hops=path.places,
         sender=source.name if source.port else "",
-        receiver=_receiver(topology, path, source, target.end),
+        receiver=_receiver(topology, path, source, target.end) or "",
         notes=tuple(notes),
-        command=shlex.join(["kubectl", "ko", *(words or ["policy", "check", *msgspec.structs.astuple(question)[:3]])]),
+        command=shlex.join(["kubectl", "ko", *words]),
     )
     if viewer.is_tenant:
         result = _for_tenant(result, path, question, snapshot, viewer)
@@ -154,12 +157,12 @@ def _source(topology: Topology, ends: Ends, question: Question) -> End:
     return ends.end(question.source)
 
 
-def _receiver(topology: Topology, path: Path, source: End, target: End) -> str:
-    """Return the pod that gets the packet or was meant to, or ""."""
+def _receiver(topology: Topology, path: Path, source: End, target: End) -> str | None:
+    """Return the pod that gets the packet or was meant to, or None."""
     if path.receiver.startswith("pod "):
         return path.receiver.removeprefix("pod ")
     port = topology.ports.get(target.port) or topology.holder(path.flow.target, topology.vpc(source.switch))
-    return port.owner if port is not None and port.kind == "pod" else ""
+    return port.owner if port is not None and port.kind == "pod" else None
 
 
 def _check_tenant(question: Question, viewer: Viewer, *, seen: bool) -> None:
@@ -176,8 +179,11 @@ def _for_tenant(result: Trace, path: Path, question: Question, snapshot: Snapsho
     networks = {(item.kind.lower(), item.name) for item in visible(snapshot.graph, viewer).items}
 
     def hop(place: Place) -> Place:
-        notes = (note if _is_own(note, viewer) else _FOREIGN_RULE for note in place.notes if place.kind == "subnet")
-        return Place(place.kind, place.name if (place.kind, place.name) in networks else "", (*dict.fromkeys(notes),))
+        name = place.name if (place.kind, place.name) in networks else ""
+        if place.kind != "subnet":
+            return Place(place.kind, name, ())
+        notes = (note if _is_own(note, viewer) else _FOREIGN_RULE for note in place.notes)
+        return Place(place.kind, name, tuple(dict.fromkeys(notes)))
 
     return replace(
         result,

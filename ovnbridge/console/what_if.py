@@ -101,6 +101,14 @@ class _Check(msgspec.Struct, frozen=True):
     connection: Seen | tuple[End, Target]
 
 
+class _Workload(msgspec.Struct, frozen=True):
+    """One pod that stands for all with the same workload, labels and subnet."""
+
+    name: str
+    namespace: str
+    end: End
+
+
 def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequence[Flow]) -> Outcome:
     """Compare the connections with and without the policies. Raises InputError and Rejected."""
     state = snapshot.state
@@ -108,18 +116,18 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
     for policy in policies:
         if question.delete and state.world.get(policy.kind.resource.kind, policy.key) is None:
             raise InputError(f"the cluster has no {policy.kind.resource.kind} {policy.key} to delete")
-    keys = {one.key for one in policies}
+    keys = {policy.key for policy in policies}
     subjects = _subjects(state, keys)
     with _applied(state, policies, delete=question.delete):
-        replay, warnings = Replay(state), list(_warnings(state, policies))
+        replay = Replay(state)
+        warnings = list(_warnings(state, policies))
         subjects |= _subjects(state, keys)
-        spaces = {key.partition("/")[0] for key, end in replay.checker.topology.pods.items() if end.port in subjects}
-        near = [flow for flow in recent if not spaces.isdisjoint((flow.source.namespace, flow.destination.namespace))]
-        near = [flow for flow in near if flow.traffic == APPLICATION and flow.handshake != "midstream"]
+        near = _flows_near(subjects, recent, replay.checker.topology)
         if viewer.is_tenant and not question.delete and any(map(_reads_other_pods, policies)):
-            own = [flow for flow in near if not _has_hidden_pod(flow, replay.checker.topology)]
-            warnings += [_HIDDEN_PODS.format(len(near) - len(own))] if len(own) < len(near) else []
-            near = own
+            checkable = [flow for flow in near if not _has_hidden_pod(flow, replay.checker.topology)]
+            if len(checkable) < len(near):
+                warnings.append(_HIDDEN_PODS.format(len(near) - len(checkable)))
+            near = checkable
         checks = itertools.chain(_of_flows(near), _of_pairs(replay.checker, viewer, subjects))
         deadline = time.monotonic() + SECONDS
         after = []
@@ -130,16 +138,9 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
         complete = next(checks, None) is None
     if unknown := sum(allowed is None for _, allowed in after):
         warnings.append(f"Not checked: {unknown} recent flows of workloads that are gone, or of other protocols.")
-    replay = Replay(state)
-    changes: dict[tuple[bool, str, str, str, bool], int] = {}
-    for check, allowed in after:
-        if allowed is not None and _allows(replay, check) == (not allowed):
-            one = check.change
-            name = (bool(one.packets), one.source, one.target, one.port, allowed)
-            changes[name] = changes.get(name, 0) + one.packets
-    found = sorted((Change(*name[1:], packets) for name, packets in changes.items()), key=_order)
-    flows = [one for one in found if one.packets]
-    pairs = [one for one in found if not one.packets]
+    changes = _changes(Replay(state), after)
+    flows = [change for change in changes if change.packets]
+    pairs = [change for change in changes if not change.packets]
     return Outcome(
         flows=tuple(flows[:MOST_SHOWN]),
         pairs=tuple(pairs[:MOST_SHOWN]),
@@ -147,6 +148,25 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
         complete=complete and max(len(flows), len(pairs)) <= MOST_SHOWN,
         warnings=tuple(warnings),
     )
+
+
+def _flows_near(subjects: Set[str], recent: Sequence[Flow], topology: Topology) -> list[Flow]:
+    """Return the applications' new connections from or to the namespaces of these ports."""
+    namespaces = {key.partition("/")[0] for key, end in topology.pods.items() if end.port in subjects}
+    near = (flow for flow in recent if flow.source.namespace in namespaces or flow.destination.namespace in namespaces)
+    return [flow for flow in near if flow.traffic == APPLICATION and flow.handshake != "midstream"]
+
+
+def _changes(before: Replay, after: Iterable[tuple[_Check, bool | None]]) -> list[Change]:
+    """Return the connections whose verdict differs. Equal flows are added up, apart from the pairs of pods."""
+    packets: dict[tuple[bool, str, str, str, bool], int] = {}
+    for check, allowed in after:
+        if allowed is not None and _allows(before, check) == (not allowed):
+            change = check.change
+            is_recorded = bool(change.packets)
+            key = (is_recorded, change.source, change.target, change.port, allowed)
+            packets[key] = packets.get(key, 0) + change.packets
+    return sorted((Change(*key[1:], count) for key, count in packets.items()), key=_order)
 
 
 def _order(change: Change) -> tuple[bool, str, str, str]:
@@ -163,7 +183,10 @@ def _documents(text: str) -> list[Any]:
     try:
         depth = 0
         for event in yaml.parse(text, yaml.SafeLoader):
-            depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
+            if isinstance(event, yaml.CollectionStartEvent):
+                depth += 1
+            elif isinstance(event, yaml.CollectionEndEvent):
+                depth -= 1
             if isinstance(event, yaml.AliasEvent) or depth > MOST_DEPTH:
                 raise InputError(f"the manifest has a YAML alias or over {MOST_DEPTH} levels: write it out plainly")
         return [document for document in _yaml.load_all(text) if document is not None]
@@ -234,18 +257,21 @@ def _subjects(state: ControllerState, keys: Set[str]) -> set[str]:
     for table, key in desired.row_keys():
         if table == "ACL" and any(unit.key in keys for unit in desired.units_of_row(table, key)):
             row = desired.row(table, key)
-            groups |= {str(row.parent.key)} if row is not None and row.parent is not None else set()
+            if row is not None and row.parent is not None:
+                groups.add(str(row.parent.key))
     return {port for group in groups for port in reach.ports(group)}
 
 
 def _reads_other_pods(policy: _Policy) -> bool:
     """Return whether a NetworkPolicy's verdict can depend on the labels or port names in another namespace."""
     spec = policy.value.spec
-    peers = (peer for rule in (*(spec.ingress or ()), *(spec.egress or ())) for peer in rule.peers or ())
-    across = (peer for peer in peers if peer.namespace_selector is not None)
-    selectors = (selector for peer in across for selector in (peer.namespace_selector, peer.pod_selector) if selector)
+    selectors = []
+    for rule in (*(spec.ingress or ()), *(spec.egress or ())):
+        for peer in rule.peers or ():
+            if peer.namespace_selector is not None:
+                selectors += [peer.namespace_selector, peer.pod_selector]
+    has_terms = any(selector.match_labels or selector.match_expressions for selector in selectors if selector)
     ports = (port.port for rule in spec.egress or () for port in rule.ports or ())
-    has_terms = any(selector.match_labels or selector.match_expressions for selector in selectors)
     return has_terms or any(isinstance(port, str) for port in ports)
 
 
@@ -270,24 +296,29 @@ def _of_pairs(checker: Checker, viewer: Viewer, subjects: Set[str]) -> Iterator[
 
     A tenant gets only pairs of their own pods. With others, selectors would reveal the labels of other tenants' pods.
     """
-    alike: dict[object, tuple[str, End]] = {}
+    alike: dict[object, _Workload] = {}
     for key, end in checker.topology.pods.items():
         pod = checker.topology.reader.get(Pod, key)
         if pod is not None and viewer.sees(pod.metadata.namespace):
             name = f"{pod.metadata.namespace}/{workload_of(pod)[1]}"
             labels = frozenset(pod.metadata.all_labels().items())
-            alike.setdefault((name, labels, end.switch, end.ports, end.port in subjects), (name, end))
-    every = list(alike.values())
-    chosen = [one for one in every if one[1].port in subjects]
-    for near in (True, False):
-        for subject, other in itertools.product(chosen, every):
-            if subject is other or (subject[0].partition("/")[0] == other[0].partition("/")[0]) != near:
+            key_of_alike = (name, labels, end.switch, end.ports, end.port in subjects)
+            alike.setdefault(key_of_alike, _Workload(name, pod.metadata.namespace, end))
+    workloads = list(alike.values())
+    selected = [workload for workload in workloads if workload.end.port in subjects]
+    for same_namespace in (True, False):
+        for subject, other in itertools.product(selected, workloads):
+            if subject is other or (subject.namespace == other.namespace) != same_namespace:
                 continue
-            both_ways = other[1].port not in subjects  # otherwise the reverse is yielded for that pod
-            for (source, start), (target, end) in [(other, subject), (subject, other)][: 1 + both_ways]:
-                for protocol, port in end.ports or (("icmp", 0),):
-                    text = f"{protocol}/{port}" if port else protocol
-                    yield _Check(Change(source, target, text, False), (start, Target(end, protocol, port)))
+            yield from _checks_between(other, subject)
+            if other.end.port not in subjects:  # otherwise the reverse is yielded for that pod
+                yield from _checks_between(subject, other)
+
+
+def _checks_between(source: _Workload, target: _Workload) -> Iterator[_Check]:
+    for protocol, port in target.end.ports or (("icmp", 0),):
+        text = f"{protocol}/{port}" if port else protocol
+        yield _Check(Change(source.name, target.name, text, False), (source.end, Target(target.end, protocol, port)))
 
 
 def _allows(replay: Replay, check: _Check) -> bool | None:

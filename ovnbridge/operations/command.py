@@ -131,9 +131,10 @@ async def _compiled(values: argparse.Namespace) -> ControllerState:
     state, notes, settings = await loading.read_state(values, nb_needed=False)
     if notes.rejected or (notes.problems and notes.manifests):
         raise InputError("cannot evaluate policies until the unreadable objects are corrected")
-    for kind in () if settings.enable_anp else _CLUSTER_POLICIES:
-        if count := state.world.size(kind):
-            remark(f"ignored: {count} {kind}: the controller enforces them only with --enable-anp")
+    if not settings.enable_anp:
+        for kind in _CLUSTER_POLICIES:
+            if count := state.world.size(kind):
+                remark(f"ignored: {count} {kind}: the controller enforces them only with --enable-anp")
     await dry_run(state, compile_options(settings))
     return state
 
@@ -156,9 +157,14 @@ async def _plan(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
         return await _plan_node(values)
     state, notes, settings = await loading.read_state(values)
-    report = PlanReport(state, await dry_run(state, compile_options(settings)), notes, obstacles.of_flags(settings))
-    # A plan that lacks unreadable objects cannot be trusted.
-    status = FAILED if notes.problems else 0 if report.empty else NEGATIVE
+    run = await dry_run(state, compile_options(settings))
+    report = PlanReport(state, run, notes, obstacles.of_flags(settings))
+    if notes.problems:  # A plan that lacks unreadable objects cannot be trusted.
+        status = FAILED
+    elif report.empty:
+        status = 0
+    else:
+        status = NEGATIVE
     return Result(report.document(), lambda _: report.text().split("\n"), status)
 
 
@@ -182,8 +188,10 @@ async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
         return [explain_row(state, row) for row in rows_named(state, table, values.name)]
     if kind is not None:
         return [explain_object(state, kind, object_key(state, kind, values.name))]
-    if state.unread_table(values.what) is None and (table := node_report.node_table(values.what)):
-        raise InputError(f"{table} is a node table: add --node NAME")
+    if state.unread_table(values.what) is None:
+        node_table = node_report.node_table(values.what)
+        if node_table:
+            raise InputError(f"{node_table} is a node table: add --node NAME")
     raise unknown(state, values.what)
 
 
@@ -219,7 +227,9 @@ async def _trace(values: argparse.Namespace) -> Result[Any]:
 
 def _explanation_lines(entries: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     for number, entry in enumerate(entries):
-        yield from [""] * bool(number) + _entry_lines(entry)
+        if number > 0:
+            yield ""
+        yield from _entry_lines(entry)
 
 
 def _entry_lines(entry: Mapping[str, Any], indent: str = "") -> list[str]:

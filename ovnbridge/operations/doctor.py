@@ -16,7 +16,6 @@ from typing import Any, Final, TypeAlias
 
 import aiohttp
 import msgspec
-import orjson
 
 from ovnbridge.compile.vpcs._isolation import exposing_subnets
 from ovnbridge.controller import SB_COLUMNS, ControllerState
@@ -161,10 +160,7 @@ async def gather(
     kinds = [kind.resource.kind for kind in FEATURES.kinds]
     objects = {kind: {key: state.world.get(kind, key) for key in state.world.keys(kind)} for kind in kinds}
     run = await dry_run(state, options)
-    rows = {
-        table: {key: row.columns for key in state.replica.keys(table) if (row := state.replica.find(table, key))}
-        for table in NORTHBOUND
-    }
+    rows = {table: _columns_by_key(state, table) for table in NORTHBOUND}
     desired = state.engine.desired
     reader = Reader(state.engine)
     usage = {name: state.world.get("SubnetUsage", name) for name in state.world.keys("SubnetUsage")}
@@ -178,15 +174,31 @@ async def gather(
         usage={name: value for name, value in usage.items() if value is not None},
         southbound=southbound,
         databases=tuple(servers),
-        warnings={named: found for named in desired.object_keys() if (found := _warnings(state, *named))},
+        warnings=_warnings_by_object(state),
         unread=notes.unread,
         entries=tuple(foreign_entries(state)),
         obstacles=tuple(obstacles.of_objects(state)),
         switches=switches_of_ports(state.replica),
         conflicts=tuple(conflicts(desired)),
         gateways=tuple(gateways(reader)),
-        exposures={vpc: subnets for vpc in reader.keys("Vpc") if (subnets := exposing_subnets(reader, vpc))},
+        exposures=_exposures(reader),
     )
+
+
+def _columns_by_key(state: ControllerState, table: str) -> dict[Key, Mapping[str, Any]]:
+    columns = {}
+    for key in state.replica.keys(table):
+        if row := state.replica.find(table, key):
+            columns[key] = row.columns
+    return columns
+
+
+def _exposures(reader: Reader) -> dict[str, tuple[str, ...]]:
+    exposures = {}
+    for vpc in reader.keys("Vpc"):
+        if subnets := exposing_subnets(reader, vpc):
+            exposures[vpc] = subnets
+    return exposures
 
 
 def planned(state: ControllerState, run: DryRun) -> tuple[Planned, ...]:
@@ -216,9 +228,15 @@ def _held_rows(state: ControllerState) -> Iterator[tuple[str, Key]]:
                 yield table, key
 
 
-def _warnings(state: ControllerState, kind: str, key: str) -> tuple[str, ...]:
-    items = state.engine.desired.items(kind, key)
-    return tuple(f"{i.reason}: {i.message}" for i in items if isinstance(i, Event) and i.type == "Warning")
+def _warnings_by_object(state: ControllerState) -> dict[tuple[str, str], tuple[str, ...]]:
+    """Return the Warning events that the units desire, by kind and key."""
+    warnings = {}
+    for kind, key in state.engine.desired.object_keys():
+        items = state.engine.desired.items(kind, key)
+        events = [item for item in items if isinstance(item, Event) and item.type == "Warning"]
+        if events:
+            warnings[kind, key] = tuple(f"{event.reason}: {event.message}" for event in events)
+    return warnings
 
 
 def report(findings: Sequence[Finding], *, southbound: bool, node: str, fix: Mapping[str, Any]) -> dict[str, Any]:
@@ -323,7 +341,7 @@ async def fix(values: argparse.Namespace) -> dict[str, Any]:
         raise InputError(f"{url}: {error or 'no answer'}{hint}") from error
     if reply.status != 200:
         raise InputError(f"{url}/self-check: {reply.status} {body.strip()}")
-    return {"controller": url, **orjson.loads(body)}
+    return {"controller": url, **msgspec.json.decode(body)}
 
 
 async def _leader_url(kubeconfig: str, namespace: str) -> str:
@@ -349,4 +367,6 @@ async def _leader_url(kubeconfig: str, namespace: str) -> str:
     host = (pod.get("status") or {}).get("podIP", "")
     if not host:
         raise InputError("no controller is the leader; start one, or give --controller URL")
-    return f"http://[{host}]:{_CONTROLLER_PORT}" if ":" in host else f"http://{host}:{_CONTROLLER_PORT}"
+    if ":" in host:
+        host = f"[{host}]"
+    return f"http://{host}:{_CONTROLLER_PORT}"

@@ -72,8 +72,12 @@ async def dry_run(state: ControllerState, options: Options) -> DryRun:
         state.reactor.settle()
         if not _simulate_writes(state, objects, done):
             break
-    changes = [(row, change) for row in sorted(rows.keys, key=str) for change in state.diff(*row)]
-    writes = [(key, write) for key, carried_out in done.items() for write in carried_out]
+    changes = []
+    for row in sorted(rows.keys, key=str):
+        changes += [(row, change) for change in state.diff(*row)]
+    writes = []
+    for object_key, carried_out in done.items():
+        writes += [(object_key, write) for write in carried_out]
     for kind, key in sorted(objects.keys):
         if (kind, key) not in done:
             writes += [((kind, key), write) for write in _pending_writes(state, kind, key)]

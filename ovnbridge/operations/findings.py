@@ -222,12 +222,10 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
         If no write is pending, the action refers the user to `ovnbridge explain`.
         """
         verbs = {planned.verb for planned in self.planned if (planned.where, planned.key) == about}
-        action = (
-            f"{WILL} {_verb(verbs)} it"
-            if verbs
-            else f"`ovnbridge explain {shlex.join(about)}` shows why it is unchanged"
-        )
-        return Finding(check, severity, objects, message, action, " ".join(about) if verbs else "")
+        if verbs:
+            return Finding(check, severity, objects, message, f"{WILL} {_verb(verbs)} it", " ".join(about))
+        action = f"`ovnbridge explain {shlex.join(about)}` shows why it is unchanged"
+        return Finding(check, severity, objects, message, action, "")
 
 
 WILL = "the controller will"
@@ -237,4 +235,6 @@ CORRECT = "correct the object; the controller then reconciles it"
 def _verb(verbs: Set[str]) -> str:
     if "delete" in verbs:
         return "recreate" if verbs & {"insert", "create"} else "delete"
-    return "add" if "insert" in verbs else "create" if "create" in verbs else "change"
+    if "insert" in verbs:
+        return "add"
+    return "create" if "create" in verbs else "change"

@@ -108,11 +108,11 @@ def write_text(state: ControllerState, kind: str, key: str, write: Write) -> str
         return _shortened("; ".join(f"{path}: {_short(value)}" for path, value in _leaves(body.get("spec") or {})))
     actual = state.world.get(kind, key)
     before = dict(_leaves(msgspec.to_builtins(actual))) if actual is not None else {}
-    return "; ".join(
-        f"{path}: {_short(before.get(path))} → {_short(value)}"
-        for path, value in _leaves(body)
-        if path != "metadata.uid" and before.get(path) != value and "Time" not in path
-    )
+    changes = []
+    for path, value in _leaves(body):
+        if path != "metadata.uid" and before.get(path) != value and "Time" not in path:
+            changes.append(f"{path}: {_short(before.get(path))} → {_short(value)}")
+    return "; ".join(changes)
 
 
 def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
@@ -121,7 +121,12 @@ def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
         yield path, value
         return
     for name, entry in value.items():
-        step = f"[{name}]" if "." in name or "/" in name else f".{name}" if path else name
+        if "." in name or "/" in name:
+            step = f"[{name}]"
+        elif path:
+            step = f".{name}"
+        else:
+            step = name
         yield from _leaves(entry, path + step)
 
 
@@ -131,8 +136,11 @@ def _short(value: Any) -> str:
     if isinstance(converted, list):
         return _shortened(f"[{', '.join(map(str, converted))}]")
     if isinstance(converted, dict):
-        return _shortened(f"{{{', '.join(f'{name}={entry}' for name, entry in converted.items())}}}")
-    return "nothing" if converted is None or converted == "" else _shortened(str(converted))
+        entries = ", ".join(f"{name}={entry}" for name, entry in converted.items())
+        return _shortened("{" + entries + "}")
+    if converted is None or converted == "":
+        return "nothing"
+    return _shortened(str(converted))
 
 
 def _shortened(text: str) -> str:

@@ -60,5 +60,7 @@ def lines(obstacles: Iterable[Obstacle]) -> Iterator[str]:
     for number, obstacle in enumerate(obstacles):
         if number == 0:
             yield "obstacles to a takeover (settings without their full effect):"
-        subject = " ".join(filter(None, (obstacle.kind, abridged(obstacle.objects) if obstacle.objects else "")))
-        yield f"  {subject}{',' if obstacle.objects else ''} {obstacle.setting}: {obstacle.effect}. {obstacle.advice}."
+        subject = obstacle.kind
+        if obstacle.objects:
+            subject = " ".join(filter(None, (obstacle.kind, abridged(obstacle.objects)))) + ","
+        yield f"  {subject} {obstacle.setting}: {obstacle.effect}. {obstacle.advice}."

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
-import orjson
 
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.kube.connection import ApiError, Connection
@@ -98,13 +97,15 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
 def daemon(pod: Mapping[str, Any]) -> Daemon:
     """Read a component's readiness from its pod."""
     status = pod.get("status", {})
-    waiting = [
-        f"{state.get('reason', 'waiting')} {state.get('message', '')}".strip()
-        for container in status.get("containerStatuses", ())
-        if (state := container.get("state", {}).get("waiting")) is not None
-    ]
+    waiting = []
+    for container in status.get("containerStatuses", ()):
+        state = container.get("state", {}).get("waiting")
+        if state is not None:
+            waiting.append(f"{state.get('reason', 'waiting')} {state.get('message', '')}".strip())
     ready = any(c["type"] == "Ready" and c["status"] == "True" for c in status.get("conditions", ()))
-    problem = "" if ready else "; ".join(waiting) or f"{status.get('phase', 'Pending')}, not ready"
+    problem = ""
+    if not ready:
+        problem = "; ".join(waiting) or f"{status.get('phase', 'Pending')}, not ready"
     return Daemon(pod["metadata"]["labels"]["app"], pod["metadata"]["name"], pod["spec"].get("nodeName", ""), problem)
 
 
@@ -119,7 +120,8 @@ async def read(connection: Connection, namespace: str) -> tuple[list[Daemon], li
         )
     except ApiError as error:
         raise InputError(f"the Kubernetes API: {error.message}") from error
-    return list(map(daemon, orjson.loads(pods)["items"])), list(_latest_warnings(orjson.loads(events)["items"]))
+    daemons = [daemon(pod) for pod in msgspec.json.decode(pods)["items"]]
+    return daemons, list(_latest_warnings(msgspec.json.decode(events)["items"]))
 
 
 def _latest_warnings(events: Iterable[Mapping[str, Any]]) -> Iterator[Happened]:
@@ -166,10 +168,7 @@ def summary(
 
 def lines(status: Status) -> Iterator[str]:
     """Format the status as lines of text."""
-    count = len(status.daemons) + len(status.findings)
-    yield (
-        "all is well" if status.well else "1 thing needs attention" if count == 1 else f"{count} things need attention"
-    )
+    yield _headline(status)
     yield ""
     for name, part in status.parts.items():
         yield f"{name:<14} {part.good} of {part.total} ready"
@@ -194,10 +193,18 @@ def lines(status: Status) -> Iterator[str]:
     if status.notes or not status.southbound:
         yield from ("", "notes")
         yield from (f"  {abridged(note.objects)}: {note.message}" for note in status.notes[:_LINES])
-        yield from () if status.southbound else ("  OVN SB was not read, so ports and chassis are not examined",)
+        if not status.southbound:
+            yield "  OVN SB was not read, so ports and chassis are not examined"
     if status.warnings:
         yield from ("", "last warnings")
         yield from (f"  {event.time} {event.about}: {event.text}" for event in status.warnings)
+
+
+def _headline(status: Status) -> str:
+    if status.well:
+        return "all is well"
+    count = len(status.daemons) + len(status.findings)
+    return "1 thing needs attention" if count == 1 else f"{count} things need attention"
 
 
 def screen(
@@ -227,13 +234,12 @@ def _is_ready(node: Node) -> bool:
 
 def _count_healthy(facts: Facts, role: str, subjects: Sequence[str]) -> Count:
     """Count the nodes whose agent or pinger answers and reports no problem with these subjects."""
-    return _count(
-        {
-            one.node: not (one.refused or one.unknown or any(entry.subject in subjects for entry in one.observations))
-            for one in facts.observers
-            if one.role == role
-        }
-    )
+    healthy = {}
+    for observer in facts.observers:
+        if observer.role == role:
+            has_problem = any(entry.subject in subjects for entry in observer.observations)
+            healthy[observer.node] = not (observer.refused or observer.unknown or has_problem)
+    return _count(healthy)
 
 
 def _pod_readiness(facts: Facts) -> Iterator[tuple[str, bool]]:
@@ -241,8 +247,10 @@ def _pod_readiness(facts: Facts) -> Iterator[tuple[str, bool]]:
     for key, pod in connected(facts):
         if pod.spec.node_name and not pod.metadata.deleting:
             name = lease_name(facts, pod)
-            binding = facts.southbound.bindings.get(name, Binding()) if facts.southbound is not None else None
-            yield key, bool(pod.status.pod_ip) and (binding is None or name not in facts.ports() or binding.up)
+            port_is_up = True
+            if facts.southbound is not None and name in facts.ports():
+                port_is_up = facts.southbound.bindings.get(name, Binding()).up
+            yield key, bool(pod.status.pod_ip) and port_is_up
 
 
 def _addresses(usage: SubnetUsage) -> Addresses:
@@ -252,9 +260,12 @@ def _addresses(usage: SubnetUsage) -> Addresses:
 
 
 def _usage_text(usage: Addresses) -> str:
-    families = [
-        f"{free:,} {name} addresses free" + (" (nearly full)" if free < usage.used * (1 / _NEARLY_FULL - 1) else "")
-        for name, free in (("IPv4", usage.free_v4), ("IPv6", usage.free_v6))
-        if free is not None
-    ]
+    families = []
+    for name, free in (("IPv4", usage.free_v4), ("IPv6", usage.free_v6)):
+        if free is None:
+            continue
+        text = f"{free:,} {name} addresses free"
+        if free < usage.used * (1 / _NEARLY_FULL - 1):
+            text += " (nearly full)"
+        families.append(text)
     return f"{usage.used} used, {', '.join(families) or 'no addresses'}"

@@ -21,7 +21,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-import orjson
 
 from ovnbridge import __version__
 from ovnbridge.compile.options import Options
@@ -182,10 +181,14 @@ class _Collector:
 
     async def _dump_kind(self, connection: Connection, kind: Kind) -> None:
         """Write the objects of a kind that any feature selects."""
-        asked = {(one.fields, one.labels): one for one in FEATURES.asked if one.resource == kind.resource}
+        selections = {
+            (asked.fields, asked.labels): asked for asked in FEATURES.asked if asked.resource == kind.resource
+        }
+        if ("", "") in selections:  # The selection without selectors includes all others.
+            selections = {("", ""): selections["", ""]}
         numbers = itertools.count(1)
-        for one in [asked["", ""]] if ("", "") in asked else asked.values():
-            await self._dump_objects(connection, one, numbers)
+        for selection in selections.values():
+            await self._dump_objects(connection, selection, numbers)
 
     async def _dump_objects(self, connection: Connection, kind: Kind, numbers: Iterator[int]) -> None:
         """Write the selected objects, one file per page, so that memory use does not grow with the cluster."""
@@ -194,7 +197,8 @@ class _Collector:
         resource = kind.resource
         while True:
             try:
-                page = orjson.loads(await connection.request("GET", resource.path(), params=params, timeout=_SECONDS))
+                body = await connection.request("GET", resource.path(), params=params, timeout=_SECONDS)
+                page = msgspec.json.decode(body)
             except ApiError as error:
                 if error.status != 404 or not kind.optional:
                     raise
@@ -203,7 +207,7 @@ class _Collector:
             items = [{**named, **scrubbed(kind, entry)} for entry in page["items"]]
             document = {"apiVersion": resource.api_version, "kind": f"{resource.kind}List", "items": items}
             name = f"{resource.plural}.{resource.group or 'core'}-{next(numbers)}.json"
-            self._write(f"{OBJECTS}/{name}", orjson.dumps(document, option=orjson.OPT_INDENT_2))
+            self._write(f"{OBJECTS}/{name}", msgspec.json.format(msgspec.json.encode(document), indent=2))
             if not (more := page["metadata"].get("continue")):
                 return
             params["continue"] = more
@@ -225,7 +229,8 @@ class _Collector:
     async def _dump_logs(self, connection: Connection) -> None:
         namespace = self._sources.options.namespace
         selector = {"labelSelector": f"app in ({','.join(PARTS)})"}
-        pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector, timeout=_SECONDS))
+        body = await connection.request("GET", POD.path(namespace), params=selector, timeout=_SECONDS)
+        pods = msgspec.json.decode(body)
         if not pods["items"]:
             raise InputError(f"no pods of ovnbridge in namespace {namespace} (select another with -n)")
         for pod in pods["items"]:

@@ -38,16 +38,24 @@ def describe(state: ControllerState, row: Row) -> list[str]:
 def origin_of(state: ControllerState, table: str, key: str | tuple[str | int, ...]) -> str:
     """Name the object that requests a row."""
     owner = state.engine.desired.row_owner(table, key)
-    return f"{_KINDS.get(owner.unit, owner.unit)} {owner.key}" if owner is not None else "a row that no object defines"
+    if owner is None:
+        return "a row that no object defines"
+    return f"{_KINDS.get(owner.unit, owner.unit)} {owner.key}"
 
 
 def of_object(state: ControllerState, kind: str, key: str) -> list[str]:
     """Return the translations of a rule, those that use an OvnEip, or those that apply to a pod."""
     if kind == "Pod":
         return _of_pod(state, key)
-    rules = [(user.kind, user.key) for user in users(Reader(state.engine), key)] if kind == "OvnEip" else [(kind, key)]
-    units = (UnitKey(RULES[rule], name) for rule, name in rules if rule in RULES)
-    return [text for unit in units for row in _rows_of_unit(state, unit) for text in describe(state, row)]
+    rules = [(kind, key)]
+    if kind == "OvnEip":
+        rules = [(user.kind, user.key) for user in users(Reader(state.engine), key)]
+    texts: list[str] = []
+    for rule, name in rules:
+        if rule in RULES:
+            for row in _rows_of_unit(state, UnitKey(RULES[rule], name)):
+                texts += describe(state, row)
+    return texts
 
 
 def _rows_of_unit(state: ControllerState, unit: UnitKey) -> Iterator[Row]:
@@ -56,7 +64,7 @@ def _rows_of_unit(state: ControllerState, unit: UnitKey) -> Iterator[Row]:
 
 def _of_pod(state: ControllerState, key: str) -> list[str]:
     desired = state.engine.desired
-    texts = []
+    texts: list[str] = []
     ports = (row.key for row in _rows_of_unit(state, UnitKey("pod", key)) if row.table == "Logical_Switch_Port")
     for lease in (state.world.get("IP", str(port)) for port in ports):
         subnet = state.world.get("Subnet", lease.spec.subnet) if isinstance(lease, IP) else None
@@ -65,14 +73,16 @@ def _of_pod(state: ControllerState, key: str) -> list[str]:
         hosts = [host for host in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if host]
         rows = (desired.row(*row_key) for row_key in desired.row_keys() if row_key[0] in ("NAT", "Load_Balancer"))
         for row in filter(None, rows):
-            texts += describe(state, row) if _applies(row, subnet.spec.vpc, hosts) else []
+            if _applies(row, subnet.spec.vpc, hosts):
+                texts += describe(state, row)
     return sorted(texts)
 
 
 def _applies(row: Row, vpc: str, hosts: list[str]) -> bool:
     if row.table == "NAT":
         logical = str(row.key[-1])
-        covers = any(address.contains(logical, host) for host in hosts) if "/" in logical else logical in hosts
+        is_cidr = "/" in logical
+        covers = any(address.contains(logical, host) for host in hosts) if is_cidr else logical in hosts
         return row.key[0] == vpc and covers
     vips = row.columns.get("vips")
     ids = row.columns.get("external_ids")

@@ -166,7 +166,8 @@ class Uninstaller:
         await self._stop(_WRITERS)
         await self._stop([*_AGENTS, _OVN_CONTROLLER])
         await self._stop(_CENTRAL)
-        if "ovnbridge" in image:  # Kube-OVN's rules stay until ovnbridge's agents have installed theirs
+        # Kube-OVN's rules stay until ovnbridge's agents have installed theirs.
+        if image is not None and "ovnbridge" in image:
             await self._clean_nodes(image, "--keep-pods")
         switch = await self._app_label(*_SWITCH)
         await self._delete(_SWITCH, propagation="Orphan")  # the next DaemonSet of that name adopts its pods
@@ -176,8 +177,8 @@ class Uninstaller:
             await self._patch(POD, self._namespace, pod["metadata"]["name"], outdated)
         await self._delete(*_OWN)
 
-    async def _image(self) -> str:
-        """Return the agents' image, which contains the cleanup command, or "" if no workload is left.
+    async def _image(self) -> str | None:
+        """Return the agents' image, which contains the cleanup command, or None if no workload is left.
 
         If an earlier run removed the agents but did not clean the nodes, a remaining workload supplies the image.
         """
@@ -188,7 +189,7 @@ class Uninstaller:
             except ApiError as error:
                 if error.status != 404:
                     raise
-        return ""
+        return None
 
     async def _host_directories(self) -> dict[str, str]:
         """Return the host directories that the installed workloads mount, by the cleaner's volume names."""
@@ -200,26 +201,30 @@ class Uninstaller:
                 if error.status != 404:
                     raise
                 continue
-            paths = {one["name"]: one["hostPath"]["path"] for one in pod.get("volumes", ()) if "hostPath" in one}
-            for mount in (mount for one in pod["containers"] for mount in one.get("volumeMounts", ())):
-                if mount["mountPath"] in _MOUNTS and mount["name"] in paths:
-                    directories[_MOUNTS[mount["mountPath"]]] = paths[mount["name"]]
+            volumes = pod.get("volumes", ())
+            paths = {volume["name"]: volume["hostPath"]["path"] for volume in volumes if "hostPath" in volume}
+            for container in pod["containers"]:
+                for mount in container.get("volumeMounts", ()):
+                    if mount["mountPath"] in _MOUNTS and mount["name"] in paths:
+                        directories[_MOUNTS[mount["mountPath"]]] = paths[mount["name"]]
         return directories
 
     async def _stop(self, workloads: Sequence[tuple[Resource, str]]) -> None:
         """Delete workloads and wait until their pods are gone."""
         self._report_step(f"stopping {', '.join(sorted({name for _, name in workloads}))}")
-        apps = {await self._app_label(kind, name) for kind, name in workloads} - {""}
+        labels = [await self._app_label(kind, name) for kind, name in workloads]
+        apps = set(filter(None, labels))
         await self._delete(*workloads)
         if apps:
             await self._wait_until("their pods are gone", lambda: self._pods(apps), lambda pods: not pods)
 
-    async def _app_label(self, kind: Resource, name: str) -> str:
+    async def _app_label(self, kind: Resource, name: str) -> str | None:
+        """Return the label `app` of a workload's pods, or None if the workload does not exist."""
         try:
             workload = await self._connection.get(kind, self._namespace, name)
         except ApiError as error:
             if error.status == 404:
-                return ""
+                return None
             raise
         return str(workload["spec"]["selector"]["matchLabels"]["app"])
 
@@ -408,25 +413,26 @@ def _run(values: argparse.Namespace) -> int:
     if values.node:
         from ovnbridge.node.uninstall import clean_node, clean_rules
 
-        for step in clean_rules() if values.keep_pods else clean_node(values.cni_conf_dir, values.cni_bin_dir):
+        cleanup = clean_rules() if values.keep_pods else clean_node(values.cni_conf_dir, values.cni_bin_dir)
+        for step in cleanup:
             report_step(step)
         done = True
         message = ""
     elif not values.yes:
-        what = "and no pod can start until one is installed" if values.keep_pods else "with all subnets and addresses"
+        effect = "and no pod can start until one is installed" if values.keep_pods else "with all subnets and addresses"
         done = False
-        message = f"This removes the network from the cluster, {what}. Add --yes to proceed."
+        message = f"This removes the network from the cluster, {effect}. Add --yes to proceed."
     else:
         done, message = asyncio.run(_uninstall(values, report_step))
     result = Result(Outcome(done, steps, message), lambda outcome: outcome.message.splitlines(), 0 if done else FAILED)
     return show(result, values.output)
 
 
-async def _other_namespace(connection: Connection, namespace: str) -> str:
+async def _other_namespace(connection: Connection, namespace: str) -> str | None:
     """Return a namespace that has the node agents, if this one has none. Raises ApiError."""
     agents = await connection.list(DAEMON_SET, params={"fieldSelector": "metadata.name=kube-ovn-cni"})
     namespaces = {agent["metadata"]["namespace"] for agent in agents["items"]}
-    return "" if namespace in namespaces else min(namespaces, default="")
+    return None if namespace in namespaces else min(namespaces, default=None)
 
 
 async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], None]) -> tuple[bool, str]:
@@ -435,10 +441,14 @@ async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], No
         try:
             namespace = values.namespace or os.environ.get("POD_NAMESPACE") or "kube-system"
             # In a wrong namespace, the command would delete all subnets and addresses under the running components.
-            if not values.namespace and (other := await _other_namespace(connection, namespace)):
+            other = None if values.namespace else await _other_namespace(connection, namespace)
+            if other:
                 return False, f"ovnbridge uninstall: the agents run in {other}, not in {namespace}. Give --namespace."
             uninstaller = Uninstaller(connection, namespace, report_step)
-            await (uninstaller.hand_over() if values.keep_pods else uninstaller.run())
+            if values.keep_pods:
+                await uninstaller.hand_over()
+            else:
+                await uninstaller.run()
         finally:
             await connection.close()
     except (ApiError, TimeoutError) as error:

@@ -60,7 +60,8 @@ def foreign_rows(facts: Facts) -> Iterator[Finding]:
                 groups[_foreign_row_origin(facts, table, key, ActualRow("", row, None))].append(key_text(key))
         for origin, keys in sorted(groups.items()):
             check, words, action = _FOREIGN[origin]
-            yield Finding(check, "note", tuple(f"{table} {n}" for n in sorted(keys)), f"{len(keys)} {words}", action)
+            objects = tuple(f"{table} {name}" for name in sorted(keys))
+            yield Finding(check, "note", objects, f"{len(keys)} {words}", action)
     for table, count in sorted(facts.unread.items()):
         words, action = _FOREIGN["unbuilt"][1:]
         yield Finding("foreign-rows", "note", (table,), f"{count} {words}", action)
@@ -154,9 +155,10 @@ def version_mismatches(facts: Facts) -> Iterator[Finding]:
 def _nodes_of_chassis(facts: Facts) -> Mapping[str, str]:
     """Map chassis names to nodes, by the node's chassis annotation or else by host name."""
     nodes = facts.all("Node")
-    annotated = {
-        chassis: name for name, node in nodes.items() if (chassis := node.metadata.annotation(annotation("chassis")))
-    }
+    annotated = {}
+    for name, node in nodes.items():
+        if chassis := node.metadata.annotation(annotation("chassis")):
+            annotated[chassis] = name
     hosts = facts.southbound.chassis if facts.southbound is not None else {}
     return {name: annotated.get(name, host) for name, host in hosts.items() if name in annotated or host in nodes}
 
@@ -212,9 +214,10 @@ def failing_conditions(facts: Facts) -> Iterator[Finding]:
 
 def gateways_not_ready(facts: Facts) -> Iterator[Finding]:
     """Report NAT gateways that do not forward, or have no working standby. The kind has no conditions."""
-    for one in (one for one in facts.gateways if one.problem):
-        action = f"see `kubectl describe vpc-nat-gateway {one.name}`"
-        yield Finding("gateway-not-ready", "warning", (f"{one.kind} {one.name}",), one.problem, action)
+    for gateway in facts.gateways:
+        if gateway.problem:
+            action = f"see `kubectl describe vpc-nat-gateway {gateway.name}`"
+            yield Finding("gateway-not-ready", "warning", (f"{gateway.kind} {gateway.name}",), gateway.problem, action)
 
 
 def refusals(facts: Facts) -> Iterator[Finding]:
@@ -253,9 +256,11 @@ def stuck_deletions(facts: Facts) -> Iterator[Finding]:
             message = f"deletion was requested at {value.metadata.deletion_timestamp}; {waits}"
             finding = facts.remedied("stuck-deletion", "warning", (f"{kind} {key}", *users[:5]), message, (kind, key))
             if not finding.about:
-                finalizers = ", ".join(value.metadata.finalizers)
-                action = f"its finalizers are {finalizers}: the controllers that added them must remove them"
-                action = _COMPLETION[kind] if users else action
+                if users:
+                    action = _COMPLETION[kind]
+                else:
+                    finalizers = ", ".join(value.metadata.finalizers)
+                    action = f"its finalizers are {finalizers}: the controllers that added them must remove them"
                 finding = msgspec.structs.replace(finding, action=action)
             yield finding
 
@@ -268,7 +273,7 @@ _COMPLETION: Final = {
     "Vpc": "deletion completes when these subnets are deleted",
     "IP": "deletion completes when the pod has terminated",
 }
-"""What completes a deletion, for each kind that `_users` handles."""
+"""What completes a deletion, for each kind that `_objects_using` handles."""
 
 
 def _objects_using(facts: Facts, kind: str, key: str) -> list[str]:
@@ -352,7 +357,10 @@ def examine(facts: Facts) -> list[Finding]:
     A rejection is omitted if `pod-without-lease` includes it, and drift is omitted if another finding names the same
     write.
     """
-    findings = [finding for check in CHECKS if check not in (refusals, drift) for finding in check(facts)]
+    findings: list[Finding] = []
+    for check in CHECKS:
+        if check not in (refusals, drift):
+            findings += check(facts)
     reported = {finding.objects[0] for finding in findings if finding.check == "pod-without-lease"}
     findings += [finding for finding in refusals(facts) if finding.objects[0] not in reported]
     written = {finding.about for finding in findings if finding.about}
@@ -361,6 +369,15 @@ def examine(facts: Facts) -> list[Finding]:
 
 def examine_objects(facts: Facts) -> list[Finding]:
     """Run the checks that need only Kubernetes objects and no database."""
-    checks = (double_addresses, subnets_nearly_full, doctor_limits.unsupported_settings, failing_conditions, refusals)
-    more = (gateways_not_ready, stuck_deletions, conflicts, _duplicate_chassis)
-    return [finding for check in (*checks, *more) for finding in check(facts)]
+    checks = (
+        double_addresses,
+        subnets_nearly_full,
+        doctor_limits.unsupported_settings,
+        failing_conditions,
+        refusals,
+        gateways_not_ready,
+        stuck_deletions,
+        conflicts,
+        _duplicate_chassis,
+    )
+    return [finding for check in checks for finding in check(facts)]

@@ -37,7 +37,8 @@ def tunnel_keys_low(facts: Facts) -> Iterator[Finding]:
 
 def cluster_size(facts: Facts) -> Iterator[Finding]:
     """Report sizes at which OVN becomes slow, and the setting that helps."""
-    if (ports := len(facts.ports())) >= LARGE_CLUSTER and not facts.options.large:
+    ports = len(facts.ports())
+    if ports >= LARGE_CLUSTER and not facts.options.large:
         message = f"NB has {ports} ports in the standard layout, in which each change costs OVN more CPU"
         action = "Set the chart value ovnbridge.nbLayout to large. See docs/operations/sizing.md"
         yield Finding("cluster-size", "note", ("Vpc " + facts.options.cluster_router,), message, action)

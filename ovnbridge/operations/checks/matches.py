@@ -16,8 +16,14 @@ Rows = Mapping[str, Mapping[Key, Mapping[str, Any]]]
 
 def switches_of_ports(replica: Replica) -> dict[str, str]:
     """Return the switch of each port by the port's UUID, as far as the ports name it."""
-    ports = (replica.find("Logical_Switch_Port", key) for key in replica.keys("Logical_Switch_Port"))
-    return {port.uuid: switch for port in ports if port is not None and (switch := external_id(port, "ls"))}
+    switches = {}
+    for key in replica.keys("Logical_Switch_Port"):
+        port = replica.find("Logical_Switch_Port", key)
+        if port is None:
+            continue
+        if switch := external_id(port, "ls"):
+            switches[port.uuid] = switch
+    return switches
 
 
 def discarded(rows: Rows, switch_of: Mapping[str, str]) -> Iterator[tuple[str, Key, str]]:
@@ -38,7 +44,8 @@ def discarded(rows: Rows, switch_of: Mapping[str, str]) -> Iterator[tuple[str, K
                 if applied and name not in sets and match.group_of_set(name) not in groups:
                     yield table, key, f"address set ${name} does not exist"
             for name in names.port_groups:
-                if name not in unknown and (lacking := sorted(applied - present.get(name, set()))):
+                lacking = sorted(applied - present.get(name, set()))
+                if lacking and name not in unknown:
                     why = f"has no port on {', '.join(lacking)}" if name in groups else "does not exist"
                     yield table, key, f"port group @{name} {why}"
 

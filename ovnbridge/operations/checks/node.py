@@ -116,7 +116,8 @@ def cni_configuration(facts: Facts, node: NodeFacts) -> _Found:
     """Report the CNI configuration in force, unless it is the default one, and what keeps its plug-ins from working."""
     cni = node.cni
     where = (f"Node {node.name}",)
-    if not cni.file or (cni.plugins in (("kube-ovn",), ("kube-ovn", "portmap")) and not cni.missing):
+    is_default = cni.plugins in (("kube-ovn",), ("kube-ovn", "portmap")) and not cni.missing
+    if not cni.file or is_default:
         return
     runs = f"the container runtime uses {cni.file}, which runs {', '.join(cni.plugins) or 'no plug-in'}"
     if cni.missing:
@@ -128,7 +129,9 @@ def cni_configuration(facts: Facts, node: NodeFacts) -> _Found:
         return
     if node.userspace:
         yield Finding("cilium-bypassed", "error", where, USERSPACE, "use the kernel datapath")
-    subnets = [one for one in facts.all("Subnet").values() if isinstance(one, Subnet) and is_ovn(one.spec.provider)]
+    subnets = [
+        subnet for subnet in facts.all("Subnet").values() if isinstance(subnet, Subnet) and is_ovn(subnet.spec.provider)
+    ]
     for first, second in itertools.combinations(subnets, 2):
         with suppress(ValueError):  # The Subnet's own status reports a malformed CIDR.
             if first.spec.vpc != second.spec.vpc and overlaps(first.spec.cidr_block, second.spec.cidr_block):
@@ -199,17 +202,19 @@ def mtu(facts: Facts, node: NodeFacts) -> _Found:
     node_link = node.links.get(NODE_INTERFACE)
     for port in node.ports:
         link = node.links.get(port.name)
-        found = by_name.get(port.iface_id)
-        if link is None or found is None or not link.mtu:
+        if link is None or port.iface_id not in by_name or not link.mtu:
             continue
-        key, pod = found
+        key, pod = by_name[port.iface_id]
         name = pod_note(pod, "logical_switch")
         subnet = facts.all("Subnet").get(name)
         if not isinstance(subnet, Subnet) or (subnet.spec.vlan and not subnet.spec.mtu):
             continue
-        wanted, source = (
-            (subnet.spec.mtu, f"subnet {name}") if subnet.spec.mtu else (node_link.mtu if node_link else 0, "ovn0")
-        )
+        if subnet.spec.mtu:
+            wanted = subnet.spec.mtu
+            source = f"subnet {name}"
+        else:
+            wanted = node_link.mtu if node_link else 0
+            source = "ovn0"
         if wanted and link.mtu != wanted:
             message = f"the interface has MTU {link.mtu}, {source} has {wanted}"
             where = (f"Pod {key}", f"Link {link.name}")

@@ -60,9 +60,8 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
     host = await asyncio.to_thread(host_kernel.read)
     facts = NodeFacts(name=node.metadata.name, host=host, links=host.links)
     if agent_port:
-        facts = msgspec.structs.replace(
-            facts, agent=await _agent_problem(agent_port), cni=await _cni_in_force(agent_port)
-        )
+        problem = await _agent_problem(agent_port)
+        facts = msgspec.structs.replace(facts, agent=problem or "", cni=await _cni_in_force(agent_port))
     database = Database(name="Open_vSwitch", remotes=[remote], columns=COLUMNS, leader_only=False)
     try:
         async with loaded(database, [remote]):
@@ -83,8 +82,8 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
         kernel=await _pending_changes(cluster, _guessed_options(cluster, node, ids), database, agent_port),
         mtu_request=requests.get(NODE_INTERFACE, 0),
         links=await asyncio.to_thread(_with_links, host, ports),
-        controller=await _controller_status(),
-        offload=await _offload_summary(remote),
+        controller=await _controller_status() or "",
+        offload=await _offload_summary(remote) or "",
     )
 
 
@@ -135,13 +134,13 @@ def _with_links(host: HostState, ports: tuple[Port, ...]) -> dict[str, HostLink]
     return links
 
 
-async def _agent_problem(port: int) -> str:
-    """Return why the agent is not ready, or "" if it is."""
+async def _agent_problem(port: int) -> str | None:
+    """Return why the agent is not ready, or None if it is."""
     try:
         await ask_agent(port, "GET", "/readyz", _AGENT_SECONDS)
     except InputError as error:
         return str(error)
-    return ""
+    return None
 
 
 async def _cni_in_force(port: int) -> InForce:
@@ -152,24 +151,25 @@ async def _cni_in_force(port: int) -> InForce:
         return InForce()
 
 
-async def _offload_summary(remote: str) -> str:
-    """Return what became of the datapath flows, or "" unless Open vSwitch has `hw-offload`."""
+async def _offload_summary(remote: str) -> str | None:
+    """Return what became of the datapath flows, or None unless Open vSwitch has `hw-offload`."""
     database = Database(name="Open_vSwitch", remotes=[remote], columns=_SETTINGS, leader_only=False)
     try:
         async with loaded(database, [remote]):
             pass
         if all(row["other_config"].get("hw-offload") != "true" for row in database.rows["Open_vSwitch"].values()):
-            return ""
+            return None
         control = control_socket(Path(remote.removeprefix("unix:")).parent, "ovs-vswitchd")
-        return _offload.summary(_offload.count(await ask(control, "dpctl/dump-flows", "-m", seconds=SECONDS)))
+        flows = await ask(control, "dpctl/dump-flows", "-m", seconds=SECONDS)
+        return _offload.summary(_offload.count(flows))
     except Unreadable:
-        return ""
+        return None
     except ControlError as error:
         return f"the datapath flows cannot be read: {error}"
 
 
-async def _controller_status() -> str:
-    """Return the output of `ovn-appctl -t ovn-controller connection-status`, or "" if there is none."""
+async def _controller_status() -> str | None:
+    """Return the output of `ovn-appctl -t ovn-controller connection-status`, or None without that program."""
     try:
         process = await asyncio.create_subprocess_exec(
             *("ovn-appctl", f"--timeout={int(SECONDS)}", "-t", "ovn-controller", "connection-status"),
@@ -177,6 +177,6 @@ async def _controller_status() -> str:
             stderr=asyncio.subprocess.DEVNULL,
         )
     except FileNotFoundError:
-        return ""
+        return None
     output, _ = await process.communicate()
     return output.decode(errors="replace").strip()

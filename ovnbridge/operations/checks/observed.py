@@ -68,8 +68,9 @@ def _is_silent(observer: Observer) -> bool:
 
 def node_ports_down(facts: Facts) -> Iterator[Finding]:
     """Report nodes whose `ovn0` port is not up."""
-    for name in sorted(facts.all("Node")) if facts.southbound is not None else ():
-        assert facts.southbound is not None
+    if facts.southbound is None:
+        return
+    for name in sorted(facts.all("Node")):
         binding = facts.southbound.bindings.get(node_port_name(name))
         if binding is not None and not binding.up and name in facts.southbound.chassis.values():
             objects = (f"Node {name}", f"Port_Binding {node_port_name(name)}")

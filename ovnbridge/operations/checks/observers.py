@@ -12,7 +12,6 @@ from typing import Any, Final, Literal
 
 import aiohttp
 import msgspec
-import orjson
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.address import host_family, host_port
@@ -40,9 +39,11 @@ async def observed(facts: Facts, connection: Connection, namespace: str, agent_p
     """Add `observers` and `pod_warnings` to a snapshot. `agent_port` 0 skips all nodes. Raises InputError."""
     selector = {"labelSelector": "app in (kube-ovn-cni,kube-ovn-pinger,kube-ovn-speaker)"}
     try:
-        pods = orjson.loads(await connection.request("GET", POD.path(namespace), params=selector))["items"]
+        listed = await connection.request("GET", POD.path(namespace), params=selector)
     except ApiError as error:
         raise InputError(f"the Kubernetes API: {error.message}") from error
+    pods = msgspec.json.decode(listed)["items"]
+    to_ask = _observers(facts, pods, agent_port) if agent_port else ()
     timeout = aiohttp.ClientTimeout(total=_SECONDS, sock_connect=_CONNECT_SECONDS)
     room = asyncio.Semaphore(_AT_ONCE)
     async with aiohttp.ClientSession(timeout=timeout, connector=aiohttp.TCPConnector(limit=0)) as session:
@@ -51,7 +52,7 @@ async def observed(facts: Facts, connection: Connection, namespace: str, agent_p
             async with room:
                 return await ask(session, observer)
 
-        observers = await asyncio.gather(*map(in_turn, _observers(facts, pods, agent_port) if agent_port else ()))
+        observers = await asyncio.gather(*map(in_turn, to_ask))
     warnings = await _pod_warnings(facts, connection)
     return msgspec.structs.replace(facts, observers=tuple(observers), pod_warnings=warnings)
 
@@ -106,13 +107,17 @@ async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
 async def _pod_warnings(facts: Facts, connection: Connection) -> dict[str, str]:
     """Return the latest network warning of each pod that has not started."""
     waiting = {pod.metadata.uid: key for key, pod in starting(facts)}
+    if not waiting:
+        return {}
     events: list[Mapping[str, Any]] = []
-    for reason in _REASONS if waiting else ():
+    for reason in _REASONS:
         try:
             page = await connection.request("GET", EVENT.path(), params={"fieldSelector": f"reason={reason}"})
         except ApiError as error:
             raise InputError(f"events cannot be read: {error.message}") from error
-        events += [event for event in orjson.loads(page)["items"] if event["involvedObject"].get("uid") in waiting]
+        for event in msgspec.json.decode(page)["items"]:
+            if event["involvedObject"].get("uid") in waiting:
+                events.append(event)
     events.sort(key=lambda event: str(event.get("lastTimestamp") or event.get("eventTime") or ""))
     return {
         waiting[event["involvedObject"]["uid"]]: f"{event['reason']}: {event.get('message', '')}" for event in events

@@ -24,6 +24,8 @@ _MOVE: Final = (
 )
 _OF_THE_SUBNET: Final = ("u2o-interconnection.", "mcast-querier.")
 _STICKY_TYPES: Final = ("StatefulSet", "VirtualMachine")
+_Holders = dict[tuple[str, str], list[str]]
+"""The objects that have an address, by subnet and address."""
 
 
 def hosts(*texts: str) -> Iterator[str]:
@@ -56,35 +58,49 @@ def lease_name(facts: Facts, pod: Pod) -> str:
 
 def double_addresses(facts: Facts) -> Iterator[Finding]:
     """Report addresses that are duplicated in a subnet: among IP objects and Vips, pod annotations, or switch ports."""
-    leases: dict[tuple[str, str], list[str]] = defaultdict(list)
+    yield from _doubled("double-lease", _lease_holders(facts), _MOVE)
+    yield from _doubled("double-pod-address", _pod_holders(facts), _MOVE)
+    action = "the controller derives ports from IP objects; if this persists, see double-lease"
+    yield from _doubled("double-port-address", _port_holders(facts), action)
+
+
+def _lease_holders(facts: Facts) -> _Holders:
+    holders: _Holders = defaultdict(list)
     for name, ip in facts.all("IP").items():
         lease = lease_value(ip)
-        for text in hosts(lease.v4, lease.v6) if occupies(ip) else ():
-            leases[ip.spec.subnet, text].append(f"IP {name}")
-    takers = {pod.metadata.annotation(annotation("vip")) for _, pod in connected(facts)}
+        if occupies(ip):
+            for text in hosts(lease.v4, lease.v6):
+                holders[ip.spec.subnet, text].append(f"IP {name}")
+    taken_vips = {pod.metadata.annotation(annotation("vip")) for _, pod in connected(facts)}
     for name, vip in facts.all("Vip").items():
-        if name not in takers and not vip.metadata.label(LABEL_IP_RESERVED):
-            for text in sorted({*hosts(vip.spec.v4_ip, vip.spec.v6_ip, vip.status.v4_ip, vip.status.v6_ip)}):
-                leases[vip.spec.subnet, text].append(f"Vip {name}")
-    yield from _doubled("double-lease", leases, _MOVE)
-    pods: dict[tuple[str, str], list[str]] = defaultdict(list)
+        if name not in taken_vips and not vip.metadata.label(LABEL_IP_RESERVED):
+            addresses = {*hosts(vip.spec.v4_ip, vip.spec.v6_ip, vip.status.v4_ip, vip.status.v6_ip)}
+            for text in sorted(addresses):
+                holders[vip.spec.subnet, text].append(f"Vip {name}")
+    return holders
+
+
+def _pod_holders(facts: Facts) -> _Holders:
+    holders: _Holders = defaultdict(list)
     for key, pod in connected(facts):
-        moving = any(name.startswith("kubevirt.io/migrationJob") for name in pod.metadata.all_annotations())
+        migrating = any(name.startswith("kubevirt.io/migrationJob") for name in pod.metadata.all_annotations())
         subnet = pod_note(pod, "logical_switch")
-        if pod_note(pod, "allocated") == "true" and not moving:
+        if pod_note(pod, "allocated") == "true" and not migrating:
             for text in hosts(pod_note(pod, "ip_address")):
-                pods[subnet, text].append(f"Pod {key}")
-    yield from _doubled("double-pod-address", pods, _MOVE)
-    ports: dict[tuple[str, str], list[str]] = defaultdict(list)
+                holders[subnet, text].append(f"Pod {key}")
+    return holders
+
+
+def _port_holders(facts: Facts) -> _Holders:
+    holders: _Holders = defaultdict(list)
     for port, row in facts.ports().items():
-        for text in hosts(*_port_addresses(row)) if not row.get("type") else ():
-            ports[_external_id(row, "ls"), text].append(f"Logical_Switch_Port {key_text(port)}")
-    yield from _doubled(
-        "double-port-address", ports, "the controller derives ports from IP objects; if this persists, see double-lease"
-    )
+        if not row.get("type"):
+            for text in hosts(*_port_addresses(row)):
+                holders[_external_id(row, "ls"), text].append(f"Logical_Switch_Port {key_text(port)}")
+    return holders
 
 
-def _doubled(check: Check, holders_by_address: Mapping[tuple[str, str], list[str]], action: str) -> Iterator[Finding]:
+def _doubled(check: Check, holders_by_address: _Holders, action: str) -> Iterator[Finding]:
     for (subnet, text), holders in sorted(holders_by_address.items()):
         if len(holders) > 1:
             message = f"{text} of subnet {subnet or '?'} is held {len(holders)} times"
@@ -187,9 +203,9 @@ def _port_addresses(row: Mapping[str, Any]) -> Iterator[str]:
         yield from str(element).split()[1:]
 
 
-def _is_ovn_subnet(facts: Facts, subnet: str) -> bool:
-    found = facts.all("Subnet").get(subnet)
-    return is_ovn(found.spec.provider if found is not None else "")
+def _is_ovn_subnet(facts: Facts, name: str) -> bool:
+    subnet = facts.all("Subnet").get(name)
+    return is_ovn(subnet.spec.provider if subnet is not None else "")
 
 
 def ports_without_pod(facts: Facts) -> Iterator[Finding]:

@@ -85,7 +85,9 @@ def _has_records(node: NodeRecords) -> bool:
 
 def _covered_since(node: NodeRecords, wanted: FlowFilter) -> datetime:
     assert node.since is not None
-    application = node.since if wanted.verdict in ("", "allowed") else node.drops_since or node.since
+    application = node.since
+    if wanted.verdict not in ("", "allowed"):
+        application = node.drops_since or node.since
     if wanted.traffic == APPLICATION:
         return application
     probes = node.probes_since or node.since
@@ -117,7 +119,9 @@ def statements(nodes: Sequence[NodeRecords], wanted: FlowFilter) -> Iterator[str
 
 
 def _nodes_text(nodes: Sequence[NodeRecords]) -> str:
-    return f"all {len(nodes)} nodes" if len(nodes) != 1 else nodes[0].node or "one node"
+    if len(nodes) == 1:
+        return nodes[0].node or "one node"
+    return f"all {len(nodes)} nodes"
 
 
 def _periods(nodes: Iterable[NodeRecords]) -> Iterator[str]:

@@ -86,9 +86,10 @@ class Tally:
             counts.nodes += (flow.node,)
         is_repeated = flow.handshake == "unanswered"
         if flow.direction == "egress":
-            counts.left += 0 if is_repeated and counts.left else 1
-        else:
-            counts.arrived += 0 if is_repeated and counts.arrived else 1
+            if not (is_repeated and counts.left):
+                counts.left += 1
+        elif not (is_repeated and counts.arrived):
+            counts.arrived += 1
 
     def _identity(self, end: Endpoint) -> Hashable:
         if not end.pod:
@@ -127,8 +128,10 @@ class Tally:
     def _ends_within_limit(self, flow: Flow) -> tuple[Endpoint, Endpoint]:
         if self._outside[self._outside_group(flow)] < MOST_OUTSIDE:
             return flow.source, flow.destination
-        further = Endpoint(address="::/0" if ":" in flow.source.address else "0.0.0.0/0")
-        return (further, flow.destination) if _is_outside(flow.source) else (flow.source, further)
+        any_address = Endpoint(address="::/0" if ":" in flow.source.address else "0.0.0.0/0")
+        if _is_outside(flow.source):
+            return any_address, flow.destination
+        return flow.source, any_address
 
     def passed(self) -> list[Seen]:
         """Return the connections that no ACL dropped, and whose first packet was recorded."""

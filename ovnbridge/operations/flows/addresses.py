@@ -56,14 +56,17 @@ class Addresses(Directory):
 
     def of_pods(self, namespace: str, name: str) -> frozenset[str]:
         """Return all addresses that the pods of a namespace have or had. `name` selects a pod or a workload."""
-        known = (holder for holders in self._holders.values() for holder in holders.values())
-        current = (self._of_ip(self._world.get("IP", key)) for key in self._world.keys("IP"))
-        return frozenset(
-            text
-            for holder in (*known, *filter(None, current))
-            if namespace in ("", holder.namespace) and name in ("", holder.pod, holder.workload)
-            for text in holder.addresses
-        )
+        holders: list[Holder] = []
+        for known in self._holders.values():
+            holders += known.values()
+        for key in self._world.keys("IP"):
+            if current := self._of_ip(self._world.get("IP", key)):
+                holders.append(current)
+        addresses: set[str] = set()
+        for holder in holders:
+            if namespace in ("", holder.namespace) and name in ("", holder.pod, holder.workload):
+                addresses.update(holder.addresses)
+        return frozenset(addresses)
 
     def _holder(self, text: str, subnet: str, time: float) -> Holder | None:
         return nearest(self._holders.get(text, {}).values(), subnet, time) or super()._holder(text, subnet, time)

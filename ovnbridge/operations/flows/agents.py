@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 
 import aiohttp
 import msgspec
-import orjson
 
 from ovnbridge.kube._tokens import LIFETIME, request_token
 from ovnbridge.kube.connection import ApiError, Connection
@@ -157,6 +156,6 @@ class Agents:
 
 def _error_message(content: bytes) -> str:
     try:
-        return str(orjson.loads(content)["message"])
-    except (orjson.JSONDecodeError, KeyError, TypeError):
+        return str(msgspec.json.decode(content)["message"])
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, KeyError, TypeError):
         return content[:200].decode(errors="replace")

@@ -104,8 +104,10 @@ def _describe(page: FlowPage, wanted: FlowFilter) -> list[str]:
     if wanted.node and not nodes:
         raise InputError(f"--node {wanted.node}: there are no records of a node of this name")
     require_records(replace(page, nodes=nodes))
-    more = ["older flows are left out: raise --last, or narrow the filter"] if page.omitted else []
-    return [*statements(nodes, wanted), *more]
+    messages = list(statements(nodes, wanted))
+    if page.omitted:
+        messages.append("older flows are left out: raise --last, or narrow the filter")
+    return messages
 
 
 async def _exported_flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerator[Flow, None]:
@@ -116,7 +118,9 @@ async def _exported_flows(values: argparse.Namespace, wanted: FlowFilter) -> Asy
     messages = _describe(page, wanted)
     for flow in page.flows:
         yield flow
-    for message in (*([] if page.flows or page.omitted else [_NO_MATCH]), *messages, *files.warnings()):
+    if not page.flows and not page.omitted:
+        remark(_NO_MATCH)
+    for message in (*messages, *files.warnings()):
         remark(message)
 
 
@@ -141,4 +145,5 @@ async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerat
                 return
             await asyncio.sleep(_POLL_SECONDS)
             page = await reader.read(page.cursor, wanted, MOST_RECORDS)
-            messages, printed = list(shortcomings(page.nodes)), set(messages)
+            printed = set(messages)
+            messages = list(shortcomings(page.nodes))

@@ -153,9 +153,10 @@ class ClusterFlows:
                 node.asking = asyncio.create_task(self._agents.ask(agents[name], node_request))
         if asking := [node.asking for node in self._nodes.values() if node.asking is not None]:
             await asyncio.wait(asking, timeout=None if first else _PATIENCE)
-        await self._add(
-            [(name, record) for name, node in self._nodes.items() for record in self._take_answer(name, node)]
-        )
+        records = []
+        for name, node in self._nodes.items():
+            records += [(name, record) for record in self._take_answer(name, node)]
+        await self._add(records)
 
     def _abandon(self, node: _Node) -> None:
         if node.asking is not None:
@@ -173,12 +174,8 @@ class ClusterFlows:
             internal_ips = (entry.address for entry in node.status.addresses or () if entry.type == "InternalIP")
             if node.metadata.annotation(annotation("chassis")):  # an agent has run there
                 port = _probe_port(pod) if pod is not None else 0
-                yield Agent(
-                    name,
-                    next(filter(host_family, internal_ips), ""),
-                    port or self._port,
-                    pod.metadata.name if pod else "",
-                )
+                host = next(filter(host_family, internal_ips), "")
+                yield Agent(name, host, port or self._port, pod.metadata.name if pod else "")
 
     def _request(self, limit: int) -> Request:
         only = self._scope.only
@@ -236,7 +233,8 @@ class ClusterFlows:
         await self._rules.settle(time.monotonic())
         newest = self._newest(records)
         for count, (node, record) in enumerate(newest, 1):
-            if self._scope.only.matches(flow := self._flow_of(node, record)):
+            flow = self._flow_of(node, record)
+            if self._scope.only.matches(flow):
                 self._flows.append(flow)
                 self._cursor += 1
             if not count % _SLICE:
@@ -288,8 +286,9 @@ class ClusterFlows:
 def why_none(world: World) -> tuple[NodeState, str] | None:
     """Return why no node of a cluster has flow records, or None if a subnet has them."""
     subnets = filter(None, (world.get("Subnet", name) for name in world.keys("Subnet")))
-    sampled = [found for subnet in subnets if (found := sampling_of(subnet.metadata)) is not None]
-    if any(found.tunnel_key for found in sampled):
+    samplings = (sampling_of(subnet.metadata) for subnet in subnets)
+    sampled = [sampling for sampling in samplings if sampling is not None]
+    if any(sampling.tunnel_key for sampling in sampled):
         return None
     return ("no-sampling", NO_SAMPLING) if sampled else ("off", OFF)
 
@@ -312,7 +311,9 @@ def _node_records(name: str, answer: Answer, missed: int) -> NodeRecords:
         lost=answer.lost + missed,
         gaps=gaps,
     )
-    return replace(shown, state="paused", reason=_PAUSED) if gaps and gaps[-1].end is None else shown
+    if gaps and gaps[-1].end is None:
+        return replace(shown, state="paused", reason=_PAUSED)
+    return shown
 
 
 def _ring_starts(answer: Answer) -> dict[_Ring, datetime]:

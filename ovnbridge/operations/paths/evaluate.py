@@ -124,14 +124,19 @@ def _compare_number(name: str, relation: str, constants: Sequence[match.Constant
             raise Unreadable(name)
         order = _ORDER[relation]
         limit = constants[0].value
-        return lambda packet, sets: (value := field(packet)) is not None and order(value, limit)
+
+        def test_order(packet: Packet, sets: Sets) -> bool:
+            value = field(packet)
+            return value is not None and order(value, limit)
+
+        return test_order
 
     def test(packet: Packet, sets: Sets) -> bool:
         if (value := field(packet)) is None:
             return False
-        found = any(value & mask == number for number, mask in numbers)
-        found = found or any(sets.contains(one, packet.version, value) for one in address_sets)
-        return found == (relation == "==")
+        is_equal = any(value & mask == number for number, mask in numbers)
+        is_equal = is_equal or any(sets.contains(address_set, packet.version, value) for address_set in address_sets)
+        return is_equal == (relation == "==")
 
     return test
 
@@ -141,9 +146,12 @@ def _compare_low_bits(name: str, bits: int, constants: Sequence[match.Constant])
     if any(constant.kind != "number" for constant in constants):
         raise Unreadable(name)
     field = _field(name)
-    return lambda packet, sets: (
-        (value := field(packet)) is not None and any(value & bits & one.mask == one.value for one in constants)
-    )
+
+    def test(packet: Packet, sets: Sets) -> bool:
+        value = field(packet)
+        return value is not None and any(value & bits & constant.mask == constant.value for constant in constants)
+
+    return test
 
 
 def _field(name: str) -> Callable[[Packet], int | None]:
@@ -157,9 +165,7 @@ def _field(name: str) -> Callable[[Packet], int | None]:
         port = operator.attrgetter("source_port" if part == "src" else "port")
         return lambda packet: port(packet) if packet.protocol == protocol else None
     if protocol in ("icmp4", "icmp6") and part in ("type", "code"):
-        version = int(protocol[4])
-        echo = _ECHO[version] if part == "type" else (0, 0)
-        return lambda packet: echo[packet.reply] if (packet.protocol, packet.version) == ("icmp", version) else None
+        return _echo_field(int(protocol[4]), part)
     if name == "flags.loopback":
         return lambda packet: 0  # connections of a pod to itself are not evaluated
     if name in ("eth.dst", "arp.op", "arp.tpa"):
@@ -169,3 +175,15 @@ def _field(name: str) -> Callable[[Packet], int | None]:
     if name == "ip.proto":
         return lambda packet: _PROTOCOL_NUMBERS.get(packet.protocol, 1 if packet.version == 4 else 58)
     raise Unreadable(name)
+
+
+def _echo_field(version: int, part: str) -> Callable[[Packet], int | None]:
+    """Return a function that reads the ICMP type or code of an echo request or reply."""
+    of_request, of_reply = _ECHO[version] if part == "type" else (0, 0)
+
+    def read(packet: Packet) -> int | None:
+        if packet.protocol != "icmp" or packet.version != version:
+            return None
+        return of_reply if packet.reply else of_request
+
+    return read

@@ -36,16 +36,21 @@ class _NatGateway:
         reader = topology.reader
         self._outage = reader.query(nat_progress.outage, name)
         self._pod = next(iter(reader.query(nat_progress.placed, name)), nat_progress.Placed(""))
-        own = {host for one in plan.replicas for host in one.lan}
-        keys = {one.key for one in reader.query(nat_progress.placed, name)}
-        self.ports = [port for host in own for port in topology.holders(host) if port.owner in keys]
+        replica_hosts = {host for replica in plan.replicas for host in replica.lan}
+        keys = {pod.key for pod in reader.query(nat_progress.placed, name)}
+        self.ports: list[Port] = []
+        for host in replica_hosts:
+            self.ports += [port for port in topology.holders(host) if port.owner in keys]
         self._port = next((port for port in self.ports if port.owner == self._pod.key), None)
         self._rules: dict[Translation, str] = {}
         self.eips: dict[str, str] = {}
         bindings = []
         for kind in nat_progress.KINDS:
-            for obj in filter(None, (reader.get(kind, key) for key in sorted(reader.keys(kind)))):
-                for entry in entries(obj) if obj.metadata.label(GATEWAY) == name else ():
+            for key in sorted(reader.keys(kind)):
+                obj = reader.get(kind, key)
+                if obj is None or obj.metadata.label(GATEWAY) != name:
+                    continue
+                for entry in entries(obj):
                     if isinstance(entry, Binding):
                         bindings.append(entry)
                         self.eips |= dict.fromkeys(entry.hosts, f"{kind} {obj.metadata.name}")
@@ -53,7 +58,8 @@ class _NatGateway:
                         self._rules.setdefault(entry, f"{kind} {obj.metadata.name}")
         routes = Wanted(plan, tuple(bindings), tuple(self._rules)).routes()
         self._inside = {cidr: route.inner for cidr, route in routes.items()} | dict.fromkeys(plan.connected, True)
-        self._inside |= {str(address.network(text)): False for one in bindings for text in one.addresses}
+        for binding in bindings:
+            self._inside |= {str(address.network(text)): False for text in binding.addresses}
 
     def is_own(self, host: str) -> bool:
         """Return whether the gateway has an address in the VPC."""
@@ -89,22 +95,33 @@ class _NatGateway:
             yield self._leaving(before)
 
     def _destinations(self, flow: Flow) -> list[Translation]:
-        own = [one for one in self._rules if one.external == flow.target]
-        ports = [one for one in own if (one.kind, one.protocol, one.external_port) == (DNAT, flow.protocol, flow.port)]
-        return [one for one in own if one.kind == FIP][:1] or ports
+        """Return the floating IP of the packet's destination, or else the DNAT rules of its port."""
+        rules = [rule for rule in self._rules if rule.external == flow.target]
+        for rule in rules:
+            if rule.kind == FIP:
+                return [rule]
+        wanted = (DNAT, flow.protocol, flow.port)
+        return [rule for rule in rules if (rule.kind, rule.protocol, rule.external_port) == wanted]
+
+    def _sources(self, source: str) -> list[Translation]:
+        """Return the floating IP of a source address, or else the SNAT rules with the longest prefix."""
+        for rule in self._rules:
+            if rule.kind == FIP and rule.internal == source:
+                return [rule]
+        covering = [rule for rule in self._rules if rule.kind == SNAT and address.contains(rule.internal, source)]
+        longest = max((address.network(rule.internal).prefixlen for rule in covering), default=0)
+        return [rule for rule in covering if address.network(rule.internal).prefixlen == longest]
 
     def _leaving(self, before: Path) -> Passed:
         source = before.flow.source
-        ranges = [one for one in self._rules if one.kind == SNAT and address.contains(one.internal, source)]
-        longest = max((address.network(one.internal).prefixlen for one in ranges), default=0)
-        found = [one for one in self._rules if (one.kind, one.internal) == (FIP, source)][:1]
-        found = found or [one for one in ranges if address.network(one.internal).prefixlen == longest]
-        if not found:
+        rules = self._sources(source)
+        if not rules:
             text = f"in VpcNatGateway {self.name}: no IptablesSnatRule or IptablesFIPRule has the source {source}"
             return Passed(self._at(before).stopped("dropped", text))
-        rules, hosts = (" or ".join(each) for each in zip(*((self._rules[one], one.external) for one in found)))
-        note = f"SNAT by {rules}: the source becomes {hosts}"
-        return Passed(self._at(before, replace(before.flow, source=found[0].external), note), "outside")
+        owners = " or ".join(self._rules[rule] for rule in rules)
+        hosts = " or ".join(rule.external for rule in rules)
+        note = f"SNAT by {owners}: the source becomes {hosts}"
+        return Passed(self._at(before, replace(before.flow, source=rules[0].external), note), "outside")
 
     def _leads_inside(self, host: str) -> bool:
         cidrs = (cidr for cidr in self._inside if address.contains(cidr, host))
@@ -125,19 +142,21 @@ class Gateways:
         self._reader = reader = topology.reader
         plans = ((gateway.metadata.name, nat_workload.previous_plan(gateway)) for gateway in reader.all(VpcNatGateway))
         self._nat = [_NatGateway(topology, name, plan) for name, plan in plans if plan is not None]
-        self._egress = {
-            replica.port: (gateway, replica)
-            for gateway in reader.all(VpcEgressGateway)
-            for replica in reader.query(replicas, gateway.metadata.key)
-        }
+        self._egress: dict[str, tuple[VpcEgressGateway, Replica]] = {}
+        for gateway in reader.all(VpcEgressGateway):
+            for replica in reader.query(replicas, gateway.metadata.key):
+                self._egress[replica.port] = (gateway, replica)
 
     def from_vpc(self, path: Path, port: Port) -> list[Passed] | None:
         """Forward a packet that a port receives. Return None unless it is a gateway's, and the packet passes it."""
         if path.flow.target in port.addresses:
             return None
-        if (nat := next((one for one in self._nat if port in one.ports), None)) is not None:
-            return None if nat.is_own(path.flow.target) else list(nat.forward(path, from_vpc=True))
-        return [self._leaving(path, *self._egress[port.name])] if port.name in self._egress else None
+        for nat in self._nat:
+            if port in nat.ports:
+                return None if nat.is_own(path.flow.target) else list(nat.forward(path, from_vpc=True))
+        if port.name in self._egress:
+            return [self._leaving(path, *self._egress[port.name])]
+        return None
 
     def from_outside(self, path: Path) -> list[Passed] | None:
         """Forward a packet on the physical network. Return None unless its destination is an IptablesEIP."""

@@ -43,12 +43,8 @@ class Kernel:
     def handle(self, path: Path, origin: Origin) -> Iterator[Path | Forwarded]:
         """Yield a finished path or a forwarded packet for each backend that may receive the packet."""
         flow = path.flow
-        if (
-            origin == "ovn"
-            and flow.protocol == "tcp"
-            and flow.port in _DATABASES
-            and self._topology.node_at(flow.target)
-        ):
+        to_database = origin == "ovn" and flow.protocol == "tcp" and flow.port in _DATABASES
+        if to_database and self._topology.node_at(flow.target):
             yield self._stop(path, "the ports of OVN's databases are closed to pods")
         elif (service_and_port := self._service(flow)) is not None:
             yield from self._balance(path, origin, *service_and_port)
@@ -85,7 +81,8 @@ class Kernel:
         sender = self._topology.holder(flow.source, self._topology.default_vpc) if origin == "ovn" else None
         from_this_node = origin == "process" or (sender is not None and sender.node == self._name)
         to_cluster_ip = flow.target in cluster_addresses(service)
-        local = spec.internal_traffic_policy == "Local" if to_cluster_ip else spec.external_traffic_policy == "Local"
+        traffic_policy = spec.internal_traffic_policy if to_cluster_ip else spec.external_traffic_policy
+        local = traffic_policy == "Local"
         if local and (to_cluster_ip or not from_this_node):
             backends = self._topology.backends(service, port, flow.version, self._name)
         if not backends:
@@ -94,10 +91,9 @@ class Kernel:
             return
         # With policy Local there is no SNAT for external clients, nor for this node's processes at its own node ports.
         outside = origin == "wire" and not self._topology.node_at(flow.source)
-        keeps_source = (
-            local and not to_cluster_ip and (outside or (origin == "process" and flow.target in self._end.addresses))
-        )
-        if from_this_node and origin == "ovn" and flow.target in self._end.addresses:
+        to_node_port = flow.target in self._end.addresses
+        keeps_source = local and not to_cluster_ip and (outside or (origin == "process" and to_node_port))
+        if from_this_node and origin == "ovn" and to_node_port:
             path = path.limited(
                 f"egress rules cannot distinguish a node port of the pod's own node {self._name} "
                 "from a process on that node"
@@ -116,9 +112,10 @@ class Kernel:
         if flow.target in self._end.addresses:
             return path.via(Place("node", name, notes), text=f"to node {name}", receiver=f"node {name}")
         to: Literal["ovn", "wire"] = "ovn" if self._over_ovn0(flow, origin) else "wire"
-        source = (
-            self._source_on_ovn0(flow, origin, masquerade) if to == "ovn" else self._source_outside(flow, masquerade)
-        )
+        if to == "ovn":
+            source = self._source_on_ovn0(flow, origin, masquerade)
+        else:
+            source = self._source_outside(flow, masquerade)
         if source != flow.source:
             notes = (*notes, f"the source becomes {source}")
             if to == "ovn" and origin != "process" and source != self._end.address(flow.version):
@@ -154,7 +151,9 @@ class Kernel:
     def _source_outside(self, flow: Flow, masquerade: bool) -> str:
         subnet = self._subnet(flow.source)
         snat = subnet is not None and subnet.nat_outgoing and not self._topology.node_at(flow.target)
-        return self._end.address(flow.version) or flow.source if masquerade or snat else flow.source
+        if masquerade or snat:
+            return self._end.address(flow.version) or flow.source
+        return flow.source
 
     def _join_address(self, flow: Flow) -> str:
         addresses = self._port.addresses if self._port is not None else ()

@@ -112,12 +112,15 @@ class Reach:
     def _read_address_set(self, name: str, version: int) -> tuple[Set[int], list[tuple[int, int]]]:
         group = name.removesuffix(f"_ip{version}")
         if group != name and self._desired.row("Port_Group", group) is not None:
-            own = (self.addresses_of(port) for port in self.ports(group))
-            return {int(a) for found in own for a in map(ip_address, found) if a.version == version}, []
+            hosts: list[str] = []
+            for port in self.ports(group):
+                hosts += self.addresses_of(port)
+            return {int(host) for host in map(ip_address, hosts) if host.version == version}, []
         row = self._desired.row("Address_Set", name)
         texts = [str(member) for member in self._desired.members("Address_Set", name).get("addresses", ())]
         given = row.columns.get("addresses") if row is not None else None
-        texts += [str(value) for value in given] if isinstance(given, frozenset) else []
+        if isinstance(given, frozenset):
+            texts += [str(value) for value in given]
         single = {int(ip_address(text)) for text in texts if "/" not in text}
         ranges = []
         for text in texts:
@@ -156,7 +159,9 @@ class Reach:
         if row is None or row.parent is None:
             return None
         port = str(row.key)
-        serves = [(p.protocol.lower(), p.container_port) for c in pod.spec.containers or () for p in c.ports or ()]
+        serves = []
+        for container in pod.spec.containers or ():
+            serves += [(declared.protocol.lower(), declared.container_port) for declared in container.ports or ()]
         return End(key, self.addresses_of(port), port, str(row.parent.key), tuple(serves), pod.spec.node_name)
 
     def node(self, name: str) -> End | None:
@@ -168,7 +173,9 @@ class Reach:
     def port_number(self, target: End, protocol: str, name: str) -> int | None:
         """Return the number of a pod's named port, or None."""
         pod = self._world.get("Pod", target.name)
-        return named_ports(pod.spec).get(f"{protocol.upper()}/{name}") if isinstance(pod, Pod) else None
+        if not isinstance(pod, Pod):
+            return None
+        return named_ports(pod.spec).get(f"{protocol.upper()}/{name}")
 
     # -- verdicts
 
@@ -198,7 +205,9 @@ class Reach:
         last = Verdict(True)
         for direction, behind, where in _STAGES:
             end = source if direction == "from-lport" else target
-            row = self.deciding(packet, end.switch, end.port, direction, behind=behind) if end.port else None
+            if not end.port:
+                continue
+            row = self.deciding(packet, end.switch, end.port, direction, behind=behind)
             if row is not None:
                 units = tuple(self._desired.units_of_row("ACL", row.key))
                 allowed = str(row.columns["action"]).startswith("allow")
@@ -230,8 +239,10 @@ class Reach:
         key = (port, switch, direction, behind)
         stage = self._stages.get(key)
         if stage is None:
-            places = [switch, *self._of_port.get(port, ())]
-            rows = [*(row for place in places for row in self._rows.get(place, ())), *self._everywhere.get(switch, ())]
+            rows: list[Row] = []
+            for place in (switch, *self._of_port.get(port, ())):
+                rows += self._rows.get(place, ())
+            rows += self._everywhere.get(switch, ())
             unique = {row.key: row for row in rows if not only_records(row)}.values()
             stage = [
                 row for row in unique if row.columns["direction"] == direction and _is_after_balancing(row) == behind

@@ -5,7 +5,7 @@ An address is unique only within a switch or a VPC, so a lookup of its holder ta
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, Literal
 
 import msgspec
@@ -119,9 +119,7 @@ class Topology:
         virtual = {}
         for key, columns, switch in self.rows("Logical_Switch_Port"):
             name = str(key)
-            entries = [words for entry in sorted(columns.get("addresses") or ()) if len(words := entry.split()) > 1]
-            mac = entries[0][0] if entries else ""
-            hosts = tuple(host for words in entries for host in words[1:])
+            mac, hosts = _mac_and_hosts(columns.get("addresses") or ())
             pod = owners[name].name if name in owners else (columns.get("external_ids") or {}).get("pod", "")
             if columns.get("type") == "localnet":
                 port = self.localnets[switch] = Port(name, switch, "localnet")
@@ -197,8 +195,10 @@ class Topology:
 
     def neighbour(self, switch: str, host: str) -> Port | RouterPort | None:
         """Return the switch port or router port that has an address on a switch."""
-        found = next((port for port in self.holders(host) if port.switch == switch), None)
-        return found or next((port for port in self._gateways.get(switch, ()) if port.has(host)), None)
+        for port in self.holders(host):
+            if port.switch == switch:
+                return port
+        return next((gateway for gateway in self._gateways.get(switch, ()) if gateway.has(host)), None)
 
     def holders(self, host: str) -> list[Port]:
         """Return the switch ports that have an address, in all VPCs."""
@@ -213,9 +213,11 @@ class Topology:
     def _node(self, name: str) -> End:
         node = self.reader.get(Node, name)
         reported = (node.status.addresses or ()) if node is not None else ()
-        own = [one.address for kind in _NODE_ADDRESSES for one in reported if one.type == kind]
-        own += self.reach.addresses_of(node_port_name(name))
-        return End(name, tuple(filter(address.host_family, dict.fromkeys(own))), node=name)
+        hosts = []
+        for kind in _NODE_ADDRESSES:
+            hosts += [entry.address for entry in reported if entry.type == kind]
+        hosts += self.reach.addresses_of(node_port_name(name))
+        return End(name, tuple(filter(address.host_family, dict.fromkeys(hosts))), node=name)
 
     def node_at(self, host: str) -> str:
         """Return the node that has an address, or ""."""
@@ -249,13 +251,14 @@ class Topology:
         pod = self.reader.get(Pod, key)
         if service is None or pod is None:
             return service
-        own = (one for container in pod.spec.containers or () for one in container.ports or ())
-        if any(one.protocol.lower() == protocol and port in (one.container_port, one.name) for one in own):
-            return None
-        ports = service.spec.ports or ()
-        return (
-            service if any(one.protocol.lower() == protocol and port in (one.port, one.name) for one in ports) else None
-        )
+        for container in pod.spec.containers or ():
+            for declared in container.ports or ():
+                if declared.protocol.lower() == protocol and port in (declared.container_port, declared.name):
+                    return None
+        for served in service.spec.ports or ():
+            if served.protocol.lower() == protocol and port in (served.port, served.name):
+                return service
+        return None
 
     def in_service_range(self, host: str) -> bool:
         """Return whether an address is in a Service CIDR."""
@@ -267,7 +270,11 @@ class Topology:
 
     def backends(self, service: Service, port: ServicePort, version: int, node: str = "") -> list[Backend]:
         """Return the endpoints that receive new connections: all of them, or those on `node`."""
-        ports = [one for found in self._slices.get(service.metadata.key, ()) for one in slice_ports(found, node)]
+        ports = [
+            slice_port
+            for endpoint_slice in self._slices.get(service.metadata.key, ())
+            for slice_port in slice_ports(endpoint_slice, node)
+        ]
         return sorted(chosen(ports, version, port.name, port.protocol))
 
     def balanced(self, table: str, name: str, node: str, protocol: str, vip: Backend) -> list[Backend] | None:
@@ -298,16 +305,27 @@ class Topology:
         desired = self.state.engine.desired
         row = desired.row(table, name)
         given = row.columns.get("load_balancer") if row is not None else None
-        refs = [
-            *(given if isinstance(given, frozenset) else ()),
-            *desired.members(table, name).get("load_balancer", ()),
-        ]
+        refs = list(desired.members(table, name).get("load_balancer", ()))
+        if isinstance(given, frozenset):
+            refs += given
         names = sorted(str(ref.key) for ref in refs if isinstance(ref, Ref))
         return [balancer for balancer in names if desired.members("Load_Balancer", balancer).get("vips")]
 
     def _entry(self, table: str, key: str, column: str, name: str) -> str | None:
         entries = self.state.engine.desired.members(table, key).get(column)
         return entries.first(name) if entries is not None else None
+
+
+def _mac_and_hosts(entries: Iterable[str]) -> tuple[str, tuple[str, ...]]:
+    """Return the first MAC address and all IP addresses of a port's column `addresses`."""
+    macs = []
+    hosts = []
+    for entry in sorted(entries):
+        words = entry.split()
+        if len(words) > 1:  # not `router` or `unknown`, nor a MAC address alone
+            macs.append(words[0])
+            hosts += words[1:]
+    return macs[0] if macs else "", tuple(hosts)
 
 
 def parse_backends(text: str) -> list[Backend]:

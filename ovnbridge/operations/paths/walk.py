@@ -98,8 +98,10 @@ class Walker:
         A Service without backends is reported before a route.
         """
         routed = leg.verdict == "delivered" or not leg.because
-        if routed and not translated and (reason := unserved(self._topology, leg.flow)):
-            return path.stopped("unanswered", reason)
+        if routed and not translated:
+            reason = unserved(self._topology, leg.flow)
+            if reason:
+                return path.stopped("unanswered", reason)
         if leg.verdict != "delivered" and not leg.because:
             return path.stopped(leg.verdict, leg.text)
         return replace(path, verdict=leg.verdict, text=leg.text)
@@ -149,24 +151,32 @@ class Walker:
             if switch:
                 path = path.limited(f"the physical network must route subnet {switch} to node {node}")
             yield from self._at_node(path, node, "wire")
-        elif before.service and (tenants := topology.holders(target)):
-            vpcs = " or ".join(sorted({topology.vpc(port.switch) for port in tenants}))
-            yield before.stopped("unanswered", f"the pods of Service {before.service} are in vpc {vpcs}, out of reach")
-        elif reason := unserved(topology, path.flow):
-            yield before.stopped("unanswered", reason)
-        elif name := service_name(topology, path.flow):
-            yield replace(before, text=text).limited(
-                f"the physical network must bring {target} of Service {name} to a node"
-            )
         else:
-            yield replace(before, text=text)
+            yield self._unclaimed(before, text)
+
+    def _unclaimed(self, before: Path, text: str) -> Path:
+        """Finish the path of a packet on the physical network that no gateway, underlay pod or node receives."""
+        topology = self._topology
+        target = before.flow.target
+        holders = topology.holders(target)
+        if before.service and holders:
+            vpcs = " or ".join(sorted({topology.vpc(port.switch) for port in holders}))
+            return before.stopped("unanswered", f"the pods of Service {before.service} are in vpc {vpcs}, out of reach")
+        if reason := unserved(topology, before.flow):
+            return before.stopped("unanswered", reason)
+        path = replace(before, text=text)
+        if name := service_name(topology, before.flow):
+            return path.limited(f"the physical network must bring {target} of Service {name} to a node")
+        return path
 
     def _from_outside(self, start: Path, target: End) -> Iterator[Path]:
         topology = self._topology
         flow = start.flow
         if target.port:
             gateway = topology.gateway(target.switch)
-            entry = topology.localnets.get(target.switch) or (gateway.uplink if gateway is not None else None)
+            entry = topology.localnets.get(target.switch)
+            if entry is None and gateway is not None:
+                entry = gateway.uplink
             if entry is not None:
                 path = start.limited(f"{flow.source} needs a route to subnet {target.switch}")
                 yield from self._in_ovn(path, entry)
@@ -183,13 +193,21 @@ class Walker:
         """
         topology = self._topology
         for service in topology.services_at(flow.target):
-            if (node := service.metadata.annotation(ANNOUNCED_BY)) in topology.nodes:
-                return [node]
+            announcer = service.metadata.annotation(ANNOUNCED_BY)
+            if announcer in topology.nodes:
+                return [announcer]
             ports = service.spec.ports or ()
-            serving = [n for n in topology.nodes if any(topology.backends(service, p, flow.version, n) for p in ports)]
-            others = [node for node in topology.nodes if node not in serving]
+            serving = []
+            others = []
+            for node in topology.nodes:
+                if any(topology.backends(service, port, flow.version, node) for port in ports):
+                    serving.append(node)
+                else:
+                    others.append(node)
             local = service.spec.external_traffic_policy == "Local" and flow.target in outer_addresses(service)
-            return serving[:1] + ([] if local and serving else others[:1])
+            if local and serving:
+                return serving[:1]
+            return serving[:1] + others[:1]
         return []
 
 

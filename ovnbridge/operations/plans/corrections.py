@@ -44,7 +44,9 @@ def of_row(change: Change) -> str:
         return MARK
     if change.table == "Logical_Switch_Port" and _is_proxy_change(change.columns):
         return PROXY
-    return ORDER if all(_is_reordered(change.before.get(n), value) for n, value in change.columns.items()) else ""
+    if all(_is_reordered(change.before.get(column), value) for column, value in change.columns.items()):
+        return ORDER
+    return ""
 
 
 def _is_proxy_change(columns: Mapping[str, Any]) -> bool:
@@ -67,28 +69,31 @@ def of_write(state: ControllerState, kind: str, key: str, write: Write) -> str:
     if kind == "Subnet" and actual.spec.enable_ecmp and actual.status.activate_gateway and "status" in write.body:
         before["status"]["activateGateway"] = ""
         kinds.add(GATEWAY)
-    kinds.update(_correction_kinds(before, write.body))
-    return ", ".join(sorted(kinds)) if kinds and "" not in kinds else ""
+    for correction in _correction_kinds(before, write.body):
+        if correction is None:
+            return ""
+        kinds.add(correction)
+    return ", ".join(sorted(kinds))
 
 
-def _correction_kinds(before: Any, body: Mapping[str, Any], path: str = "") -> list[str]:
-    """Return the kind of correction for each differing value of a merge patch; "" marks a real change."""
-    kinds: list[str] = []
+def _correction_kinds(before: Any, body: Mapping[str, Any], path: str = "") -> list[str | None]:
+    """Return the kind of correction for each differing value of a merge patch; None marks a real change."""
+    kinds: list[str | None] = []
     for name, value in body.items():
         old = before.get(name) if isinstance(before, Mapping) else None
         if value == old or (path == ".metadata" and name == "uid") or (not path and name in ("apiVersion", "kind")):
             continue
-        if (
-            path == ".status"
-            and name == "conditions"
-            and _states(old or ()) in (_states(value), _states_without_new_successes(value, old))
-        ):
-            kinds.append(UNSUPPORTED if any(c.get("type") == CONDITION for c in value) else CONDITIONS)
+        if path == ".status" and name == "conditions" and _have_same_states(old, value):
+            kinds.append(UNSUPPORTED if any(condition.get("type") == CONDITION for condition in value) else CONDITIONS)
         elif isinstance(value, Mapping) and isinstance(old, Mapping):
             kinds += _correction_kinds(old, value, f"{path}.{name}")
         else:
-            kinds.append(ORDER if _is_reordered(old, value) else "")
+            kinds.append(ORDER if _is_reordered(old, value) else None)
     return kinds
+
+
+def _have_same_states(old: Any, new: Any) -> bool:
+    return _states(old or ()) in (_states(new), _states_without_new_successes(new, old))
 
 
 def _states(conditions: Any) -> Any:
@@ -105,9 +110,9 @@ def _states_without_new_successes(conditions: Any, old: Any) -> Any:
 def _is_reordered(before: Any, after: Any) -> bool:
     """Return whether two values differ only in the order of a list or of a comma-separated string."""
     if isinstance(before, Mapping) and isinstance(after, Mapping):
-        return before.keys() == after.keys() and all(
-            v == before[n] or _is_reordered(before[n], v) for n, v in after.items()
-        )
+        if before.keys() != after.keys():
+            return False
+        return all(value == before[name] or _is_reordered(before[name], value) for name, value in after.items())
     if isinstance(before, str) and isinstance(after, str):
         return "," in after and sorted(before.split(",")) == sorted(after.split(","))
     listed = isinstance(before, list | tuple) and isinstance(after, list | tuple)

@@ -163,21 +163,19 @@ def _verdict(state: ControllerState, row: RowKey) -> str:
     if actual is None:
         return "is missing, and will be added" if desired is not None else "is missing, and its members wait for it"
     if any(isinstance(change, Delete) for change in changes):
-        return (
-            "differs from the desired row, and will be recreated"
-            if desired is not None
-            else "no object needs it: it will be deleted"
-        )
+        if desired is not None:
+            return "differs from the desired row, and will be recreated"
+        return "no object needs it: it will be deleted"
     if changes:
         return "differs from the desired row, and will be changed"
     if desired is not None:
         return "is up to date"
     if members:
         return "is owned by another program; the entries of ovnbridge are up to date"
-    marked = (
-        ", though it has Kube-OVN's mark (it is held, or belongs to an unsupported feature)" if ours(actual) else ""
-    )
-    return f"is foreign: no object needs it, and it is never touched{marked}"
+    verdict = "is foreign: no object needs it, and it is never touched"
+    if ours(actual):
+        verdict += ", though it has Kube-OVN's mark (it is held, or belongs to an unsupported feature)"
+    return verdict
 
 
 def explain_object(state: ControllerState, kind: str, key: str) -> dict[str, Any]:

@@ -26,7 +26,9 @@ def foreign_entries(state: ControllerState) -> Iterator[Entries]:
             if row is None or actual is None:
                 continue
             for column, value in actual.columns.items():
-                if isinstance(value, Mapping) and (names := _preserved(schema, row, column, value)):
+                if not isinstance(value, Mapping):
+                    continue
+                if names := _preserved(schema, row, column, value):
                     yield Entries(table, key, column, tuple(sorted(names)))
 
 
@@ -40,4 +42,6 @@ def _preserved(schema: TableFacts, row: Row, column: str, value: Mapping[str, An
     if not isinstance(wanted, Mapping):
         return list(value) if column not in row.columns else []
     managed = schema.own_entries.get(column)
-    return [name for name in value if name not in wanted and name not in managed] if managed else []
+    if not managed:
+        return []
+    return [name for name in value if name not in wanted and name not in managed]

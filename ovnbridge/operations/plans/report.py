@@ -90,33 +90,40 @@ class PlanReport:
         if quiet:
             rows = sum(self._outcomes[owner]["adopt"] for owner in quiet)
             lines.append(f"{_counted(rows, 'row')} of {_counted(len(quiet), 'owner')} adopted as they are")
-        if self._foreign or self._notes.unread or self._entries:
-            lines.append("foreign, never touched:")
-            lines += [
-                f"  {row['table']} {_key_line(row['key'])}{_owner_hint(row['identity'])}" for row in self._foreign
-            ]
-            lines += [f"  {_counted(count, 'row')} of {table}" for table, count in sorted(self._notes.unread.items())]
-            lines += [f"  {e.table} {key_text(e.key)}, {e.column}: {', '.join(e.names)}" for e in self._entries]
+        lines += self._foreign_lines()
         lines += obstacles.lines(self._obstacles)
-        counts = self.summary["northbound"]
-        entries = sum(len(e.names) for e in self._entries)
-        foreign = f"{sum(counts['foreign'].values())} foreign" + (
-            f", {_counted(entries, 'foreign entry', 'foreign entries')} in rows that are adopted" if entries else ""
+        lines += self._total_lines()
+        lines += [f"cannot be read: {problem}" for problem in self._notes.problems]
+        return as_text(lines)
+
+    def _foreign_lines(self) -> Iterator[str]:
+        if self._foreign or self._notes.unread or self._entries:
+            yield "foreign, never touched:"
+        for row in self._foreign:
+            yield f"  {row['table']} {_key_line(row['key'])}{_owner_hint(row['identity'])}"
+        for table, count in sorted(self._notes.unread.items()):
+            yield f"  {_counted(count, 'row')} of {table}"
+        for entries in self._entries:
+            yield f"  {entries.table} {key_text(entries.key)}, {entries.column}: {', '.join(entries.names)}"
+
+    def _total_lines(self) -> Iterator[str]:
+        north = self.summary["northbound"]
+        foreign = f"{sum(north['foreign'].values())} foreign"
+        if entry_count := sum(len(entries.names) for entries in self._entries):
+            foreign += f", {_counted(entry_count, 'foreign entry', 'foreign entries')} in rows that are adopted"
+        yield (
+            f"OVN NB: {north['add']} to add, {north['change']} to change, {north['remove']} to remove, "
+            f"{north['adopt']} to adopt as they are, {foreign}"
         )
-        lines.append(
-            f"OVN NB: {counts['add']} to add, {counts['change']} to change, {counts['remove']} to remove, "
-            f"{counts['adopt']} to adopt as they are, {foreign}"
-        )
-        if (south := self.summary["southbound"]) is not None:
-            lines.append(
+        south = self.summary["southbound"]
+        if south is not None:
+            yield (
                 f"OVN SB: {south['change']} to change, {south['remove']} to remove, "
                 f"{south['adopt']} to adopt as they are, {sum(south['foreign'].values())} foreign"
             )
         else:
-            lines.append(not_examined(self._notes.unseen))
-        lines.append(f"Kubernetes: {_counted(self.summary['kubernetes'], 'write')}")
-        lines += [f"cannot be read: {problem}" for problem in self._notes.problems]
-        return as_text(lines)
+            yield not_examined(self._notes.unseen)
+        yield f"Kubernetes: {_counted(self.summary['kubernetes'], 'write')}"
 
     def _owner(self, row: RowKey) -> str:
         desired = self._state.engine.desired
@@ -160,27 +167,30 @@ class PlanReport:
         """Count the outcome of each row by owner. A replaced row counts once, as changed."""
         touched: dict[RowKey, str] = {}
         for row, change in run.changes:
-            outcome = "add" if isinstance(change, Insert) else "remove" if isinstance(change, Delete) else "change"
+            outcome = _outcome(change)
             touched[row] = "change" if touched.get(row, outcome) != outcome else outcome
         for row, outcome in touched.items():
             self._count(row, outcome)
         desired = self._state.engine.desired
-        # Report foreign chassis too. The rest of SB belongs to northd and ovn-controller.
-        for table in (*NORTHBOUND, *([CHASSIS] if self._state.southbound is not None else [])):
+        tables = list(NORTHBOUND)
+        if self._state.southbound is not None:
+            # Report foreign chassis too. The rest of SB belongs to northd and ovn-controller.
+            tables.append(CHASSIS)
+        for table in tables:
             replica = self._state.replica_of(table)
             for key in sorted(replica.keys(table), key=str):
                 actual = replica.find(table, key)
-                if (table, key) in touched or actual is None:
+                if (table, key) in touched or actual is None or table == "NB_Global":
                     continue
-                if desired.row(table, key) is not None or table == "NB_Global":
-                    if table != "NB_Global":
-                        self._count((table, key), "adopt")
+                if desired.row(table, key) is not None:
+                    self._count((table, key), "adopt")
                     continue
                 ids = plain(actual.columns.get("external_ids") or {})
-                held = ours(actual) and self._state.owns(table, actual) is False
+                marked = ours(actual) and self._state.owns(table, actual) is False
                 identity = {"hostname": actual.columns.get("hostname")} if table == CHASSIS else ids
-                found = {"table": table, "key": plain(key), "external_ids": ids, "marked": held, "identity": identity}
-                self._foreign.append(found)
+                self._foreign.append(
+                    {"table": table, "key": plain(key), "external_ids": ids, "marked": marked, "identity": identity}
+                )
 
     def _count(self, row: RowKey, outcome: str) -> None:
         self._outcomes.setdefault(self._owner(row), Counter())[outcome] += 1
@@ -188,7 +198,13 @@ class PlanReport:
 
     def _summary(self, writes: int) -> dict[str, Any]:
         north = self._totals["northbound"]
-        south = self._totals["southbound"]
+        southbound = None
+        if self._state.southbound is not None:
+            south = self._totals["southbound"]
+            southbound = {
+                **{kind: south[kind] for kind in _KINDS if kind != "add"},  # ovn-controller inserts chassis
+                "foreign": dict(Counter(row["table"] for row in self._foreign if row["table"] in SOUTHBOUND)),
+            }
         foreign = [row for row in self._foreign if row["table"] in NORTHBOUND]
         return {
             "northbound": {
@@ -197,12 +213,7 @@ class PlanReport:
                 # Rows with Kube-OVN's vendor mark: those of unsupported features, and held rows.
                 "foreign_ours": [f"{r['table']} {_key_line(r['key'])}" for r in foreign if r["marked"]],
             },
-            "southbound": {
-                **{kind: south[kind] for kind in _KINDS if kind != "add"},  # ovn-controller inserts chassis
-                "foreign": dict(Counter(row["table"] for row in self._foreign if row["table"] in SOUTHBOUND)),
-            }
-            if self._state.southbound is not None
-            else None,
+            "southbound": southbound,
             "owners": {
                 owner: {kind: outcomes[kind] for kind in _KINDS} for owner, outcomes in sorted(self._outcomes.items())
             },
@@ -220,11 +231,21 @@ class PlanReport:
         }
 
 
-def _corrections(state: ControllerState, run: DryRun) -> Iterator[str]:
-    """Yield the kind of correction for each change and write of a dry run, or "" for a real change."""
-    first = corrections.taken_over(state)
-    yield from (corrections.of_row(change) if first else "" for _, change in run.changes)
-    yield from (corrections.of_write(state, *named, write) if first else "" for named, write in run.writes)
+def _outcome(change: Change) -> str:
+    if isinstance(change, Insert):
+        return "add"
+    return "remove" if isinstance(change, Delete) else "change"
+
+
+def _corrections(state: ControllerState, run: DryRun) -> Iterator[str | None]:
+    """Yield the kind of correction for each change and write of a dry run, or None for a real change."""
+    if not corrections.taken_over(state):
+        yield from [None] * (len(run.changes) + len(run.writes))
+        return
+    for _, change in run.changes:
+        yield corrections.of_row(change) or None
+    for (kind, key), write in run.writes:
+        yield corrections.of_write(state, kind, key, write) or None
 
 
 def _key_line(key: Any) -> str:
@@ -242,7 +263,9 @@ def _owner_hint(identity: Mapping[str, Any]) -> str:
 
 
 def _counted(number: int, singular: str, plural: str = "") -> str:
-    return f"{number} {singular if number == 1 else plural or singular + 's'}"
+    if number == 1:
+        return f"1 {singular}"
+    return f"{number} {plural or singular + 's'}"
 
 
 def _row_line(state: ControllerState, change: Change) -> str:

@@ -42,7 +42,10 @@ def _pod_summary(state: ControllerState, key: str, pod: Pod) -> dict[str, Any]:
         return {"address": "same as its node (hostNetwork)", "node": pod.spec.node_name, "problems": []}
     annotations = pod.metadata.all_annotations()
     claims = [item.request for item in _items_of_pod(state, key) if isinstance(item, Claim)]
-    wanted = [name for claim in claims if isinstance(claim, AddressRequest) for name in claim.subnets]
+    wanted: list[str] = []
+    for claim in claims:
+        if isinstance(claim, AddressRequest):
+            wanted += claim.subnets
     subnet = pod_note(pod, "logical_switch") or ", ".join(dict.fromkeys(wanted))
     address = pod_note(pod, "ip_address")
     if pod_note(pod, "allocated") != "true":  # until then, the annotation is only a request

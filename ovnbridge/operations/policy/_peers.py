@@ -117,7 +117,12 @@ class Peers:
 
     def of_other(self, seen: Seen, direction: str) -> list[Peer]:
         """Return the peers for the other end of a connection. `direction` is that of the rule."""
-        local, other = (seen.destination, seen.source) if direction == "ingress" else (seen.source, seen.destination)
+        if direction == "ingress":
+            local = seen.destination
+            other = seen.source
+        else:
+            local = seen.source
+            other = seen.destination
         rule = f"the {direction} rule of {local.workload} for {seen.port}"
         if other.pod and self._context.sees(other.namespace):
             return [self.of_pod(other)]
@@ -154,11 +159,14 @@ class Peers:
         own_cidrs = subnet.spec.cidr_block.split(",") if subnet is not None else []
         families = {address.family(text) for text in (local.address, *own_cidrs)}
         excluded = own_cidrs if subnet is not None and not subnet.spec.vlan else []  # a VLAN also has other hosts
-        return [
-            Peer(cidr=cidr, excluded=tuple(text for text in excluded if address.family(text) == address.family(cidr)))
-            for cidr in ANYWHERE
-            if address.family(cidr) in families
-        ]
+        peers = []
+        for cidr in ANYWHERE:
+            family = address.family(cidr)
+            if family in families:
+                peers.append(
+                    Peer(cidr=cidr, excluded=tuple(text for text in excluded if address.family(text) == family))
+                )
+        return peers
 
     def _is_in_overlay(self, local: Endpoint, other: Endpoint) -> bool:
         """Return whether an address without a name is in the pod's own overlay subnet, as a NAT gateway's is."""

@@ -54,10 +54,12 @@ class Selector(NamedTuple):
 
     def spec(self) -> dict[str, Any]:
         """Return the selector as a manifest has it."""
-        expressions = [
-            {"key": key, "operator": operator, **({"values": list(values)} if values else {})}
-            for key, operator, values in self.expressions
-        ]
+        expressions = []
+        for key, operator, values in self.expressions:
+            expression: dict[str, Any] = {"key": key, "operator": operator}
+            if values:
+                expression["values"] = list(values)
+            expressions.append(expression)
         fields = {"matchLabels": dict(self.labels), "matchExpressions": expressions}
         return {name: value for name, value in fields.items() if value}
 

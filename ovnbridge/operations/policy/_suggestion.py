@@ -63,13 +63,15 @@ class Suggestion:
             )
 
     def _name(self, end: Endpoint) -> str:
-        return f"{end.namespace}/{end.workload}" if end.pod and self._sees(end.namespace) else end.address
+        if end.pod and self._sees(end.namespace):
+            return f"{end.namespace}/{end.workload}"
+        return end.address
 
 
 def parse_cidrs(texts: Iterable[str]) -> list[str]:
     """Return the CIDRs in texts that separate them by commas or spaces. Raises InputError."""
     cidrs = []
-    for word in (word for text in texts for word in text.replace(",", " ").split()):
+    for word in " ".join(texts).replace(",", " ").split():
         try:
             cidrs.append(str(ip_network(word.replace("%", " "), strict=False)))
         except ValueError:

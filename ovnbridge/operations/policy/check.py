@@ -59,7 +59,9 @@ def check(checker: Checker, source: str, target: str, port: str) -> Result[Check
     start = checker.ends.end(source)
     topology = checker.topology
     targets = checker.ends.targets(target, port, start)
-    results = [(path, one) for one in targets for path in checker.paths(start, one)]
+    results = []
+    for candidate in targets:
+        results += [(path, candidate) for path in checker.paths(start, candidate)]
     path, worst = min(results, key=lambda answer: answer[0].arrives)
 
     def name(path: Path, target: Target) -> str:
@@ -69,15 +71,17 @@ def check(checker: Checker, source: str, target: str, port: str) -> Result[Check
         return backend.owner if backend is not None and backend.owner else path.flow.target
 
     backends = {name(*answer) for answer in results}
+    unreached = {name(*answer) for answer in results if not answer[0].arrives}
+    limits = dict.fromkeys(limit for checked_path, _ in results for limit in checked_path.limits)
     checked = Checked(
         source=start.name,
         target=name(path, worst),
         port=f"{path.flow.protocol}/{path.flow.port}" if path.flow.port else path.flow.protocol,
         allowed=path.arrives,
         because=path.because or ("no policy applies",),
-        limits=(*dict.fromkeys(limit for one, _ in results for limit in one.limits), *_unwanted_acls(topology)),
+        limits=(*limits, *_unwanted_acls(topology)),
         backends=len(backends),
-        reached=len(backends - {name(*answer) for answer in results if not answer[0].arrives}),
+        reached=len(backends - unreached),
         service=path.service or worst.service,
     )
     return Result(checked, _lines, 0 if checked.allowed else NEGATIVE)
@@ -91,8 +95,11 @@ def _unwanted_acls(topology: Topology) -> Iterator[str]:
 
 
 def _lines(checked: Checked) -> Iterator[str]:
-    via = f"Service {checked.service} → " if checked.service and not checked.target.startswith("Service ") else ""
-    yield f"{'allowed' if checked.allowed else 'denied'}: {checked.source} → {via}{checked.target} {checked.port}"
+    target = checked.target
+    if checked.service and not target.startswith("Service "):
+        target = f"Service {checked.service} → {target}"
+    verdict = "allowed" if checked.allowed else "denied"
+    yield f"{verdict}: {checked.source} → {target} {checked.port}"
     yield from (f"  {line}" for line in checked.because)
     if checked.reached and not checked.allowed:
         yield f"  {checked.reached} of {checked.backends} pods behind the Service can be reached"

@@ -122,9 +122,9 @@ def add_command(
 
 def with_workloads(objects: Iterable[Json]) -> Iterator[Json]:
     """Yield the objects, and one pod for each workload. Manifests rarely contain pods."""
-    for manifest in objects:
-        yield manifest
-        if (pod := manifests.pod_of(manifest)) is not None:
+    for document in objects:
+        yield document
+        if (pod := manifests.pod_of(document)) is not None:
             yield pod
 
 
@@ -138,7 +138,8 @@ def _check_pairs(values: argparse.Namespace, state: ControllerState) -> dict[Flo
     pods = list(checker.topology.pods.values())
     allowed: dict[Flow, bool] = {}
     for target in pods:
-        ports = checker.ends.ports(target, values.port) if values.port else target.ports or (("icmp", 0),)
+        declared = target.ports or (("icmp", 0),)
+        ports = checker.ends.ports(target, values.port) if values.port else declared
         for source in pods:
             in_namespace = any(end.name.startswith(f"{values.namespace}/") for end in (source, target))
             if source is target or (values.namespace and not in_namespace):
@@ -262,14 +263,14 @@ def _diff(values: argparse.Namespace, state: ControllerState, connections: Seque
     changes = list(_applicable(read_manifests(values.manifest), state, values.namespace or "default"))
     if not changes:
         raise InputError(f"{values.manifest}: no object in it affects the network")
-    for manifest in changes:
-        kind = kinds[manifest["kind"]]
+    for document in changes:
+        kind = kinds[document["kind"]]
         if kind.resource.namespaced:
-            manifest["metadata"].setdefault("namespace", values.namespace or "default")
+            document["metadata"].setdefault("namespace", values.namespace or "default")
         try:
-            value = convert(manifest, kind.type)
+            value = convert(document, kind.type)
         except msgspec.ValidationError as error:
-            name = manifest["metadata"]["name"]
+            name = document["metadata"]["name"]
             raise InputError(f"{values.manifest}: {kind.resource.kind} {name}: {error}") from error
         state.source.apply(kind.resource, value.metadata.key, None if values.delete else value)
     state.reactor.settle()
@@ -285,17 +286,19 @@ def _diff(values: argparse.Namespace, state: ControllerState, connections: Seque
 
 def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str) -> Iterator[Json]:
     """Yield the objects of a manifest that affect the state. A workload is replaced by the pod that represents it."""
-    for manifest in (one for one in objects if "metadata" in one):
-        name = manifest["metadata"]["name"]
-        pod = manifests.pod_of(manifest, namespace)
+    for document in objects:
+        if "metadata" not in document:
+            continue
+        name = document["metadata"]["name"]
+        pod = manifests.pod_of(document, namespace)
         if pod is not None and state.world.get("Pod", f"{pod['metadata']['namespace']}/{name}") is not None:
             yield pod
         elif pod is not None:
-            remark(f"ignored: {manifest['kind']} {name}: only connections between the present pods are compared")
-        elif manifests.is_read(manifest):
-            yield manifest
+            remark(f"ignored: {document['kind']} {name}: only connections between the present pods are compared")
+        elif manifests.is_read(document):
+            yield document
         else:
-            remark(f"ignored: {manifests.kind_text(manifest)} {name}: ovnbridge does not read this kind")
+            remark(f"ignored: {manifests.kind_text(document)} {name}: ovnbridge does not read this kind")
 
 
 def _change_lines(changed: Sequence[Changed]) -> list[str]:

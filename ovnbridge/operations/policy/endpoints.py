@@ -111,7 +111,11 @@ class Ends:
         host = canonical(text) if _is_address(text) else ""
         topology = self._topology
         named = topology.service_named(self._key(text), protocol, port)
-        services = topology.services_at(host) if host else [named] if named is not None else []
+        services = []
+        if host:
+            services = topology.services_at(host)
+        elif named is not None:
+            services = [named]
         for service in services:
             key = service.metadata.key
             ports = service.spec.ports or ()
@@ -119,9 +123,12 @@ class Ends:
             if not wanted:
                 continue
             outside = source is not None and not source.port and not source.node
-            addresses = (
-                (host,) if host else (*(outer_addresses(service) if outside else ()), *cluster_addresses(service))
-            )
+            if host:
+                addresses: tuple[str, ...] = (host,)
+            elif outside:
+                addresses = (*outer_addresses(service), *cluster_addresses(service))
+            else:
+                addresses = tuple(cluster_addresses(service))
             if addresses and topology.has_slices(service):
                 return [Target(End(f"Service {key}", addresses), protocol, wanted[0].port, key)]
             if targets := list(self._backends(service, wanted[0], source)):

@@ -20,6 +20,10 @@ from ovnbridge.operations.paths.topology import Port, RouterPort, Topology
 
 _MOST_HOPS: Final = 16
 _KINDS: Final = {"switch": "Subnet", "security-group": "SecurityGroup"}
+# The ranks of routes with equal prefix lengths. The highest wins.
+_BY_SOURCE: Final = 0
+_BY_DESTINATION: Final = 1
+_CONNECTED: Final = 2
 
 
 class WantedNetwork:
@@ -73,7 +77,8 @@ class WantedNetwork:
         self, leg: Leg, sender: Port, entry: Port, hop: Port | RouterPort | None, host: str, ttl: int
     ) -> Iterator[Leg]:
         leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}, after load balancing", behind=True)
-        out = hop.uplink if isinstance(hop, RouterPort) else hop or self._topology.localnets.get(entry.switch)
+        localnet = self._topology.localnets.get(entry.switch)
+        out = hop.uplink if isinstance(hop, RouterPort) else hop or localnet
         if leg.verdict != "delivered":
             yield leg
         elif out is None:
@@ -94,9 +99,8 @@ class WantedNetwork:
         if backends is None:
             return [leg]
         if not backends:
-            return [
-                replace(leg, verdict="unanswered", text=no_backend(vip, sender), because=(no_backend(vip, sender),))
-            ]
+            text = no_backend(vip, sender)
+            return [replace(leg, verdict="unanswered", text=text, because=(text,))]
         return [replace(leg, flow=flow.to(backend)) for backend in backends]
 
     def _filtered(self, leg: Leg, entry: Port, at: Port, direction: str, where: str, *, behind: bool = False) -> Leg:
@@ -141,8 +145,11 @@ class WantedNetwork:
         if unit.unit == "network-policy":
             rule = deciding_rule(self._topology.reader, unit.key, row)
             dry_run = row.columns["log"] and str(row.columns["name"]).startswith("dry-run ")
-            return f"NetworkPolicy {unit.key}, {'a dry run that would deny it: ' if dry_run else ''}{rule}"
-        if (kind := unit.unit.removeprefix("policy-")) != unit.unit:
+            if dry_run:
+                return f"NetworkPolicy {unit.key}, a dry run that would deny it: {rule}"
+            return f"NetworkPolicy {unit.key}, {rule}"
+        if unit.unit.startswith("policy-"):
+            kind = unit.unit.removeprefix("policy-")
             _, way, rule = str(row.columns["name"]).split("/", 2)
             return f"{kind} {unit.key}, {way} rule {rule}"
         return f"{_KINDS.get(unit.unit, unit.unit)} {unit.key}"
@@ -180,12 +187,8 @@ class WantedNetwork:
         if policy is not None and policy["action"] == "reroute":
             host = min(policy["nexthops"], default=host)
         out = next((port for port in self._ports[entry.router] if port.reaches(host)), None)
-        if (
-            out is not None
-            and out.has(host)
-            and entry.router == topology.default_vpc
-            and sender.node not in topology.nodes
-        ):
+        lacks_node = entry.router == topology.default_vpc and sender.node not in topology.nodes
+        if out is not None and out.has(host) and lacks_node:
             yield replace(leg, text="to its node, which forwards it")  # in manifests, pods have no nodes
         elif out is not None and out.uplink is not None and not out.has(host):
             yield from self._switch(leg, sender, out.uplink, topology.neighbour(out.uplink.switch, host), host, ttl)
@@ -194,23 +197,28 @@ class WantedNetwork:
         else:
             yield _lost(leg, entry, f"no port has the next hop {host}")
 
-    def _next_hop(self, entry: RouterPort, flow: Flow) -> str:
-        """Return the next hop by longest prefix, or "".
+    def _next_hop(self, entry: RouterPort, flow: Flow) -> str | None:
+        """Return the next hop by longest prefix, or None.
 
         On a tie a connected network wins, then a route by destination.
         """
-        networks = (network for port in self._ports[entry.router] for network in port.networks)
-        found = [(_length(network), 2, flow.target) for network in networks if address.contains(network, flow.target)]
+        candidates = []
+        for port in self._ports[entry.router]:
+            for network in port.networks:
+                if address.contains(network, flow.target):
+                    candidates.append((_length(network), _CONNECTED, flow.target))
         for route in self._routes.get(entry.router, ()):
-            by_target = route.get("policy") != "src-ip"
-            host = flow.target if by_target else flow.source
+            if (route.get("route_table") or "") != entry.table:
+                continue
+            rank = _BY_SOURCE if route.get("policy") == "src-ip" else _BY_DESTINATION
+            host = flow.source if rank == _BY_SOURCE else flow.target
             prefix = route["ip_prefix"]
-            if (route.get("route_table") or "") == entry.table and address.contains(
-                str(ip_network(prefix, False)), host
-            ):
-                found.append((_length(prefix), int(by_target), route["nexthop"]))
-        hop = max(found, default=(0, 0, ""))[2]
-        return hop if address.host_family(hop) else ""
+            if address.contains(str(ip_network(prefix, strict=False)), host):
+                candidates.append((_length(prefix), rank, route["nexthop"]))
+        if not candidates:
+            return None
+        _, _, hop = max(candidates)
+        return hop if address.host_family(hop) else None
 
 
 def no_port(host: str, switch: str) -> str:

@@ -111,8 +111,12 @@ class Replay:
             return None
         if not recorded.pod:
             return End(recorded.address, (recorded.address,))
-        found = self.checker.topology.pods.get(f"{recorded.namespace}/{recorded.pod}")
-        found = found or self._alike.get((recorded.namespace, frozenset(recorded.labels.items())))
-        found = found or self._of_workload.get((recorded.namespace, recorded.workload))
-        own = found.address(host_family(recorded.address) or 4) if found is not None else ""
-        return msgspec.structs.replace(found, addresses=(own,)) if found is not None and own else None
+        pod = (
+            self.checker.topology.pods.get(f"{recorded.namespace}/{recorded.pod}")
+            or self._alike.get((recorded.namespace, frozenset(recorded.labels.items())))
+            or self._of_workload.get((recorded.namespace, recorded.workload))
+        )
+        if pod is None:
+            return None
+        host = pod.address(host_family(recorded.address) or 4)
+        return msgspec.structs.replace(pod, addresses=(host,)) if host else None

@@ -126,8 +126,9 @@ class Suggester:
                 yield f"the rules for {name} also apply to {abridged(others)}: give {name} a label of its own"
 
     def _silent(self) -> Iterator[str]:
-        own = (pod for pod in self._pods if pod.metadata.namespace == self._namespace)
-        if names := sorted({workload_of(pod)[1] for pod in own if not any(peer.selects(pod) for peer in self._rules)}):
+        pods = (pod for pod in self._pods if pod.metadata.namespace == self._namespace)
+        unselected = (pod for pod in pods if not any(peer.selects(pod) for peer in self._rules))
+        if names := sorted({workload_of(pod)[1] for pod in unselected}):
             yield f"no connection of {abridged(names, 10)} was recorded, so all of them will be dropped"
 
     def _closed(self, peers: Peers) -> Iterator[str]:
@@ -161,9 +162,10 @@ class Suggester:
             subject: re.sub("[^a-z0-9]+", "-", min(peers.workloads[subject]).lower())[:200] for subject in self._rules
         }
         taken = [_DENY, *wanted.values()]
-        return {
-            subject: f"{name}-{_digest(subject)}" if taken.count(name) > 1 else name for subject, name in wanted.items()
-        }
+        names = {}
+        for subject, name in wanted.items():
+            names[subject] = f"{name}-{_digest(subject)}" if taken.count(name) > 1 else name
+        return names
 
     def _policy(self, name: str, subject: Peer, rules: Mapping[str, _Rules]) -> Json:
         metadata: Json = {"name": _PREFIX + name, "namespace": self._namespace}

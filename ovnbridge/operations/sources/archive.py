@@ -56,12 +56,17 @@ def _without_environment(value: Any) -> Any:
         return value
     if value.get("password"):
         value = {**value, "password": _REMOVED}
-    return {
-        name: [{key: part[key] for key in part if key in _OF_CONTAINER} for part in inner]
-        if name in _CONTAINERS and isinstance(inner, list)
-        else _without_environment(inner)
-        for name, inner in value.items()
-    }
+    scrubbed = {}
+    for name, inner in value.items():
+        if name in _CONTAINERS and isinstance(inner, list):
+            scrubbed[name] = [_container_summary(container) for container in inner]
+        else:
+            scrubbed[name] = _without_environment(inner)
+    return scrubbed
+
+
+def _container_summary(container: Any) -> dict[str, Any]:
+    return {key: container[key] for key in container if key in _OF_CONTAINER}
 
 
 @contextmanager

@@ -170,26 +170,37 @@ def _objects(document: Any, place: str, warn: Callable[[str], None], kind: str =
     elif not isinstance(document, dict):
         warn(f"{place}: not a Kubernetes object: {str(document)[:60]!r}")
     elif isinstance(document.get("items"), list):
-        if not document["items"]:
-            yield {"kind": document.get("kind")}
-        yield from _objects(
-            document["items"], place, warn, str(document.get("kind") or "").removesuffix("List") or kind
-        )
+        yield from _objects_of_list(document, place, warn, kind)
     elif isinstance(document.get("metadata"), dict) and document["metadata"].get("name"):
-        if document.get("kind") or kind:
-            yield document if document.get("kind") else {"kind": kind, **document}
+        if document.get("kind"):
+            yield document
+        elif kind:
+            yield {"kind": kind, **document}
         else:
             warn(f"{place}: an object without kind: {document['metadata']['name']}")
     elif document and "kind" not in document and all(isinstance(v, list | dict) for v in document.values()):
-        if not any(str(plural) in _BY_PLURAL for plural in document):
-            warn = _once(warn)  # not objects at all, for example a JSON dump of NB
-        for plural, entries in document.items():
-            named = _BY_PLURAL.get(str(plural), f"({plural})")
-            if not entries:
-                yield {"kind": f"{named}List"}
-            yield from _objects(entries, f"{place}, {plural}", _once(warn), named)
+        yield from _objects_by_plural(document, place, warn)
     else:
         warn(f"{place}: not a Kubernetes object (it has no metadata.name)")
+
+
+def _objects_of_list(document: Json, place: str, warn: Callable[[str], None], kind: str) -> Iterator[Json]:
+    """Yield the items of a `List` or `PodList`. An empty list yields only its kind."""
+    if not document["items"]:
+        yield {"kind": document.get("kind")}
+    item_kind = str(document.get("kind") or "").removesuffix("List") or kind
+    yield from _objects(document["items"], place, warn, item_kind)
+
+
+def _objects_by_plural(document: Json, place: str, warn: Callable[[str], None]) -> Iterator[Json]:
+    """Yield the objects of a map from plural names, such as `pods`, to objects."""
+    if not any(str(plural) in _BY_PLURAL for plural in document):
+        warn = _once(warn)  # not objects at all, for example a JSON dump of NB
+    for plural, entries in document.items():
+        kind = _BY_PLURAL.get(str(plural), f"({plural})")
+        if not entries:
+            yield {"kind": f"{kind}List"}
+        yield from _objects(entries, f"{place}, {plural}", _once(warn), kind)
 
 
 def _once(warn: Callable[[str], None]) -> Callable[[str], None]:
@@ -207,16 +218,20 @@ def _once(warn: Callable[[str], None]) -> Callable[[str], None]:
 def read_manifests(path: Path) -> list[Json]:
     """Return the objects in one file. Raises InputError."""
     warnings: list[str] = []
+    objects: list[Json] = []
     try:
-        found = [o for document in _documents(path) for o in _objects(document, str(path), warnings.append)]
+        for document in _documents(path):
+            objects += _objects(document, str(path), warnings.append)
     except (yaml.YAMLError, OSError, ValueError) as error:
         raise InputError(f"{path}: {why(error)}") from error
-    if warnings or not found:
+    if warnings or not objects:
         raise InputError("; ".join(warnings) or f"{path}: no Kubernetes objects")
-    for manifest in found:
-        if "metadata" in manifest and (reason := _validation.rejection(manifest)):
+    for manifest in objects:
+        if "metadata" not in manifest:
+            continue
+        if reason := _validation.rejection(manifest):
             raise InputError(f"{path}: {manifest['kind']} {manifest['metadata']['name']}: {reason}")
-    return found
+    return objects
 
 
 def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malformed]:
@@ -283,7 +298,8 @@ async def from_files(
     notes.problems += feed_objects(state, also(objects))
     if not database.says_uuids:
         _take_uuids(state)
-    notes.warnings += () if notes.manifests else held(state)
+    if not notes.manifests:
+        notes.warnings += held(state)
     if not notes.problems and not any(state.world.size(kind) for kind in _BY_KIND):
         ignored = "".join(f"; ignored: {warning}" for warning in notes.warnings[:5])
         kinds = ", ".join(_BY_KIND)
@@ -300,7 +316,8 @@ def _accepted(objects: Iterable[Json], notes: Notes) -> Iterator[Json]:
     for candidate in objects:
         metadata = candidate.get("metadata")
         needs_check = metadata is not None and (not metadata.get("uid") or candidate["kind"] == "NetworkPolicy")
-        if needs_check and (reason := _validation.rejection(candidate)):
+        reason = _validation.rejection(candidate) if needs_check else None
+        if reason:
             notes.problems.append(Malformed(f"{candidate['kind']} {candidate['metadata']['name']}", reason))
             notes.rejected = True
         else:
@@ -318,7 +335,8 @@ def held(state: ControllerState) -> Iterator[str]:
     """Yield a warning for each group of rows that is preserved because the objects of a kind are unknown."""
     world = state.world
     kept = {world.get(STICKY, owner) for owner in world.keys(STICKY)}
-    networks = any(pod.metadata.annotation(NETWORKS) for key in world.keys("Pod") if (pod := world.get("Pod", key)))
+    pods = (world.get("Pod", key) for key in world.keys("Pod"))
+    networks = any(pod.metadata.annotation(NETWORKS) for pod in pods if pod)
     balanced = any(world.size(kind) for kind in (SERVICE.kind, ENDPOINT_SLICE.kind))
     for kinds, needed, effect in (
         ((STATEFUL_SET,), STATEFUL_SET in kept, "the addresses of their pods stay"),

@@ -84,15 +84,14 @@ async def from_cluster(
     """
     if not nb and nb_needed:
         raise InputError("no OVN NB remotes: give --nb or set OVN_NB_ADDR")
-    for name, remotes in (("NB", nb), ("SB", sb)):
-        if problems := "; ".join(remote_problems(remotes)):
-            raise InputError(f"OVN {name}: {problems}")
+    _check_remotes("NB", nb)
+    _check_remotes("SB", sb)
     database: Database | FileDatabase = FileDatabase.empty(NB_COLUMNS)
     if nb:
         database = Database(name="OVN_Northbound", remotes=nb, columns=NB_COLUMNS, leader_only=False, tls=tls)
-    southbound = (
-        Database(name="OVN_Southbound", remotes=sb, columns=sb_columns, leader_only=False, tls=tls) if sb else None
-    )
+    southbound = None
+    if sb:
+        southbound = Database(name="OVN_Southbound", remotes=sb, columns=sb_columns, leader_only=False, tls=tls)
     state = ControllerState(database, southbound, now=time.time)
     notes = Notes(unseen="" if sb else GIVE_SB)
     connection = await open_connection(kubeconfig)
@@ -118,6 +117,11 @@ async def from_cluster(
         return state, notes
     notes.warnings += held(state)
     return state, notes
+
+
+def _check_remotes(database: str, remotes: tuple[str, ...]) -> None:
+    if problems := "; ".join(remote_problems(remotes)):
+        raise InputError(f"OVN {database}: {problems}")
 
 
 async def open_connection(kubeconfig: str) -> Connection:
@@ -169,7 +173,8 @@ async def _read_southbound(database: Database, remotes: Sequence[str], state: Co
         async with loaded(database, remotes, _READ_SECONDS):
             pass
     except Unreadable as error:
-        state.southbound, notes.unseen = None, str(error)
+        state.southbound = None
+        notes.unseen = str(error)
 
 
 async def _read_objects(connection: Connection, state: ControllerState, notes: Notes) -> None:

@@ -78,15 +78,13 @@ def applied(objects: Iterable[Json], namespace: str, warn: Callable[[str], None]
         counted = ", ".join(f"{count} {kind}" for kind, count in sorted(others.items()))
         warn(f"objects of kinds that ovnbridge does not read: {counted}")
     for manifest in list(by_key.values()):
-        if not manifest["metadata"].get("uid") and (pod := pod_of(manifest)) is not None:
+        pod = None if manifest["metadata"].get("uid") else pod_of(manifest)
+        if pod is not None:
             if _key(pod) in by_key:  # workloads of two kinds may have one name
                 pod["metadata"]["name"] += f"-{str(manifest['kind']).lower()}"
             by_key[_key(pod)] = pod
-    return [
-        *lists,
-        *(manifest for manifest in by_key.values() if manifest["kind"] != "Namespace"),
-        *_namespaces(by_key),
-    ]
+    without_namespaces = [manifest for manifest in by_key.values() if manifest["kind"] != "Namespace"]
+    return [*lists, *without_namespaces, *_namespaces(by_key)]
 
 
 def _with_namespace(manifest: Json, namespace: str) -> Json:
@@ -108,12 +106,14 @@ def _add_definition(by_key: dict[tuple[str, str, str], Json], manifest: Json, wa
     known = by_key.setdefault(key, manifest)
     if known == manifest:
         return
-    by_key[key] = max(
-        known, manifest, key=lambda it: (bool(it["metadata"].get("uid")), bool(_at(it, "spec", "selector")))
-    )
+    by_key[key] = max(known, manifest, key=_precedence)
     if not by_key[key]["metadata"].get("uid"):
         name = f"{key[0]} {'/'.join(filter(None, key[1:]))}"
         warn(f"a second, different definition of {name}: give the directory of one variant, or render it first")
+
+
+def _precedence(manifest: Json) -> tuple[bool, bool]:
+    return bool(manifest["metadata"].get("uid")), bool(_at(manifest, "spec", "selector"))
 
 
 def _namespaces(by_key: Mapping[tuple[str, str, str], Json]) -> Iterator[Json]:
@@ -122,5 +122,6 @@ def _namespaces(by_key: Mapping[tuple[str, str, str], Json]) -> Iterator[Json]:
     for name in sorted(names - {""}):
         given = by_key.get(("Namespace", "", name)) or {"apiVersion": "v1", "kind": "Namespace", "metadata": {}}
         labels = given["metadata"].get("labels") or {}
-        labels = {**labels, _NAME_LABEL: name} if isinstance(labels, Mapping) else labels
+        if isinstance(labels, Mapping):
+            labels = {**labels, _NAME_LABEL: name}
         yield {**given, "metadata": {**given["metadata"], "name": name, "labels": labels}}

@@ -73,7 +73,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def parse(source: str, target: str, words: Sequence[str]) -> Request:
     """Parse the positional arguments. Raises InputError."""
     rest = [word.lower() for word in words if word]
-    mac = ":".join(part.zfill(2) for part in rest.pop(0).split(":")) if rest and _MAC.fullmatch(rest[0]) else ""
+    mac = ""
+    if rest and _MAC.fullmatch(rest[0]):
+        mac = ":".join(part.zfill(2) for part in rest.pop(0).split(":"))
     match rest:
         case [] | ["icmp"]:
             return Request(source, target, mac)
@@ -106,25 +108,24 @@ def trace(
     source = sender(topology, request.source)
     target = receiver(topology, request.target, request.protocol, request.port)
     name = f"pod {source.name}" if source.port else f"node {source.node}"
-    if not source.port and (
-        request.mac or request.protocol == "arp"
-    ):  # inject the frame on ovn0, regardless of the node's routes
+    if not source.port and (request.mac or request.protocol == "arp"):
+        # Inject the frame on ovn0, regardless of the node's routes.
         entry = first_port(topology, source)
         source = End(source.name, entry.addresses if request.protocol == "arp" else source.addresses, entry.name)
     flow = replace(first_flow(source, target, request.protocol, request.port), reply=request.reply)
     if request.protocol == "arp":
         paths = [tracer.arp(first_port(topology, source), flow)]
     else:
-        paths = sorted(
-            Walker(topology, tracer, tracer.eip_entry).paths(source, target, flow), key=lambda path: path.arrives
-        )
+        walker = Walker(topology, tracer, tracer.eip_entry)
+        paths = sorted(walker.paths(source, target, flow), key=lambda path: path.arrives)
+    limits = [limit for path in paths for limit in path.limits]
     report = Report(
         source=name,
         target=target.name,
         arrives=paths[0].arrives,
         verdict=paths[0].verdict,
         paths=tuple(paths),
-        limits=tuple(dict.fromkeys((*(limit for path in paths for limit in path.limits), *tracer.limits))),
+        limits=tuple(dict.fromkeys((*limits, *tracer.limits))),
         ovn_trace=tuple(tracer.texts) if texts else None,
         openflow=_injection(tracer) if openflow else None,
     )
@@ -135,7 +136,9 @@ def _injection(tracer: Tracer) -> Injection | None:
     if not tracer.packets:
         return None
     port = tracer.topology.ports[tracer.packets[0].port]
-    return Injection(port.node, port.name, tracer.packets[0].openflow()) if port.node else None
+    if not port.node:
+        return None
+    return Injection(port.node, port.name, tracer.packets[0].openflow())
 
 
 def lines(report: Report) -> Iterator[str]:

@@ -45,11 +45,14 @@ def first_flow(source: End, target: End, protocol: str, port: int) -> Flow:
         raise InputError(f"{protocol} needs a port, as in `{protocol} 80`")
     if protocol == "arp" and not target.address(4):
         raise InputError(f"arp is for IPv4, and {target.name} is IPv6: use icmp")
-    for version in (4,) if protocol == "arp" else (4, 6):
+    versions = (4,) if protocol == "arp" else (4, 6)
+    for version in versions:
         if source.address(version) and target.address(version):
             return Flow(source.address(version), target.address(version), protocol, port)
     families = " or ".join(f"IPv{version}" for version in (4, 6) if target.address(version))
-    raise InputError(f"{source.name} has no {families} address" if families else f"{target.name} has no address")
+    if not families:
+        raise InputError(f"{target.name} has no address")
+    raise InputError(f"{source.name} has no {families} address")
 
 
 def first_port(topology: Topology, source: End) -> Port:

@@ -35,21 +35,34 @@ class Nat:
         """The VPC and the load balancer, by protocol and VIP."""
         for name in replica.keys("Load_Balancer"):
             row = replica.find("Load_Balancer", name)
-            if row is not None and (vpc := (row.columns.get("external_ids") or {}).get(DNAT_MARK)):
+            if row is None:
+                continue
+            if vpc := (row.columns.get("external_ids") or {}).get(DNAT_MARK):
                 protocol = row.columns.get("protocol") or "tcp"
                 self._forwarded |= {(protocol, vip): (vpc, str(name)) for vip in row.columns.get("vips") or ()}
 
     def apply(self, datapath: str, step: Step, flow: Flow) -> tuple[Flow, str]:
         """Return the packet after a step, and a description if the step translates it."""
-        if step.stage == "lr_out_snat" and (source := _SOURCE.search(step.actions)):
-            return self._translate_source(datapath, flow, lambda external: external == (source[1] or source[2]).strip())
-        if step.stage in ("lr_in_dnat", "ls_in_lb") and (found := _DESTINATION.search(step.actions)):
-            vpc = datapath if step.stage == "lr_in_dnat" else self._topology.vpc(datapath)
-            owner, name = self._forwarded.get((flow.protocol, str(Backend(flow.target, flow.port))), ("", ""))
-            if owner == vpc and (backends := parse_backends(found[1] or "")):
-                origin = origin_of(self._state, "Load_Balancer", name)
-                return flow.to(backends[0]), f"DNAT by {origin}: the destination becomes {backends[0]}"
-            if key := next((key for key in self._floating_ip_keys(flow.target) if key[0] == vpc), None):
+        if step.stage == "lr_out_snat":
+            if snat := _SOURCE.search(step.actions):
+                new_source = (snat[1] or snat[2]).strip()
+                return self._translate_source(datapath, flow, lambda external: external == new_source)
+        elif step.stage in ("lr_in_dnat", "ls_in_lb"):
+            dnat = _DESTINATION.search(step.actions)
+            if dnat:
+                vpc = datapath if step.stage == "lr_in_dnat" else self._topology.vpc(datapath)
+                return self._translate_destination(vpc, flow, dnat[1] or "")
+        return flow, ""
+
+    def _translate_destination(self, vpc: str, flow: Flow, backends_text: str) -> tuple[Flow, str]:
+        """Apply the VPC's forwarded port or floating IP that has the packet's destination."""
+        owner, name = self._forwarded.get((flow.protocol, str(Backend(flow.target, flow.port))), ("", ""))
+        backends = parse_backends(backends_text) if owner == vpc else ()
+        if backends:
+            origin = origin_of(self._state, "Load_Balancer", name)
+            return flow.to(backends[0]), f"DNAT by {origin}: the destination becomes {backends[0]}"
+        for key in self._floating_ip_keys(flow.target):
+            if key[0] == vpc:
                 origin = origin_of(self._state, "NAT", key)
                 return replace(flow, target=key[3]), f"DNAT by {origin}: the destination becomes {key[3]}"
         return flow, ""
@@ -60,13 +73,14 @@ class Nat:
         ovn-trace does not reach the SNAT stage while the router does not know the MAC address of its next hop.
         """
         attached = self._topology.reader.query(attached_subnets, vpc)
+        if switch not in attached:
+            return flow, ""
 
         def on_this_port(external: str) -> bool:
-            return switch == next(
-                (subnet for subnet in attached if self._topology.on_link(subnet, external)), attached[0]
-            )
+            on_link = (subnet for subnet in attached if self._topology.on_link(subnet, external))
+            return switch == next(on_link, attached[0])
 
-        return self._translate_source(vpc, flow, on_this_port) if switch in attached else (flow, "")
+        return self._translate_source(vpc, flow, on_this_port)
 
     def _translate_source(self, vpc: str, flow: Flow, accepts: Callable[[str], bool]) -> tuple[Flow, str]:
         """Apply the row with the longest prefix, and a floating IP before SNAT, among those that `accepts` selects."""
@@ -80,9 +94,12 @@ class Nat:
     def entry(self, flow: Flow) -> tuple[Port, str] | None:
         """Return the localnet port and the router's MAC address if a rule translates the packet's destination."""
         forwarded = self._forwarded.get((flow.protocol, str(Backend(flow.target, flow.port))))
-        vpc = forwarded[0] if forwarded else next((key[0] for key in self._floating_ip_keys(flow.target)), "")
+        floating_vpcs = (key[0] for key in self._floating_ip_keys(flow.target))
+        vpc = forwarded[0] if forwarded else next(floating_vpcs, "")
+        if not vpc:
+            return None
         reader = self._topology.reader
-        subnets = reader.query(attached_subnets, vpc) if vpc else ()
+        subnets = reader.query(attached_subnets, vpc)
         for subnet in sorted(subnets, key=lambda name: not self._topology.on_link(name, flow.target)):
             link = reader.query(uplinks.uplink, vpc, subnet)
             mac = reader.get(ROUTER_MAC, link.port) if link is not None else None

@@ -84,14 +84,21 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
         frame = f"dl_src={self.source_mac},dl_dst={self.target_mac}"
         if self.protocol == "arp":
             fields = f"arp_op={2 if self.reply else 1},arp_sha={self.source_mac},arp_spa={self.source}"
-            return f"arp,{frame},{fields},arp_tpa={self.target}" + (f",arp_tha={self.target_mac}" if self.reply else "")
-        six = address.host_family(self.target) == 6
-        ends = f"ipv6_src={self.source},ipv6_dst={self.target}" if six else f"nw_src={self.source},nw_dst={self.target}"
+            target_mac = f",arp_tha={self.target_mac}" if self.reply else ""
+            return f"arp,{frame},{fields},arp_tpa={self.target}{target_mac}"
+        if address.host_family(self.target) == 6:
+            protocol = f"{self.protocol}6"
+            ends = f"ipv6_src={self.source},ipv6_dst={self.target}"
+            echo_request = "icmpv6_type=128"
+        else:
+            protocol = self.protocol
+            ends = f"nw_src={self.source},nw_dst={self.target}"
+            echo_request = "icmp_type=8"
         if self.protocol == "icmp":
-            rest = "icmpv6_type=128" if six else "icmp_type=8"
+            rest = echo_request
         else:
             rest = f"{self.protocol}_src={self.source_port},{self.protocol}_dst={self.target_port}"
-        return f"{self.protocol}{'6' if six else ''},{frame},{ends},nw_ttl=64,{rest}"
+        return f"{protocol},{frame},{ends},nw_ttl=64,{rest}"
 
 
 def read(text: str) -> list[Hop]:

@@ -73,25 +73,32 @@ class Tracer:
         return list(path_lines(str(self.topology.ports.get(packet.port, packet.port)), path)), path.arrives
 
     def _packet(self, entry: Port, flow: Flow) -> Packet:
-        topology = self.topology
-        hop = topology.neighbour(entry.switch, flow.target)
-        if hop is None and not (entry.switch in topology.localnets and topology.on_link(entry.switch, flow.target)):
-            hop = topology._default_hop(entry)
-        found = BROADCAST if flow.protocol == "arp" else hop.mac if hop is not None else _EXTERNAL_MAC
-        if (translated := self._nat.entry(flow)) is not None and translated[0] == entry:
-            found = translated[1]
         return Packet(
             switch=entry.switch,
             port=entry.name,
             source_mac=entry.mac or _EXTERNAL_MAC,
             source=flow.source,
-            target_mac=self._mac if self._mac and not self.packets else found,
+            target_mac=self._target_mac(entry, flow),
             target=flow.target,
             protocol=flow.protocol,
             target_port=flow.port,
             source_port=flow.source_port,
             reply=flow.reply,
         )
+
+    def _target_mac(self, entry: Port, flow: Flow) -> str:
+        if self._mac and not self.packets:  # The user's MAC address applies only to the first packet.
+            return self._mac
+        translated = self._nat.entry(flow)
+        if translated is not None and translated[0] == entry:
+            return translated[1]
+        if flow.protocol == "arp":
+            return BROADCAST
+        topology = self.topology
+        hop = topology.neighbour(entry.switch, flow.target)
+        if hop is None and not (entry.switch in topology.localnets and topology.on_link(entry.switch, flow.target)):
+            hop = topology._default_hop(entry)
+        return hop.mac if hop is not None else _EXTERNAL_MAC
 
     def _hops(self, packet: Packet) -> list[Hop]:
         self.packets.append(packet)
@@ -107,8 +114,7 @@ class Tracer:
             return [self._untracked(packet, hops, leg)]
         if _stopped_before_balancing(hops) or leg.flow.target != flow.target:
             return [leg]
-        steps = (step for hop in hops for step in hop.steps)
-        picked = next((parse_backends(found[1]) for step in steps if (found := _BACKENDS.search(step.actions))), None)
+        picked = _picked_backends(hops)
         vip = Backend(flow.target, flow.port)
         # ovn-trace knows no chassis. It skips template load balancers, and takes any backend of a distributed one.
         backends = picked or self.topology.balanced("Logical_Switch", entry.switch, entry.node, flow.protocol, vip)
@@ -121,7 +127,8 @@ class Tracer:
             self.limits.append(f"{_MOST_BACKENDS} of the {len(backends)} backends of {vip} were traced")
         name = service_name(self.topology, flow)
         names = backend_names(self.topology, backends, self.topology.vpc(entry.switch))
-        note = f"{f'Service {name}' if name else f'load balancer of {vip}'}: one of {names}"
+        balancer = f"Service {name}" if name else f"load balancer of {vip}"
+        note = f"{balancer}: one of {names}"
         first = leg if picked else None
         legs = self._to_backends(entry, packet, flow, backends[:_MOST_BACKENDS], first, only=len(backends) == 1)
         return [_with_note(backend_leg, entry.switch, note) for backend_leg in legs]
@@ -136,8 +143,10 @@ class Tracer:
 
         OVN clears that state when a packet comes from a router, but ovn-trace keeps it.
         """
-        gateway = self.topology.gateway(leg.port.switch) if leg.port is not None and len(hops) > 1 else None
-        if leg.port is None or gateway is None or gateway.uplink is None:
+        if leg.port is None or len(hops) <= 1:
+            return leg
+        gateway = self.topology.gateway(leg.port.switch)
+        if gateway is None or gateway.uplink is None:
             return leg
         if not any(key[:2] == (leg.port.switch, "from-lport") for key in self._state.replica.keys("ACL")):
             return leg
@@ -166,8 +175,10 @@ class Tracer:
                     f"an ACL of subnet {entry.switch} keeps ovn-trace from tracing the path to {backend}"
                 )
                 traced = self._leg(flow.to(backend), hops) if first is None else first
-                there = traced.port.addresses if traced.port is not None and traced.port.kind == "pod" else ()
-                yield replace(traced, flow=flow.to(Backend(next(iter(there), backend.address), backend.port)))
+                host = backend.address
+                if traced.port is not None and traced.port.kind == "pod" and traced.port.addresses:
+                    host = traced.port.addresses[0]
+                yield replace(traced, flow=flow.to(Backend(host, backend.port)))
 
     # -- hops
 
@@ -182,16 +193,10 @@ class Tracer:
         leg = Leg(flow=flow)
         host = flow.target
         for number, hop in enumerate(hops):
-            place = self._place(hop)
-            for step in hop.steps if not flow.reply else ():
-                translated, note = self._nat.apply(hop.datapath, step, leg.flow)
-                if translated != leg.flow:
-                    leg = replace(leg, flow=translated)
-                    place = replace(place, notes=(*place.notes, note))
-            leg = replace(leg, places=(*leg.places, place))
+            leg = self._entered(leg, hop, translate=not flow.reply)
             for at, step in enumerate(hop.steps):
-                if found := _NEXT_HOP.search(step.actions):
-                    host = leg.flow.target if found[1].endswith("dst") else found[1]
+                if next_hop := _NEXT_HOP.search(step.actions):
+                    host = leg.flow.target if next_hop[1].endswith("dst") else next_hop[1]
                 if step.stage == "lr_in_arp_request" and _RESOLVES.search(step.actions):
                     return self._unresolved(leg, hops[number + 1 :], host)
                 if _REJECTS.search(step.actions):
@@ -200,11 +205,29 @@ class Tracer:
                     return replace(leg, text=f"to the router of vpc {hop.datapath}")
             if hop.dropped:
                 return self._dropped(leg, hop, hop.steps)
-            ports = [self._port(name, hop.datapath) for name, kind in hop.outputs if kind not in ("patch", "l3gateway")]
-            if ports:
-                own = (port for port in ports if host in port.addresses)
-                return replace(leg, port=next(own, None) or min(ports, key=lambda port: port.kind != "localnet"))
+            if port := self._output_port(hop, host):
+                return replace(leg, port=port)
         return self._dropped(leg, hops[-1], hops[-1].steps)
+
+    def _entered(self, leg: Leg, hop: Hop, *, translate: bool) -> Leg:
+        """Return the leg with a hop's place added, and with the packet after the hop's NAT."""
+        place = self._place(hop)
+        flow = leg.flow
+        if translate:
+            for step in hop.steps:
+                translated, note = self._nat.apply(hop.datapath, step, flow)
+                if translated != flow:
+                    flow = translated
+                    place = replace(place, notes=(*place.notes, note))
+        return replace(leg, flow=flow, places=(*leg.places, place))
+
+    def _output_port(self, hop: Hop, host: str) -> Port | None:
+        """Return the port at which a hop's packet leaves OVN: that of `host`, else a localnet port, else the first."""
+        ports = [self._port(name, hop.datapath) for name, kind in hop.outputs if kind not in ("patch", "l3gateway")]
+        for port in ports:
+            if host in port.addresses:
+                return port
+        return min(ports, key=lambda port: port.kind != "localnet", default=None)
 
     def _unresolved(self, leg: Leg, rest: Sequence[Hop], host: str) -> Leg:
         """Finish a leg whose router must resolve its next hop's MAC.
@@ -214,14 +237,14 @@ class Tracer:
         switch = rest[0].datapath if rest else ""
         if switch in self.topology.localnets:
             *before, router = leg.places
-            flow, note = self._nat.leave(router.name, switch, leg.flow) if not leg.flow.reply else (leg.flow, "")
-            if note:
-                leg = replace(leg, flow=flow, places=(*before, replace(router, notes=(*router.notes, note))))
+            if not leg.flow.reply:
+                flow, note = self._nat.leave(router.name, switch, leg.flow)
+                if note:
+                    leg = replace(leg, flow=flow, places=(*before, replace(router, notes=(*router.notes, note))))
             place = Place("subnet", switch, (f"the router asks the physical network for the MAC address of {host}",))
             return replace(leg, port=self.topology.localnets[switch], places=(*leg.places, place))
-        return replace(
-            leg, verdict="unanswered", text=no_port(host, switch) if switch else f"no port has the address {host}"
-        )
+        text = no_port(host, switch) if switch else f"no port has the address {host}"
+        return replace(leg, verdict="unanswered", text=text)
 
     def _dropped(self, leg: Leg, hop: Hop, steps: Sequence[Step]) -> Leg:
         # OVN with ACL tiers matches an ACL in one stage, and drops the packet in a later one.
@@ -237,22 +260,28 @@ class Tracer:
 
     def _place(self, hop: Hop) -> Place:
         rules = tuple(dict.fromkeys(filter(None, (self._rule_text(hop, step) for step in hop.steps))))
-        return Place("vpc" if hop.steps and hop.steps[0].stage.startswith("lr_") else "subnet", hop.datapath, rules)
+        is_router = hop.steps and hop.steps[0].stage.startswith("lr_")
+        return Place("vpc" if is_router else "subnet", hop.datapath, rules)
 
-    def _rule_text(self, hop: Hop, step: Step) -> str:
-        """Describe the ACL or router policy behind a logical flow, and its unit. Returns "" for a built-in flow."""
-        table = "ACL" if "_acl" in step.stage else "Logical_Router_Policy" if step.stage == "lr_in_policy" else ""
-        key = max(self._rows(table, hop.datapath, step), key=lambda key: len(str(key)), default=None) if table else None
-        row = self._state.replica.find(table, key) if key is not None else None
-        if key is None or row is None:
-            return ""
+    def _rule_text(self, hop: Hop, step: Step) -> str | None:
+        """Describe the ACL or router policy behind a logical flow, and its unit. Returns None for a built-in flow."""
+        if "_acl" in step.stage:
+            table = "ACL"
+        elif step.stage == "lr_in_policy":
+            table = "Logical_Router_Policy"
+        else:
+            return None
+        key = max(self._rows(table, hop.datapath, step), key=lambda key: len(str(key)), default=None)
+        if key is None:
+            return None
+        row = self._state.replica.find(table, key)
+        if row is None:
+            return None
         owner = self._state.engine.desired.row_owner(table, key)
         if owner is not None and owner.unit == flow_records.UNIT:  # its ACLs decide nothing
-            return ""
+            return None
         origin = unit_text(owner) if owner is not None else "a rule that no object defines"
-        action = row.columns["action"]
-        does = "stopped" if action in ("drop", "reject") else "allowed" if table == "ACL" else "forwarded"
-        return f"{'passed on' if action == 'pass' else does} by {origin}: {row.columns['match']}"
+        return f"{_effect(table, row.columns['action'])} by {origin}: {row.columns['match']}"
 
     def _rows(self, table: str, datapath: str, step: Step) -> Iterator[Key]:
         """Yield the rows that may have produced a logical flow. Other datapaths may have rows with the same match."""
@@ -276,16 +305,34 @@ class Tracer:
             return Path(flow=flow, verdict="dropped", text=leg.text, places=leg.places)
         path = Path(flow=flow, places=(self._place(hops[0]),))
         topology = self.topology
-        answering = next((hop for hop in hops for step in hop.steps if "arp.op = 2" in step.actions), None)
-        if answering is not None:
+        steps = (step for hop in hops for step in hop.steps)
+        if any("arp.op = 2" in step.actions for step in steps):
             owner = topology.neighbour(entry.switch, flow.target)
-            whom = owner if isinstance(owner, Port) else f"the router of vpc {topology.vpc(entry.switch)}"
-            return replace(path, text=f"to OVN, which answers for {whom}")
+            if isinstance(owner, Port):
+                return replace(path, text=f"to OVN, which answers for {owner}")
+            return replace(path, text=f"to OVN, which answers for the router of vpc {topology.vpc(entry.switch)}")
         ports = [self._port(name, entry.switch) for name, _ in hops[0].outputs]
         owners = [port for port in ports if flow.target in port.addresses or port.kind == "localnet"]
         if not owners and not flow.reply:
             return path.stopped("unanswered", no_port(flow.target, entry.switch))
         return replace(path, text=f"to {abridged([str(port) for port in owners or ports])}")
+
+
+def _picked_backends(hops: Sequence[Hop]) -> list[Backend] | None:
+    """Return the backends of the first load balancer that ovn-trace passed."""
+    for hop in hops:
+        for step in hop.steps:
+            if balanced := _BACKENDS.search(step.actions):
+                return parse_backends(balanced[1])
+    return None
+
+
+def _effect(table: str, action: str) -> str:
+    if action == "pass":
+        return "passed on"
+    if action in ("drop", "reject"):
+        return "stopped"
+    return "allowed" if table == "ACL" else "forwarded"
 
 
 def _stopped_before_balancing(hops: Sequence[Hop]) -> bool:
@@ -299,7 +346,9 @@ def _with_note(leg: Leg, switch: str, note: str) -> Leg:
 
 def _built_in_reason(steps: Sequence[Step], flow: Flow) -> str:
     """Return the reason why a built-in flow of OVN drops a packet."""
-    stage = steps[-1].stage if steps else ""
+    if not steps:
+        return "no logical flow matches"
+    stage = steps[-1].stage
     if "port_sec" in stage:
         return "port security does not allow these addresses at the port"
     if stage in ("ls_in_l2_lkup", "ls_in_l2_unknown"):
@@ -308,4 +357,4 @@ def _built_in_reason(steps: Sequence[Step], flow: Flow) -> str:
         return f"no route to {flow.target}"
     if stage == "lr_in_ip_input":
         return f"the router does not forward packets for {flow.target}"
-    return f"by OVN's stage {stage}: {steps[-1].match}" if steps else "no logical flow matches"
+    return f"by OVN's stage {stage}: {steps[-1].match}"

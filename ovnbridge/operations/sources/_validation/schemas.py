@@ -138,10 +138,12 @@ def _messages(error: ValidationError) -> Iterator[str]:
     if error.validator == "additionalProperties" and isinstance(value, Mapping):
         for name in sorted(set(value) - set(schema["properties"])):
             similar = difflib.get_close_matches(name, schema["properties"], n=1)
-            advice = f"did you mean {similar[0]}?" if similar else f"the fields are {', '.join(schema['properties'])}"
+            fields = ", ".join(schema["properties"])
+            advice = f"did you mean {similar[0]}?" if similar else f"the fields are {fields}"
             yield f"{_path_text([*error.absolute_path, name])}: unknown field; {advice}"
     elif error.validator == "enum":
-        yield f"{path}: {value!r} is not one of {', '.join(str(choice) for choice in schema['enum'] if choice != '')}"
+        choices = ", ".join(str(choice) for choice in schema["enum"] if choice != "")
+        yield f"{path}: {value!r} is not one of {choices}"
     elif error.validator == "pattern" and "message" in schema:
         yield f"{path}: {value!r} {schema['message']}"
     elif error.validator in ("minProperties", "maxProperties") and "properties" in schema:
