@@ -50,23 +50,38 @@ def value(node: ast.expr, scope: Scope) -> Any:
         case ast.JoinedStr():
             return "".join(str(value(part, scope)) for part in node.values)
         case ast.Tuple():
-            parts = (
-                value(one.value, scope) or () if isinstance(one, ast.Starred) else (value(one, scope),)
-                for one in node.elts
-            )
-            return tuple(item for part in parts for item in part)
+            return tuple_value(node, scope)
         case ast.Dict():
-            found: dict[Any, Any] = {}
-            for key, inner in zip(node.keys, node.values, strict=True):
-                found |= {value(key, scope): None} if key else value(inner, scope) or {}
-            return found
+            return dict_value(node, scope)
         case ast.Call(func=ast.Attribute(value=owner, attr="items")) if isinstance(table := value(owner, scope), dict):
             return tuple(table.items())
         case ast.Call(func=ast.Attribute(value=ast.Call(func=ast.Name(id="ClusterStatus")))):
             return eval(ast.unparse(node), dict(scope))  # the monitor takes its names from an empty status
-        case ast.Compare(left=left, ops=[ast.NotEq()], comparators=[right]) if (one := value(left, scope)) is not None:
-            return one != value(right, scope)
+        case ast.Compare(left=left, ops=[ast.NotEq()], comparators=[right]) if value(left, scope) is not None:
+            return value(left, scope) != value(right, scope)
     return None
+
+
+def tuple_value(node: ast.Tuple, scope: Scope) -> tuple[Any, ...]:
+    """Return the items of a tuple. An unknown `*items` adds none."""
+    items: list[Any] = []
+    for element in node.elts:
+        if isinstance(element, ast.Starred):
+            items += value(element.value, scope) or ()
+        else:
+            items.append(value(element, scope))
+    return tuple(items)
+
+
+def dict_value(node: ast.Dict, scope: Scope) -> dict[Any, Any]:
+    """Return the keys of a dictionary. Only the entries of a `**mapping` have values."""
+    entries: dict[Any, Any] = {}
+    for key, inner in zip(node.keys, node.values, strict=True):
+        if key is None:
+            entries |= value(inner, scope) or {}
+        else:
+            entries[value(key, scope)] = None
+    return entries
 
 
 def bind(target: ast.expr, found: Any, scope: Scope) -> None:

@@ -137,6 +137,11 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     def check(self) -> None:
         """Raise LabError for invalid options, before anything is started."""
+        self._check_values()
+        self._check_combinations()
+        self._check_networks()
+
+    def _check_values(self) -> None:
         if not _NAME.fullmatch(self.name):
             raise LabError(f"lab name {self.name!r}: 1 to 16 of a-z, 0-9 and -, not at the ends")
         if not 1 <= self.nodes <= _MAXIMUM_NODES:
@@ -153,6 +158,8 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
             raise LabError(f"datapath {self.datapath!r}: userspace or kernel")
         if self.tunnel not in {"geneve", "vxlan"}:
             raise LabError(f"tunnel {self.tunnel!r}: geneve or vxlan")
+
+    def _check_combinations(self) -> None:
         if self.datapath == "kernel" and self.ovs_root:
             raise LabError("--datapath kernel does not work with --ovs-root; use tools/with-image-programs")
         if self.real_nodes and self.kubernetes != "real":
@@ -166,6 +173,8 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
         needs_cel = self.chart_defaults and self.webhook and self.kubernetes == "embedded"
         if needs_cel and importlib.util.find_spec("cel_expr_python") is None:
             raise LabError("the webhook's matchConditions need CEL: pip install cel-expr-python, or pass --no-webhook")
+
+    def _check_networks(self) -> None:
         for label, value in msgspec.structs.asdict(self.network).items():
             for part in value.split(","):
                 try:

@@ -93,6 +93,18 @@ def _remove(document: Any, tokens: list[str]) -> Any:
     return document
 
 
+def _replace(document: Any, tokens: list[str], value: Any) -> Any:
+    _walk(document, tokens)
+    if not tokens:
+        return value
+    parent = _walk(document, tokens[:-1])
+    if isinstance(parent, list):
+        parent[_index(tokens[-1], len(parent))] = value
+    else:
+        parent[tokens[-1]] = value
+    return document
+
+
 def json_patch(document: Any, patch: Any) -> Any:
     if not isinstance(patch, list) or not all(isinstance(operation, dict) for operation in patch):
         raise ApiError(400, "json: cannot unmarshal the body into Go value of type jsonpatch.Patch")
@@ -111,14 +123,7 @@ def _operate(document: Any, operation: Object) -> Any:
     if name == "remove":
         return _remove(document, path)
     if name == "replace":
-        _walk(document, path)
-        if not path:
-            return copy.deepcopy(operation["value"])
-        parent = _walk(document, path[:-1])
-        parent[_index(path[-1], len(parent)) if isinstance(parent, list) else path[-1]] = copy.deepcopy(
-            operation["value"]
-        )
-        return document
+        return _replace(document, path, copy.deepcopy(operation["value"]))
     if name in ("move", "copy"):
         source = _tokens(operation.get("from"))
         value = copy.deepcopy(_walk(document, source))

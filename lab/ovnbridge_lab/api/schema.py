@@ -49,6 +49,69 @@ class Field:
         self.drop_empty = drop_empty
 
 
+class _ObjectChecker:
+    """Defaults, prunes and validates an object that has named properties."""
+
+    def __init__(self, fields: dict[str, Field], known: set[str], *, preserve: bool, additional: Check | None) -> None:
+        self._fields = fields
+        self._known = known
+        self._preserve = preserve
+        self._additional = additional
+        self._expected = [
+            (name, field) for name, field in fields.items() if field.default is not NOTHING or field.required
+        ]
+
+    def check(self, value: Any, path: Path, report: Report) -> None:
+        if value.__class__ is not dict:
+            report.wrong_type(path, value, "object")
+            return
+        self._fill_absent(value, path, report)
+        for name in self._check_present(value, path, report):
+            self._prune(value, name, path, report)
+
+    def _fill_absent(self, value: dict[str, Any], path: Path, report: Report) -> None:
+        for name, field in self._expected:
+            if name in value:
+                continue
+            if field.default is NOTHING:
+                report.required((path, name))
+            elif field.default.__class__ in (dict, list):
+                value[name] = copy.deepcopy(field.default)
+            else:
+                value[name] = field.default
+
+    def _check_present(self, value: dict[str, Any], path: Path, report: Report) -> list[str]:
+        """Check each property, and return the names of those to prune."""
+        surplus = []
+        for name, item in value.items():
+            field = self._fields.get(name)
+            if field is None:
+                if name in self._known or self._preserve:
+                    continue
+                if self._additional is not None:
+                    self._additional(item, (path, name), report)
+                else:
+                    surplus.append(name)
+            elif (item is None and field.drop_null) or (field.drop_empty and (item == [] or item == {})):
+                surplus.append(name)
+            elif field.check is not None:
+                field.check(item, (path, name), report)
+        return surplus
+
+    def _prune(self, value: dict[str, Any], name: str, path: Path, report: Report) -> None:
+        """Remove a property. A known one is then treated as absent."""
+        del value[name]
+        field = self._fields.get(name)
+        if field is None:
+            report.unknown.append(path_text((path, name)))
+        elif field.default is not NOTHING:
+            value[name] = copy.deepcopy(field.default)
+            if field.check is not None:
+                field.check(value[name], (path, name), report)
+        elif field.required:
+            report.required((path, name))
+
+
 class Compiler:
     """Compiles schemas into checkers. Each definition is compiled once, however often it is referenced."""
 
@@ -155,49 +218,8 @@ class Compiler:
         meta = root or bool(schema.get("x-kubernetes-embedded-resource"))
         fields = self._fields(schema, properties, skip=OBJECT_META if meta and not self._builtin else set())
         known = (set(properties) | OBJECT_META) if meta else set(properties)
-        wanted = [(name, field) for name, field in fields.items() if field.default is not NOTHING or field.required]
-        # Absent required properties without a default of a builtin kind (an array, a reference).
-        rest = self.compile(additional) if isinstance(additional, dict) else None
-
-        def check(value: Any, path: Path, report: Report) -> None:
-            if value.__class__ is not dict:
-                report.wrong_type(path, value, "object")
-                return
-            for name, field in wanted:
-                if name not in value:
-                    if field.default is not NOTHING:
-                        value[name] = (
-                            copy.deepcopy(field.default) if field.default.__class__ in (dict, list) else field.default
-                        )
-                    elif field.required:
-                        report.required((path, name))
-            surplus = None
-            for name, item in value.items():
-                found = fields.get(name)
-                if found is None:
-                    if name not in known and not preserve:
-                        if rest is not None:
-                            rest(item, (path, name), report)
-                        else:
-                            surplus = [*(surplus or ()), name]
-                elif (item is None and found.drop_null) or (found.drop_empty and (item == [] or item == {})):
-                    surplus = [*(surplus or ()), name]
-                elif found.check is not None:
-                    found.check(item, (path, name), report)
-            if surplus:
-                for name in surplus:
-                    if name not in fields:
-                        report.unknown.append(path_text((path, name)))
-                    del value[name]
-                    late = fields.get(name)
-                    if late is not None and late.default is not NOTHING:
-                        value[name] = copy.deepcopy(late.default)
-                        if late.check is not None:
-                            late.check(value[name], (path, name), report)
-                    elif late is not None and late.required:
-                        report.required((path, name))
-
-        return check
+        check_additional = self.compile(additional) if isinstance(additional, dict) else None
+        return _ObjectChecker(fields, known, preserve=preserve, additional=check_additional).check
 
     def _fields(self, schema: Mapping[str, Any], properties: Mapping[str, Any], skip: set[str]) -> dict[str, Field]:
         required = set(schema.get("required") or ())

@@ -245,6 +245,16 @@ def service_causes(obj: Object, old: Object | None) -> Causes:
         yield required("spec.externalName")
     if headless and kind in ("NodePort", "LoadBalancer"):
         yield wrong("spec.clusterIPs[0]", "None", f"may not be set to 'None' for {kind} services")
+    yield from _service_port_causes(ports, kind)
+    yield from label_causes(spec.get("selector") or {}, "spec.selector")
+    if old is not None and kind != "ExternalName" and old["spec"].get("type") != "ExternalName":
+        before = old["spec"].get("clusterIP")
+        if before and spec.get("clusterIP") != before:
+            ips = str(spec.get("clusterIPs") or [spec.get("clusterIP", "")])
+            yield Cause("spec.clusterIPs[0]", f"Invalid value: {ips}: may not change once set")
+
+
+def _service_port_causes(ports: list[Object], kind: str | None) -> Causes:
     seen: set[Any] = set()
     for index, port in enumerate(ports):
         field = f"spec.ports[{index}]"
@@ -262,12 +272,6 @@ def service_causes(obj: Object, old: Object | None) -> Causes:
             yield from port_cause(f"{field}.targetPort", port["targetPort"])
         if port.get("nodePort") and kind in ("ClusterIP", "ExternalName"):
             yield denied(f"{field}.nodePort", f"may not be used when `type` is '{kind}'")
-    yield from label_causes(spec.get("selector") or {}, "spec.selector")
-    if old is not None and kind != "ExternalName" and old["spec"].get("type") != "ExternalName":
-        before = old["spec"].get("clusterIP")
-        if before and spec.get("clusterIP") != before:
-            ips = str(spec.get("clusterIPs") or [spec.get("clusterIP", "")])
-            yield Cause("spec.clusterIPs[0]", f"Invalid value: {ips}: may not change once set")
 
 
 def is_cidr(text: Any) -> bool:
@@ -378,12 +382,16 @@ def crd_causes(obj: Object, old: Object | None) -> Causes:
             field = f"spec.versions[{index}].schema.openAPIV3Schema.type"
             yield wrong(field, schema.get("type", ""), "must be object at the root")
     if old is not None:
-        for name in ("group", "scope"):
-            if spec.get(name) != old["spec"].get(name):
-                yield wrong(f"spec.{name}", spec.get(name), IMMUTABLE)
-        for name in ("plural", "kind"):
-            if names.get(name) != old["spec"]["names"].get(name):
-                yield wrong(f"spec.names.{name}", names.get(name), IMMUTABLE)
+        yield from _crd_update_causes(spec, old["spec"])
+
+
+def _crd_update_causes(spec: Object, old_spec: Object) -> Causes:
+    for name in ("group", "scope"):
+        if spec.get(name) != old_spec.get(name):
+            yield wrong(f"spec.{name}", spec.get(name), IMMUTABLE)
+    for name in ("plural", "kind"):
+        if spec["names"].get(name) != old_spec["names"].get(name):
+            yield wrong(f"spec.names.{name}", spec["names"].get(name), IMMUTABLE)
 
 
 RULES: dict[tuple[str, str], Callable[[Object, Object | None], Causes]] = {
