@@ -86,15 +86,15 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
     speaker = _speaker(reader)
     if pod is None or speaker.gateway or pod.spec.host_network or not pod.spec.node_name or not alive(pod):
         return
-    own = pod.metadata.annotation(BGP)
-    if own in POLICIES and not reader.query(published_grants, pod.metadata.namespace).may_announce():
-        own = ""
+    annotated = pod.metadata.annotation(BGP)
+    if annotated in POLICIES and not reader.query(published_grants, pod.metadata.namespace).may_announce():
+        annotated = ""
     holders = (key, f"{pod.metadata.namespace}/{vm}") if (vm := virtual_machine(pod)) else (key,)
     leases = (reader.get(IP, name) for holder in holders for name in reader.by(_LEASES.name, holder))
     for lease in (found.spec for found in leases if found is not None):
         if lease.pod_type and (lease.pod_type == VIRTUAL_MACHINE) != bool(vm):
             continue  # The address of another workload with the same name.
-        policy = POLICIES.get(own, "") if own else reader.query(subnet_policy, lease.subnet)
+        policy = POLICIES.get(annotated, "") if annotated else reader.query(subnet_policy, lease.subnet)
         if policy == CLUSTER or (policy == LOCAL and pod.spec.node_name == speaker.node):
             yield from _announced(*_hosts((lease.v4_ip_address, lease.v6_ip_address)))
 
@@ -127,9 +127,9 @@ def _ovn_eip(reader: Reader, name: str) -> Iterator[Item]:
     if eip is None or _speaker(reader).gateway or eip.metadata.annotation(BGP) != "true":
         return
     for hop in filter(address.host_family, eip.metadata.annotation(ROUTER_ADDRESSES).split(",")):
-        own = eip.status.v6_ip if ":" in hop else eip.status.v4_ip
-        if own != hop:
-            yield from _announced(*(f"{prefix}{VIA}{address.canonical(hop)}" for prefix in _hosts((own,))))
+        host = eip.status.v6_ip if ":" in hop else eip.status.v4_ip
+        if host != hop:
+            yield from _announced(*(f"{prefix}{VIA}{address.canonical(hop)}" for prefix in _hosts((host,))))
 
 
 FEATURE: Final = Feature(

@@ -117,16 +117,16 @@ def networks(settings: Settings, have: Iterable[str], want: Iterable[str]) -> li
         target = f"ipv6 next-hop global {hop}" if ":" in hop else f"ip next-hop {hop}"
         lines += [f"{_OWN_MAP.strip()}{hop} permit 10", f"set {target}", f"set tag {_OWN_TAG}"]
     for family in ("ipv4", "ipv6"):
-        mine = [change for change in changes if (":" in change) == (family == "ipv6")]
-        if mine:
-            lines += [_prefix_instance(settings), f"address-family {family} unicast", *mine]
+        of_family = [change for change in changes if (":" in change) == (family == "ipv6")]
+        if of_family:
+            lines += [_prefix_instance(settings), f"address-family {family} unicast", *of_family]
     return lines
 
 
 def configured_networks(running_config: str) -> set[str]:
     """Return the entries for `networks` that the output of `show running-config` contains."""
-    found = (line.removeprefix("  network ") for line in running_config.splitlines() if line.startswith("  network "))
-    return {entry.strip().replace(_OWN_MAP, VIA) for entry in found}
+    entries = (line.removeprefix("  network ") for line in running_config.splitlines() if line.startswith("  network "))
+    return {entry.strip().replace(_OWN_MAP, VIA) for entry in entries}
 
 
 def neighbour(settings: Settings, peer: str) -> list[str]:

@@ -93,8 +93,8 @@ class Vty:
 
 
 def _without_secrets(line: str) -> str:
-    head, found, _ = line.partition(" password ")
-    return f"{head} password …" if found else line
+    head, separator, _ = line.partition(" password ")
+    return f"{head} password …" if separator else line
 
 
 class Engine:
@@ -196,8 +196,8 @@ class Engine:
 
     async def sessions(self) -> dict[str, Any]:
         """Return the output of `show bgp neighbors json`, which is empty while bgpd is not running."""
-        found: dict[str, Any] = await _shown(self._bgpd, "show bgp neighbors json")
-        return found
+        sessions: dict[str, Any] = await _shown(self._bgpd, "show bgp neighbors json")
+        return sessions
 
     async def bfd_peers(self) -> list[dict[str, Any]]:
         """Return the BFD sessions with their counters."""

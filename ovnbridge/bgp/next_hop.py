@@ -29,7 +29,7 @@ class NextHops:
         self._peers = peers
         self._pod_ips = pod_ips
         self._nodes: Mapping[int, str] = {f: ip for ip in reversed(node_ips) if (f := host_family(ip))}
-        self._own: Mapping[int, str] = {f: ip for ip in reversed(pod_ips) if (f := host_family(ip))}
+        self._pods: Mapping[int, str] = {f: ip for ip in reversed(pod_ips) if (f := host_family(ip))}
         self._allowed = frozenset(allowed)
 
     def problems(self) -> list[str]:
@@ -45,14 +45,14 @@ class NextHops:
 
     def __call__(self) -> dict[str, NextHop]:
         """Return the current next hops. A neighbour without a route is omitted."""
-        found = {}
+        next_hops = {}
         for peer in self._peers:
             source = source_to(peer)
             if not source:
                 continue
-            mine = host_family(source)
-            hops = {family: self._nodes.get(family) or self._own.get(family, "") for family in (4, 6)}
-            if mine is not None and not (source in self._pod_ips and mine in self._nodes):
-                hops[mine] = source
-            found[peer] = NextHop(hops[4], hops[6])
-        return found
+            source_family = host_family(source)
+            hops = {family: self._nodes.get(family) or self._pods.get(family, "") for family in (4, 6)}
+            if source_family is not None and not (source in self._pod_ips and source_family in self._nodes):
+                hops[source_family] = source
+            next_hops[peer] = NextHop(hops[4], hops[6])
+        return next_hops

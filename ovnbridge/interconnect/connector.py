@@ -53,9 +53,9 @@ class Interconnector:
         self._twins: list[str] = []
 
     def _configuration(self) -> Configuration | None:
-        found = self._world.get("ConfigMap", f"{self._settings.namespace}/{CONFIG}")
+        config_map = self._world.get("ConfigMap", f"{self._settings.namespace}/{CONFIG}")
         secure = any(remote.startswith("ssl:") for remote in northbound_remotes(self._settings.ovn_nb_addr))
-        config = configuration(found.data or {} if found is not None else None, "ssl" if secure else "tcp")
+        config = configuration(config_map.data or {} if config_map is not None else None, "ssl" if secure else "tcp")
         if isinstance(config, str) and config != self._last_problem:
             log.warning("invalid interconnection configuration", problem=config)
         self._last_problem = config if isinstance(config, str) else ""
@@ -92,7 +92,7 @@ class Interconnector:
                 await stack.enter_async_context(_running(work))
             async with _running(self._run_ovn_ic(config)):
                 now: Configuration | None = config
-                while now is not None and _same(now, config):
+                while now is not None and _same_databases(now, config):
                     self._changed.clear()
                     if north.connected and south.connected:
                         await self._publish(wanted(now, north.rows, south.rows, self._published()))
@@ -115,11 +115,11 @@ class Interconnector:
             log.warning("no routes from zones whose router has the same UUID", zones=zones, advice=advice)
         self._twins = zones
 
-    async def _publish(self, found: Interconnection) -> None:
+    async def _publish(self, state: Interconnection) -> None:
         """Write the state to the annotation if it differs."""
-        if found == self._published():
+        if state == self._published():
             return
-        patch = {"metadata": {"annotations": {ANNOTATION: msgspec.json.encode(found).decode()}}}
+        patch = {"metadata": {"annotations": {ANNOTATION: msgspec.json.encode(state).decode()}}}
         try:
             await self._connection.patch(VPC, "", self._settings.cluster_router, patch)
         except ApiError as error:
@@ -127,7 +127,7 @@ class Interconnector:
             await asyncio.sleep(_RETRY_SECONDS)
             self._changed.set()
         else:
-            log.info("interconnection state published", zone=found.zone, switches=sorted(found.switches))
+            log.info("interconnection state published", zone=state.zone, switches=sorted(state.switches))
 
     async def _run_ovn_ic(self, config: Configuration) -> None:
         """Run `ovn-ic`, and restart it when it exits."""
@@ -153,13 +153,13 @@ class Interconnector:
             "ic-nb-db": config.northbound,
             "ic-sb-db": config.southbound,
         }
-        databases = [f"--{name}={','.join(found)}" for name, found in remotes.items()]
+        databases = [f"--{name}={','.join(addresses)}" for name, addresses in remotes.items()]
         return [*databases, *tls_files(settings).arguments(" ".join(databases))]
 
 
-def _same(one: Configuration, other: Configuration) -> bool:
+def _same_databases(first: Configuration, second: Configuration) -> bool:
     """Return whether two configurations have the same zone and databases."""
-    return (one.zone, one.northbound, one.southbound) == (other.zone, other.northbound, other.southbound)
+    return (first.zone, first.northbound, first.southbound) == (second.zone, second.northbound, second.southbound)
 
 
 @contextlib.asynccontextmanager

@@ -66,8 +66,8 @@ def wanted(asked: Configuration, north: Rows, south: Rows, before: Interconnecti
         name = row["name"]
         taken = dict(_taken(south, zones, name, asked.zone))
         cidrs = comma_list((row["external_ids"] or {}).get("subnet", ""))
-        found = [_address(cidr, asked.zone, taken, known.get(name, ())) for cidr in cidrs]
-        if addresses := tuple(filter(None, found)):
+        chosen = [_choose_address(cidr, asked.zone, taken, known.get(name, ())) for cidr in cidrs]
+        if addresses := tuple(filter(None, chosen)):
             switches[name] = addresses
     remote = {row["ip_prefix"] for row in south["Route"].values() if _zone(row, zones) != asked.zone}
     return Interconnection(asked.zone, asked.gateways, switches, asked.routes, tuple(sorted(remote)))
@@ -80,11 +80,11 @@ def twins(zone: str, south: Rows) -> list[str]:
     return sorted({other for other, router in routers if router and other != zone and (zone, router) in routers})
 
 
-def _taken(south: Rows, zones: Mapping[str, str], switch: str, own: str) -> Iterator[tuple[str, str]]:
+def _taken(south: Rows, zones: Mapping[str, str], switch: str, this_zone: str) -> Iterator[tuple[str, str]]:
     """Yield each address that another zone has on a transit switch, with that zone's name."""
     for row in south["Port_Binding"].values():
         zone = _zone(row, zones)
-        if row["transit_switch"] == switch and zone != own:
+        if row["transit_switch"] == switch and zone != this_zone:
             for text in (row["address"] or "").split()[1:]:
                 yield text.partition("/")[0], zone
 
@@ -93,7 +93,7 @@ def _zone(row: Mapping[str, Any], zones: Mapping[str, str]) -> str:
     return zones.get(row["availability_zone"], "")
 
 
-def _address(cidr: str, zone: str, taken: Mapping[str, str], known: Sequence[str]) -> str:
+def _choose_address(cidr: str, zone: str, taken: Mapping[str, str], known: Sequence[str]) -> str:
     """Choose this zone's address in a CIDR. If two zones chose the same one, the first by name keeps it."""
     try:
         network = ipaddress.ip_network(cidr)

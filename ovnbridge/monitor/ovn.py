@@ -73,7 +73,9 @@ def read_cluster_status(text: str) -> ClusterStatus:
     """Parse the output of `cluster/status DATABASE`."""
     head, _, servers = text.partition("\nServers:")
     pairs = (line.partition(": ") for line in head.splitlines())
-    return ClusterStatus(fields={name: value.strip() for name, found, value in pairs if found}, servers=servers.strip())
+    return ClusterStatus(
+        fields={name: value.strip() for name, separator, value in pairs if separator}, servers=servers.strip()
+    )
 
 
 class Member:
@@ -113,10 +115,10 @@ class OvnMonitor:
         self._logs = logs
         self._data = data
         self._interval = interval
-        self._members = [Member(name, remote, tls) for name, found in remotes.items() for remote in found]
+        self._members = [Member(name, remote, tls) for name, addresses in remotes.items() for remote in addresses]
         self._readers = {
-            name: Database(name=name, remotes=found, columns={}, leader_only=False, tls=tls)
-            for name, found in remotes.items()
+            name: Database(name=name, remotes=addresses, columns={}, leader_only=False, tls=tls)
+            for name, addresses in remotes.items()
         }
         self._failures = 0
         self._last_update = -interval
@@ -138,10 +140,10 @@ class OvnMonitor:
         await metrics.family("ovnbridge_ovn_member_up", "Whether a member serves its database", labels, members)
         await publish_disks(metrics, self._node, self._data)
         await publish_certificates(metrics, self._node, self._tls)
-        await self._daemons(metrics)
+        await self._publish_daemons(metrics)
         await publish_files(metrics, self._node, self._logs, self._data)
         try:
-            await self._switches(metrics)
+            await self._publish_switches(metrics)
         except OvsdbError:
             self._failures += 1
         failed = [((self._node,), float(self._failures))]
@@ -159,7 +161,7 @@ class OvnMonitor:
             self._failures += 1
             return ""
 
-    async def _daemons(self, metrics: Metrics) -> None:
+    async def _publish_daemons(self, metrics: Metrics) -> None:
         """Publish the roles of the local database servers and northd: 1 leader or active, 2 otherwise, 0 down."""
         status: list[tuple[Sequence[str], float]] = []
         content: list[tuple[Sequence[str], float]] = []
@@ -186,25 +188,27 @@ class OvnMonitor:
         labels = ("hostname", "component", "status")
         await metrics.family("kube_ovn_ovn_status_content", "Raft servers known to a member", labels, content)
         await metrics.family("kube_ovn_db_status", "Whether storage works", ("hostname", "db_name"), healthy)
-        await self._clusters(metrics, clusters)
+        await self._publish_clusters(metrics, clusters)
 
-    async def _clusters(self, metrics: Metrics, clusters: Mapping[str, ClusterStatus]) -> None:
+    async def _publish_clusters(self, metrics: Metrics, clusters: Mapping[str, ClusterStatus]) -> None:
         enabled = [((self._node, name), float(name in clusters)) for name in DATABASES if name in self._controls]
         await metrics.family(
             "kube_ovn_cluster_enabled", "Whether the database is clustered", ("hostname", "db_name"), enabled
         )
         who = ("hostname", "db_name", "server_id", "cluster_id")
         for name, label, field in (("role", "server_role", "Role"), ("status", "server_status", "Status")):
-            samples = [((self._node, db, *c.ids, c.fields.get(field, "")), 1.0) for db, c in clusters.items()]
+            samples = [
+                ((self._node, db, *cluster.ids, cluster.fields.get(field, "")), 1.0) for db, cluster in clusters.items()
+            ]
             await metrics.family(f"kube_ovn_cluster_{name}", f"{field} of the member", (*who, label), samples)
         values = {db: status.figures() for db, status in clusters.items()}
         for name in ClusterStatus(fields={}, servers="").figures():
-            of_all = [((self._node, db, *clusters[db].ids), found[name]) for db, found in values.items()]
+            of_all = [((self._node, db, *clusters[db].ids), figures[name]) for db, figures in values.items()]
             await metrics.family(f"kube_ovn_{name}", "Value from cluster/status", who, of_all)
 
     # -- database contents
 
-    async def _switches(self, metrics: Metrics) -> None:
+    async def _publish_switches(self, metrics: Metrics) -> None:
         """Publish chassis, switches and ports. Rows are queried for each update and not kept in memory."""
         north = self._readers["OVN_Northbound"]
         south = self._readers["OVN_Southbound"]
@@ -225,21 +229,25 @@ class OvnMonitor:
         await metrics.family("kube_ovn_chassis_info", "A node's chassis", ("hostname", "uuid", "name", "ip"), samples)
         switches = await select(north, "Logical_Switch", ("_uuid", "name", "external_ids", "ports"))
         host = self._node
-        found = [((host, s["_uuid"], s["name"]), 1.0) for s in switches]
-        await metrics.family("kube_ovn_logical_switch_info", "A logical switch", ("hostname", "uuid", "name"), found)
-        ids = [((host, s["_uuid"], k, v, s["name"]), 1.0) for s in switches for k, v in s["external_ids"].items()]
+        infos = [((host, switch["_uuid"], switch["name"]), 1.0) for switch in switches]
+        await metrics.family("kube_ovn_logical_switch_info", "A logical switch", ("hostname", "uuid", "name"), infos)
+        ids = [
+            ((host, switch["_uuid"], k, v, switch["name"]), 1.0)
+            for switch in switches
+            for k, v in switch["external_ids"].items()
+        ]
         labels = ("hostname", "uuid", "key", "value", "logical_switch_name")
         await metrics.family("kube_ovn_logical_switch_external_id", "external_ids of a switch", labels, ids)
         of_switch = ("hostname", "uuid", "logical_switch_name")
-        counts = [((host, s["_uuid"], s["name"]), float(len(s["ports"]))) for s in switches]
+        counts = [((host, switch["_uuid"], switch["name"]), float(len(switch["ports"]))) for switch in switches]
         await metrics.family("kube_ovn_logical_switch_ports_num", "Ports of a switch", of_switch, counts)
         paths = await select(south, "Datapath_Binding", ("_uuid", "tunnel_key", "external_ids"))
         keys = {path["external_ids"].get("name", ""): path["tunnel_key"] for path in paths}
-        tunnel = [((host, s["_uuid"], s["name"]), float(keys.get(s["name"], 0))) for s in switches]
+        tunnel = [((host, switch["_uuid"], switch["name"]), float(keys.get(switch["name"], 0))) for switch in switches]
         await metrics.family("kube_ovn_logical_switch_tunnel_key", "Tunnel key of a switch", of_switch, tunnel)
-        await self._ports(metrics, switches, {row["_uuid"]: row["name"] for row in chassis})
+        await self._publish_ports(metrics, switches, {row["_uuid"]: row["name"] for row in chassis})
 
-    async def _ports(self, metrics: Metrics, switches: Iterable[Row], chassis: Mapping[str, str]) -> None:
+    async def _publish_ports(self, metrics: Metrics, switches: Iterable[Row], chassis: Mapping[str, str]) -> None:
         host = self._node
         north = self._readers["OVN_Northbound"]
         south = self._readers["OVN_Southbound"]

@@ -58,7 +58,7 @@ class Datapath(NamedTuple):
 def read_datapath(text: str) -> Datapath:
     """Parse the output of `dpctl/show DATAPATH`."""
     lines = text.splitlines()
-    found: dict[str, dict[str, float]] = {}
+    by_subject: dict[str, dict[str, float]] = {}
     ports = []
     for line in lines[1:]:
         if port := _PORT.match(line):
@@ -68,8 +68,8 @@ def read_datapath(text: str) -> Datapath:
         values = {name: float(value) for name, value in re.findall(r"([\w/]+):([\d.]+)", rest)}
         if not values and rest.strip().isdigit():
             values = {"": float(rest)}
-        found[subject] = values
-    figures = {name: found.get(line, {}).get(field, 0.0) for name, (line, field) in _DATAPATH_METRICS.items()}
+        by_subject[subject] = values
+    figures = {name: by_subject.get(line, {}).get(field, 0.0) for name, (line, field) in _DATAPATH_METRICS.items()}
     return Datapath(lines[0].rstrip(":") if lines else "", figures, tuple(ports))
 
 
@@ -90,9 +90,9 @@ class SwitchMonitor:
 
     async def publish(self, metrics: Metrics) -> None:
         """Update the metrics from the daemons and the database."""
-        await self._daemons(metrics)
-        await self._datapaths(metrics)
-        await self._interfaces(metrics)
+        await self._publish_daemons(metrics)
+        await self._publish_datapaths(metrics)
+        await self._publish_interfaces(metrics)
         await publish_files(metrics, self._node, self._files, {"OVS_DB": self._data})
         samples = [((self._node,), float(self._failures))]
         await metrics.family("kube_ovn_failed_req_count", "Failed requests", ("hostname",), samples)
@@ -105,7 +105,7 @@ class SwitchMonitor:
             self._failures += 1
             return ""
 
-    async def _daemons(self, metrics: Metrics) -> None:
+    async def _publish_daemons(self, metrics: Metrics) -> None:
         status = [
             ((self._node, d), float(bool(await self._ask(d, "version")))) for d in ("ovsdb-server", "ovs-vswitchd")
         ]
@@ -120,23 +120,23 @@ class SwitchMonitor:
         versions = (row.get(name) or "" for name in ("system_type", "system_version", "ovs_version", "db_version"))
         return (ids.get("system-id", ""), ids.get("rundir", str(self._directory)), self._node, *versions)
 
-    async def _datapaths(self, metrics: Metrics) -> None:
+    async def _publish_datapaths(self, metrics: Metrics) -> None:
         names = (await self._ask("ovs-vswitchd", "dpctl/dump-dps")).split()
-        found = [read_datapath(await self._ask("ovs-vswitchd", "dpctl/show", name)) for name in names]
+        datapaths = [read_datapath(await self._ask("ovs-vswitchd", "dpctl/show", name)) for name in names]
         host = self._node
-        await metrics.family("kube_ovn_dp_total", "Datapaths", ("hostname",), [((host,), float(len(found)))])
-        kinds = [((host, d.name, d.name.partition("@")[0]), 1.0) for d in found]
+        await metrics.family("kube_ovn_dp_total", "Datapaths", ("hostname",), [((host,), float(len(datapaths)))])
+        kinds = [((host, datapath.name, datapath.name.partition("@")[0]), 1.0) for datapath in datapaths]
         await metrics.family("kube_ovn_datapath", "A datapath", ("hostname", "datapath", "type"), kinds)
-        ports = [((host, d.name, *port), 1.0) for d in found for port in d.ports]
+        ports = [((host, datapath.name, *port), 1.0) for datapath in datapaths for port in datapath.ports]
         labels = ("hostname", "datapath", "port", "type", "ofPort")
         await metrics.family("kube_ovn_dp_if", "A port of a datapath", labels, ports)
-        totals = [((host, d.name), float(len(d.ports))) for d in found]
+        totals = [((host, datapath.name), float(len(datapath.ports))) for datapath in datapaths]
         await metrics.family("kube_ovn_dp_if_total", "Ports of a datapath", ("hostname", "datapath"), totals)
         for name in _DATAPATH_METRICS:
-            samples = [((host, d.name), d.figures[name]) for d in found]
+            samples = [((host, datapath.name), datapath.figures[name]) for datapath in datapaths]
             await metrics.family(f"kube_ovn_{name}", "Value from dpctl/show", ("hostname", "datapath"), samples)
 
-    async def _interfaces(self, metrics: Metrics) -> None:
+    async def _publish_interfaces(self, metrics: Metrics) -> None:
         try:
             rows = await select(self._database, "Interface", _INTERFACE)
         except OvsdbError:

@@ -26,7 +26,7 @@ async def select(database: Database, table: str, columns: Sequence[str], where: 
 
 
 def _plain(row: Row, decoders: dict[str, Any]) -> Row:
-    found = {name: decode(row[name]) if decode is not None else row[name] for name, decode in decoders.items()}
+    decoded = {name: decode(row[name]) if decode is not None else row[name] for name, decode in decoders.items()}
     if "_uuid" in row:
-        found["_uuid"] = row["_uuid"][1]
-    return found
+        decoded["_uuid"] = row["_uuid"][1]
+    return decoded

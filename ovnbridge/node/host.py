@@ -267,7 +267,9 @@ class GatewayWatch:
         node = self._cluster.node
         if not self._report or node is None or self._reported == (available, message):
             return
-        status = {c.type: c.status for c in node.status.conditions or ()}.get("NetworkUnavailable")
+        status = {condition.type: condition.status for condition in node.status.conditions or ()}.get(
+            "NetworkUnavailable"
+        )
         if self._reported is None and status == ("False" if available else "True"):
             self._reported = (available, message)  # the condition was set before a restart and is still correct
             return

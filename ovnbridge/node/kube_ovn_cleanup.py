@@ -48,8 +48,8 @@ def removal(saved: Iterable[str]) -> Iterator[str]:
             table = line
             rules = []
             chains = []
-        elif found := _CHAIN.match(line):
-            chains.append(found[1])
+        elif declared := _CHAIN.match(line):
+            chains.append(declared[1])
         elif line.startswith("-A ") and not line.startswith("-A OVN-") and _KUBE_OVN_RULE.search(line):
             rules.append(f"-D{line[2:]}")
         elif line == "COMMIT" and (rules or chains):

@@ -93,14 +93,14 @@ def provider_of(ids: Mapping[str, str]) -> str:
 
 def owners(pods: Iterable[Pod]) -> set[str]:
     """Return `namespace/name` of the pods and of the virtual machines that they run."""
-    found: set[str] = set()
+    keys: set[str] = set()
     for pod in pods:
         meta = pod.metadata
         names = {meta.name, meta.annotation(_VM_ANNOTATION)}
         names.update(meta.label(label) for label in _VM_LABELS)
         names.update(_machines(pod))
-        found.update(f"{meta.namespace}/{name}" for name in names if name)
-    return found
+        keys.update(f"{meta.namespace}/{name}" for name in names if name)
+    return keys
 
 
 def _configures(pod: Pod, ids: Mapping[str, str]) -> bool:

@@ -148,12 +148,12 @@ class LocalSwitch:
 
 def changed_names(changes: Changes, table: str, *, also_modified: bool = True) -> set[str]:
     """Return the names of a table's inserted and deleted rows and, with `also_modified`, of its modified rows."""
-    found = set()
+    names = set()
     for change in changes.get(table, {}).values():
         if also_modified or change.old is None or change.new is None:
             row = change.new if change.new is not None else change.old
-            found.add(row["name"])
-    return found
+            names.add(row["name"])
+    return names
 
 
 async def appctl(*arguments: str) -> str:

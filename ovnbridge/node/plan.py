@@ -106,11 +106,11 @@ def tunnel_mtu(link_mtu: int, network_type: str, encap_ip: str, *, encrypted: bo
 
 def internal_ips(node: Node) -> dict[int, str]:
     """Return the node's InternalIP addresses by IP version."""
-    found: dict[int, str] = {}
+    by_version: dict[int, str] = {}
     for address in node.status.addresses or ():
         if address.type == "InternalIP" and (version := _version(address.address)):
-            found.setdefault(version, address.address)
-    return found
+            by_version.setdefault(version, address.address)
+    return by_version
 
 
 def encapsulation(
@@ -167,8 +167,8 @@ def _tunnel_address(
     link: str, addresses: Sequence[HostAddress], preferred: Collection[str], *, host_tunnel_source: bool
 ) -> str:
     """Return the link's address that is an InternalIP of the node, or else its first usable address."""
-    mine = [entry for entry in addresses if entry.link == link]
-    for entry in sorted(mine, key=lambda entry: entry.address.partition("/")[0] not in preferred):
+    of_link = [entry for entry in addresses if entry.link == link]
+    for entry in sorted(of_link, key=lambda entry: entry.address.partition("/")[0] not in preferred):
         address = ipaddress.ip_interface(entry.address)
         if address.is_link_local or address.is_loopback:
             continue
@@ -198,13 +198,13 @@ def node_networks(node: Node | None) -> dict[str, str]:
         raw = msgspec.json.decode(text, type=dict[str, str]) if text else {}
     except (msgspec.DecodeError, UnicodeDecodeError):
         return {}
-    found: dict[str, str] = {}
+    networks: dict[str, str] = {}
     for name, ip in raw.items():
         try:
-            found[name] = str(ipaddress.ip_address(ip.strip()))
+            networks[name] = str(ipaddress.ip_address(ip.strip()))
         except ValueError:
             continue
-    return found
+    return networks
 
 
 def open_vswitch_ids(encap: Encapsulation, networks: Mapping[str, str], *, checksum: bool) -> dict[str, str]:
@@ -261,7 +261,7 @@ def validated(subnet: Subnet) -> bool:
 
 def routed_cidrs(subnets: Iterable[Subnet], *, cluster_router: str) -> list[str]:
     """Return the CIDRs that this node reaches through `ovn0`."""
-    found: set[str] = set()
+    cidrs: set[str] = set()
     for subnet in subnets:
         spec = subnet.spec
         if spec.vpc not in ("", cluster_router) or not validated(subnet):
@@ -273,15 +273,15 @@ def routed_cidrs(subnets: Iterable[Subnet], *, cluster_router: str) -> list[str]
             continue
         for cidr in _split(spec.cidr_block):
             try:
-                found.add(str(ipaddress.ip_network(cidr, strict=False)))
+                cidrs.add(str(ipaddress.ip_network(cidr, strict=False)))
             except ValueError:
                 continue
-    return sorted(found)
+    return sorted(cidrs)
 
 
 def host_routes(cidrs: Iterable[str], port: NodePort, node: Node, *, local_ips: Iterable[str]) -> list[HostRoute]:
     """Return the desired routes on `ovn0`."""
-    own = internal_ips(node)
+    node_ips = internal_ips(node)
     local = frozenset(local_ips)
     join = {str(ipaddress.ip_interface(a).network): ipaddress.ip_interface(a) for a in port.addresses}
     gateways = {_version(gateway): gateway for gateway in port.gateways}
@@ -297,13 +297,13 @@ def host_routes(cidrs: Iterable[str], port: NodePort, node: Node, *, local_ips: 
     ]
     for cidr in cidrs:
         network = ipaddress.ip_network(cidr)
-        mine = own.get(network.version, "")
+        node_ip = node_ips.get(network.version, "")
         if cidr in join or network.version not in gateways:
             continue
-        if mine and ipaddress.ip_address(mine) in network:
+        if node_ip and ipaddress.ip_address(node_ip) in network:
             continue
         routes.append(
-            HostRoute(destination=cidr, gateway=gateways[network.version], source=mine if mine in local else "")
+            HostRoute(destination=cidr, gateway=gateways[network.version], source=node_ip if node_ip in local else "")
         )
     return routes
 

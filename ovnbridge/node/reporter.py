@@ -122,12 +122,12 @@ class Reporter:
         selector = f"involvedObject.uid={pod.metadata.uid},type=Warning"
         try:
             async with asyncio.timeout(_WARNINGS_SECONDS):
-                found = await self._api.list(EVENT, pod.metadata.namespace, params={"fieldSelector": selector})
+                events = await self._api.list(EVENT, pod.metadata.namespace, params={"fieldSelector": selector})
         except self._failures:
             return ""
         texts = [
             (str(item.get("lastTimestamp") or item.get("eventTime") or ""), f"{item.get('reason')}: {item['message']}")
-            for item in found.get("items") or ()
+            for item in events.get("items") or ()
             if item.get("message")
             and item.get("reportingComponent") != COMPONENT
             and (item.get("source") or {}).get("component") not in (COMPONENT, "kubelet")

@@ -60,13 +60,13 @@ def _plugins(directory: Path) -> Iterator[str]:
     for name in (PLUGIN_NAME, *STANDARD):
         path = directory / name
         brought = STANDARD_DIRECTORY / name
-        if path.exists() and (name == PLUGIN_NAME or _same(path, brought)):
+        if path.exists() and (name == PLUGIN_NAME or _has_same_content(path, brought)):
             path.unlink()
             yield f"{name}: CNI plug-in"
 
 
-def _same(one: Path, other: Path) -> bool:
-    return other.exists() and one.read_bytes() == other.read_bytes()
+def _has_same_content(path: Path, other: Path) -> bool:
+    return other.exists() and path.read_bytes() == other.read_bytes()
 
 
 def _moved_addresses() -> Iterator[str]:
@@ -86,8 +86,8 @@ def _moved_addresses() -> Iterator[str]:
 def return_interfaces(database: Path) -> Iterator[str]:
     """Move the host's addresses from the provider bridges in the database file back to their interfaces."""
     query = ["Open_vSwitch", {"op": "select", "table": "Bridge", "where": [], "columns": ["name", "external_ids"]}]
-    found = json.loads(_run("ovsdb-tool", "query", str(database), json.dumps(query)) or "[]")
-    for row in (row for answer in found for row in answer.get("rows", ())):
+    answers = json.loads(_run("ovsdb-tool", "query", str(database), json.dumps(query)) or "[]")
+    for row in (row for answer in answers for row in answer.get("rows", ())):
         ids = dict(row["external_ids"][1])
         if NETWORK not in ids:
             continue
@@ -156,6 +156,6 @@ def _run(*command: str) -> str:
     return done.stdout if done.returncode == 0 else ""
 
 
-def _attempt(what: str, *command: str) -> str:
+def _attempt(description: str, *command: str) -> str:
     done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
-    return what if done.returncode == 0 else f"{what} NOT REMOVED: {done.stderr.strip()}"
+    return description if done.returncode == 0 else f"{description} NOT REMOVED: {done.stderr.strip()}"

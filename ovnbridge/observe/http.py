@@ -197,8 +197,8 @@ class _Denied(web.HTTPException):
 def _local(address: str | None) -> bool:
     """Return whether a client address is loopback, including the IPv4-mapped form."""
     try:
-        found = ipaddress.ip_address(address or "")
+        client = ipaddress.ip_address(address or "")
     except ValueError:
         return False
-    mapped = getattr(found, "ipv4_mapped", None)
-    return (mapped or found).is_loopback
+    mapped = getattr(client, "ipv4_mapped", None)
+    return (mapped or client).is_loopback

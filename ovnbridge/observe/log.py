@@ -26,12 +26,12 @@ _OF_RECORDS: Final = {*vars(logging.makeLogRecord({})), "message", "asctime"} - 
 
 def logger(name: str) -> structlog.stdlib.BoundLogger:
     """Return the logger of a module. Keep each message constant, and pass variable data as fields."""
-    found: structlog.stdlib.BoundLogger = structlog.wrap_logger(
+    wrapped: structlog.stdlib.BoundLogger = structlog.wrap_logger(
         logging.getLogger(name),
         processors=[structlog.stdlib.filter_by_level, _as_fields, structlog.stdlib.render_to_log_kwargs],
         wrapper_class=structlog.stdlib.BoundLogger,
     )
-    return found
+    return wrapped
 
 
 def _as_fields(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:

@@ -48,12 +48,12 @@ class CertManagerAuthority(TunnelAuthority):
         # The name follows from the request, so that a new leader finds its predecessor's object.
         name = f"ovn-ipsec-{sha256(request).hexdigest()[:20]}"
         try:
-            found = await self._connection.get(CERTIFICATE_REQUEST, self._namespace, name)
+            certificate_request = await self._connection.get(CERTIFICATE_REQUEST, self._namespace, name)
         except ApiError as error:
             if error.status != 404:
                 raise
-            found = await self._create(name, request, seconds)
-        status = found.get("status") or {}
+            certificate_request = await self._create(name, request, seconds)
+        status = certificate_request.get("status") or {}
         failure = _failure(status)
         if not failure and not status.get("certificate"):
             raise Pending(f"ClusterIssuer {self._issuer} has not signed CertificateRequest {name} yet")

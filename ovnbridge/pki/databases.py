@@ -64,10 +64,10 @@ class Secrets:
 
     async def authority(self, name: str) -> dict[str, bytes]:
         """Return a CA's `cacert` and `cakey`, creating the CA if necessary. Raises ApiError, CertificateError."""
-        found = await self.get(name)
-        if found is None:
-            found = await self.put(name, await asyncio.to_thread(make_authority, name), None)
-        return _content(found)
+        secret = await self.get(name)
+        if secret is None:
+            secret = await self.put(name, await asyncio.to_thread(make_authority, name), None)
+        return _content(secret)
 
     async def get(self, name: str) -> dict[str, Any] | None:
         """Return a Secret, or None if it does not exist. Raises ApiError."""
@@ -212,9 +212,9 @@ class DatabaseCertificates:
         )
         leaves[_NODES] = (await self.nodes_authority())["cacert"]
         log.info("database certificate issued", renewed=old is not None)
-        found = await self._secrets.put(_TLS_SECRET, {**former, **leaves}, old)
-        await self._refresh_mounts(found)
-        return found
+        secret = await self._secrets.put(_TLS_SECRET, {**former, **leaves}, old)
+        await self._refresh_mounts(secret)
+        return secret
 
     async def _refresh_mounts(self, secret: dict[str, Any]) -> None:
         """Annotate the pods that mount the Secret, so that the kubelet refreshes it now and not after a minute."""

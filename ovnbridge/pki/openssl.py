@@ -95,10 +95,10 @@ def requested_name(request: bytes) -> str:
     with tempfile.TemporaryDirectory(prefix="ovnbridge-cert-") as directory:
         Path(directory, "request").write_bytes(request)
         subject = _openssl("req", "-in", "request", "-verify", *_PRINT_SUBJECT, cwd=directory)
-    found = _SUBJECT.search(subject)
-    if found is None:
+    common_name = _SUBJECT.search(subject)
+    if common_name is None:
         raise CertificateError(f"the request is for {subject!r}, not for CN=NAME alone")
-    return found[1]
+    return common_name[1]
 
 
 def is_issued_to(certificate: Path, name: str) -> bool:

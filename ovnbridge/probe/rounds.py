@@ -82,23 +82,23 @@ class Prober:
     async def _each(self, targets: Sequence[T], ask: Callable[[T], Awaitable[str]], spread: float) -> list[str]:
         allowed = asyncio.Semaphore(AT_ONCE)
 
-        async def one(target: T) -> str:
+        async def ask_in_turn(target: T) -> str:
             await asyncio.sleep(random.uniform(0, spread))
             async with allowed:
                 return await ask(target)
 
-        return [problem for problem in await asyncio.gather(*map(one, targets)) if problem]
+        return [problem for problem in await asyncio.gather(*map(ask_in_turn, targets)) if problem]
 
     async def _name(self, metric: str, name: str) -> list[str]:
         return await self._probe(metric, f"the name {name}", answers.name(name), 10.0) if name else []
 
-    async def _probe(self, metric: str, what: str, request: Awaitable[object], seconds: float) -> list[str]:
+    async def _probe(self, metric: str, subject: str, request: Awaitable[object], seconds: float) -> list[str]:
         took = await answers.timed(request, seconds)
         labels = {"nodeName": self._here.node}
         for state, value in (("healthy", took is not None), ("unhealthy", took is None)):
-            self._metrics.gauge(f"pinger_{metric}_{state}", f"Whether {what} is {state}", int(value), labels)
+            self._metrics.gauge(f"pinger_{metric}_{state}", f"Whether {subject} is {state}", int(value), labels)
         if took is None:
-            return [f"{what} does not answer"]
+            return [f"{subject} does not answer"]
         self._metrics.observe(f"pinger_{metric}_latency_ms", f"Latency of {metric} in ms", took, labels, _LATENCY)
         return []
 
@@ -133,16 +133,16 @@ class Prober:
         return await self._ping("external", f"external address {address}", address, labels, buckets=_FAR)
 
     async def _ping(
-        self, kind: str, what: str, address: str, labels: Mapping[str, str], buckets: tuple[float, ...] = _PING
+        self, kind: str, subject: str, address: str, labels: Mapping[str, str], buckets: tuple[float, ...] = _PING
     ) -> str:
-        found = await echoes(address)
+        result = await echoes(address)
         name = f"pinger_{kind}_ping"
-        if found.times:
-            self._metrics.observe(f"{name}_latency_ms", "Round trip in ms", found.average, labels, buckets)
-        self._metrics.count(f"{name}_lost_total", "Echo requests without a reply", labels, found.lost)
+        if result.times:
+            self._metrics.observe(f"{name}_latency_ms", "Round trip in ms", result.average, labels, buckets)
+        self._metrics.count(f"{name}_lost_total", "Echo requests without a reply", labels, result.lost)
         if kind != "external":
-            self._metrics.count(f"{name}_count_total", "Echo requests sent", labels, found.sent)
-        return f"{what} answered {len(found.times)} of {found.sent} pings" if found.lost else ""
+            self._metrics.count(f"{name}_count_total", "Echo requests sent", labels, result.sent)
+        return f"{subject} answered {len(result.times)} of {result.sent} pings" if result.lost else ""
 
     async def _port(self, port: Port) -> str:
         ask = answers.tcp if port.protocol == "tcp" else answers.udp

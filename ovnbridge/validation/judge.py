@@ -68,7 +68,7 @@ class Judge:
 
     def review(self, request: Request) -> tuple[Denial, ...]:
         """Return the reasons to reject a write. An empty result admits it."""
-        return tuple(found for found in self.findings(request) if not isinstance(found, Caution))
+        return tuple(finding for finding in self.findings(request) if not isinstance(finding, Caution))
 
     def findings(self, request: Request) -> tuple[Denial, ...]:
         """Return the reasons to reject a write, and the warnings about it (`Caution`)."""
@@ -85,15 +85,15 @@ class Judge:
             request = msgspec.structs.replace(request, value=without_records(Reader(self._engine), request.value))
         value = None if request.operation == DELETE else _newest(request.value)
         reader = Speculation(self._engine, _INDEXES, request.kind, request.key, value)
-        found = dict.fromkeys(_compiled(reader, request) if value is not None else ())
-        if found and edited:
+        denials = dict.fromkeys(_compiled(reader, request) if value is not None else ())
+        if denials and edited:
             before = Speculation(self._engine, _INDEXES, request.kind, request.key, _newest(request.old))
             known = set(_compiled(before, request))
-            found = {denial: None for denial in found if denial not in known}
-        if all(isinstance(finding, Caution) for finding in found):
+            denials = {denial: None for denial in denials if denial not in known}
+        if all(isinstance(finding, Caution) for finding in denials):
             checks = (check for check in FEATURES.checks if check.kind == request.kind)
-            found |= dict.fromkeys(denial for check in checks for denial in check.run(reader, request))
-        return tuple(found)
+            denials |= dict.fromkeys(denial for check in checks for denial in check.run(reader, request))
+        return tuple(denials)
 
 
 def _newest(value: Any) -> Any:

@@ -40,12 +40,12 @@ def answer(judge: Judge, body: bytes) -> bytes:
     if document.get("apiVersion") != "admission.k8s.io/v1":
         raise MalformedReview(f"apiVersion {document.get('apiVersion')!r} is not admission.k8s.io/v1")
     findings = _problems(judge, submitted)
-    problems = tuple(found for found in findings if not isinstance(found, Caution))
+    problems = tuple(finding for finding in findings if not isinstance(finding, Caution))
     response: dict[str, Any] = {"uid": submitted["uid"], "allowed": not problems}
     if problems:
         response["status"] = _status(submitted, problems)
     elif findings:
-        response["warnings"] = [presentable(str(found)) for found in findings]
+        response["warnings"] = [presentable(str(finding)) for finding in findings]
     return orjson.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
 
 

@@ -21,11 +21,11 @@ TEMPLATES: Final[Mapping[str, tuple[str, ...]]] = {
 
 def as_pod(request: Request) -> Request:
     """Return a request to create a pod with the workload's name and template. `request.value` is plain JSON."""
-    found = request.value
+    nested = request.value
     path = TEMPLATES[request.kind]
     for part in path:
-        found = found.get(part) if isinstance(found, dict) else None
-    template: dict[str, Any] = found if isinstance(found, dict) else {}
+        nested = nested.get(part) if isinstance(nested, dict) else None
+    template: dict[str, Any] = nested if isinstance(nested, dict) else {}
     namespace, _, name = request.key.partition("/")
     annotations = (template.get("metadata") or {}).get("annotations")
     spec = template.get("spec")

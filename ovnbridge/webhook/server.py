@@ -41,8 +41,8 @@ async def inject(connection: Connection, configuration: str, authority: bytes) -
     """Set the caBundle of every webhook in the configuration. Return whether the configuration exists."""
     bundle = base64.b64encode(authority).decode()
     try:
-        found = await connection.get(CONFIGURATION, "", configuration)
-        webhooks = found.get("webhooks") or []
+        existing = await connection.get(CONFIGURATION, "", configuration)
+        webhooks = existing.get("webhooks") or []
         patch: list[dict[str, Any]] = []
         for index, webhook in enumerate(webhooks):
             if webhook["clientConfig"].get("caBundle") != bundle:
@@ -93,10 +93,10 @@ class AdmissionServer:
         known: KeyPair | None = None
         while True:
             try:
-                found = read_key_pair(directory)
-                if found != known:
-                    self.use(found)
-                    known = found
+                current = read_key_pair(directory)
+                if current != known:
+                    self.use(current)
+                    known = current
                     log.info("certificate loaded", directory=directory)
             except CertificateError as error:
                 # Only one of the two files may have been replaced yet. Keep the current certificate.

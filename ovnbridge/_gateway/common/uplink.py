@@ -24,15 +24,20 @@ async def watch(external: Side, report: Callable[[bool], None], *, optional: boo
     A gateway that has never answered may filter ICMP. It then counts as working while it answers ARP or neighbour
     discovery, or always if it is `optional`.
     """
-    pairs = [(own, to) for own in external.addresses for to in external.gateways if host_family(own) == host_family(to)]
+    pairs = [
+        (source, to)
+        for source in external.addresses
+        for to in external.gateways
+        if host_family(source) == host_family(to)
+    ]
     if not pairs:
         return
-    own, gateway = pairs[0]
-    version = host_family(own) or 4
+    source, gateway = pairs[0]
+    version = host_family(source) or 4
     has_answered = False
     misses = 0
-    with socket.socket(netlink.family(own), socket.SOCK_RAW | socket.SOCK_NONBLOCK, _ICMP[version]) as sock:
-        sock.bind((own, 0))
+    with socket.socket(netlink.family(source), socket.SOCK_RAW | socket.SOCK_NONBLOCK, _ICMP[version]) as sock:
+        sock.bind((source, 0))
         while True:
             if await _answers(sock, version, gateway):
                 has_answered = True

@@ -30,19 +30,19 @@ class Assignment(NamedTuple):
 
 def assign(failover: Failover, peers: Mapping[str, Peer], *, healthy: bool) -> Assignment:
     """Return this replica's next hops: its own, and its share of those whose replica has failed."""
-    own = failover.own
+    local = failover.own
     up = [address for address, state in peers.items() if state is Peer.UP]
     silent = [address for address, state in peers.items() if state is Peer.SILENT]
     if not healthy and up:
         return Assignment(frozenset(), announces=False)
     if not healthy:  # No replica is known to work. A silent one may, and must not lose its clients.
-        return Assignment(frozenset(own.next_hops), announces=not silent)
+        return Assignment(frozenset(local.next_hops), announces=not silent)
     if len(silent) > (len(peers) + 1) / 2:  # This replica is probably the one that is cut off.
-        return Assignment(frozenset(own.next_hops), announces=False)
-    next_hops = set(own.next_hops)
+        return Assignment(frozenset(local.next_hops), announces=False)
+    next_hops = set(local.next_hops)
     for peer in failover.peers:
         has_failed = peers.get(peer.address) in (Peer.WITHDRAWN, Peer.SILENT)
-        if has_failed and _successor(peer.address, [own.address, *up]) == own.address:
+        if has_failed and _successor(peer.address, [local.address, *up]) == local.address:
             next_hops.update(peer.next_hops)
     return Assignment(frozenset(next_hops), announces=True)
 

@@ -114,13 +114,13 @@ class NatFailover:
 
     def status(self) -> ReplicaStatus:
         """Return this replica's role, and what keeps it from taking over without a loss."""
-        own = self._own
+        state = self._own
         warning = self._conntrackd.problem
-        if not own.uplink:
+        if not state.uplink:
             warning = "the external gateway does not answer: check the node's external interface"
         elif not self._heartbeats.heard_inside(max(self._detection_seconds, _START_SECONDS)):
             warning = "it does not hear the other replica in the VPC: check the tunnel between their nodes"
-        return ReplicaStatus(active=own.active, term=own.term, problem=self._addresses.problem, warning=warning)
+        return ReplicaStatus(active=state.active, term=state.term, problem=self._addresses.problem, warning=warning)
 
     async def run(self) -> None:
         """Run until cancelled, and then ask the other replica to take over."""
@@ -182,8 +182,8 @@ class NatFailover:
     def _decide(self, heard: list[Heartbeat]) -> Heartbeat:
         has_uplink = time.monotonic() - self._uplink_lost_at > _RECOVERY_SECONDS
         starting = time.monotonic() - self._started_at < max(_START_SECONDS, self._detection_seconds)
-        own = self._own._replace(uplink=has_uplink, preferred=self._config.plan.own.preferred)
-        return decide(own, heard, starting=starting)
+        state = self._own._replace(uplink=has_uplink, preferred=self._config.plan.own.preferred)
+        return decide(state, heard, starting=starting)
 
     async def _hold(self, *, moved: bool) -> None:
         if self._own.active:
@@ -201,6 +201,6 @@ def held_addresses(config: ReplicaConfig, *, active: bool) -> dict[str, set[str]
 
 def _sync_ends(config: ReplicaConfig) -> tuple[str, str, str] | None:
     """Return conntrackd's interface and the addresses of both replicas, or None while one has no address."""
-    own = config.plan.own
+    local = config.plan.own
     peer = config.plan.peer
-    return (config.inner, own.lan[0], peer.lan[0]) if peer and own.lan and peer.lan else None
+    return (config.inner, local.lan[0], peer.lan[0]) if peer and local.lan and peer.lan else None

@@ -50,32 +50,32 @@ class Program:
         plan = config.plan
         if self._own_addresses is None:
             self._start(config)
-        own = self._own_addresses or ()
+        addresses = self._own_addresses or ()
         if (self._failover is None) != (plan.failover is None):
             return ReplicaStatus(problem="the number of replicas has changed: delete the pod")
         status = ReplicaStatus(active=True)
         if self._failover is not None:
             gateways = tuple(route.via for route in plan.routes if route.cidr.endswith("/0") and not route.inner)
-            self._failover.uplink.follow(Side(addresses=own, cidrs=(), gateways=gateways))
+            self._failover.uplink.follow(Side(addresses=addresses, cidrs=(), gateways=gateways))
             await self._failover.follow(config)
             status = self._failover.status()
         try:
             # Both replicas announce next hops that the active one holds, so a failover needs no change in BGP.
-            self._speaker.announce(bgp_of(config, own), plan.failover.next_hops if plan.failover else own)
+            self._speaker.announce(bgp_of(config, addresses), plan.failover.next_hops if plan.failover else addresses)
         except ValueError as error:
             return replace(status, warning=f"cannot use bgpSpeaker: {error}")
         if not status.warning and (down := await self._speaker.down()):
-            advice = f"check that the router accepts {' and '.join(own)}"
+            advice = f"check that the router accepts {' and '.join(addresses)}"
             return replace(status, warning=f"no BGP session with {', '.join(down)}: {advice}")
         return status
 
     def _start(self, config: ReplicaConfig) -> None:
-        own = tuple(_interfaces.read()[config.outer].own)
+        addresses = tuple(_interfaces.read()[config.outer].own)
         if config.plan.failover is not None:
             self._failover = NatFailover(config)
             self._tasks.create_task(self._failover.run())
         self._tasks.create_task(self._speaker.run())
-        self._own_addresses = own
+        self._own_addresses = addresses
 
 
 def bgp_of(config: ReplicaConfig, own: tuple[str, ...]) -> Bgp | None:

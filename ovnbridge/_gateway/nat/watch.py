@@ -83,10 +83,10 @@ class Objects:
 
 
 def _contribution(obj: Any) -> _Cached:
-    own = {fingerprint(entry): entry for entry in entries(obj)}
-    unread = obj.status.ready and not (own or obj.metadata.deleting or obj.status.conditions)
+    by_fingerprint = {fingerprint(entry): entry for entry in entries(obj)}
+    unread = obj.status.ready and not (by_fingerprint or obj.metadata.deleting or obj.status.conditions)
     is_waiting = any(condition.reason == "NotApplied" for condition in obj.status.conditions)
-    return _Cached((obj.metadata.creation_timestamp, obj.metadata.name), own, unread, is_waiting)
+    return _Cached((obj.metadata.creation_timestamp, obj.metadata.name), by_fingerprint, unread, is_waiting)
 
 
 async def watch(connection: Connection, objects: Objects) -> None:

@@ -87,10 +87,10 @@ def decide(
         raise CniError(INVALID_POD, f"pod {request.pod_key} has ended", stage="get-pod")
     prefix = request.provider
     several = _has_long_name(request, pod)
-    own = f"{prefix}.{request.interface}" if several else prefix
+    annotation_prefix = f"{prefix}.{request.interface}" if several else prefix
 
     def value(name: str) -> str:
-        return pod.metadata.annotation(annotation(name, own))
+        return pod.metadata.annotation(annotation(name, annotation_prefix))
 
     ip = value("ip_address")
     cidr = value("cidr")
@@ -232,13 +232,13 @@ def _version(ip: str) -> int:
 
 def _addresses(ip: str, cidr: str) -> tuple[Address, ...]:
     networks = {n.version: n for n in (ipaddress.ip_network(part, strict=False) for part in _split(cidr))}
-    found = []
+    addresses = []
     for part in _split(ip):
         address = ipaddress.ip_address(part)
         if address.version not in networks:
             raise ValueError(f"{part} has no network in {cidr!r}")
-        found.append(Address(ip=str(address), cidr=str(networks[address.version])))
-    return tuple(found)
+        addresses.append(Address(ip=str(address), cidr=str(networks[address.version])))
+    return tuple(addresses)
 
 
 def _family_match(gateway: str, addresses: Iterable[Address]) -> tuple[str, ...]:

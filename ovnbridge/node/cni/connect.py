@@ -198,7 +198,7 @@ class Connector:
             if doubt is not None and await doubt:
                 raise Doubted
             if paired.is_set():
-                await self._ports.add(wanted.host, _ids(request, attachment))
+                await self._ports.add(wanted.host, _external_ids(request, attachment))
             return await building
         except (netns.NamespaceGone, veth.LinkTaken, OSError) as error:
             raise CniError(
@@ -221,7 +221,7 @@ class Connector:
         """Mount the volume of the socket, and add the OVS port. The sandbox gets no link."""
         from ovnbridge.node.cni import _vhost_user  # only DPDK nodes need it
 
-        ids = _ids(request, attachment) | _vhost_user.port_ids(request, attachment, wanted.host, self._switch)
+        ids = _external_ids(request, attachment) | _vhost_user.port_ids(request, attachment, wanted.host, self._switch)
         if doubt is not None and await doubt:
             raise Doubted
         is_new = self._switch.interface(wanted.host) is None
@@ -323,7 +323,7 @@ class Connector:
             log.warning("link not removed", interface=host, error=error)
 
 
-def _ids(request: Request, attachment: Attachment) -> dict[str, str]:
+def _external_ids(request: Request, attachment: Attachment) -> dict[str, str]:
     return pod_ids(
         port=attachment.port,
         owner=attachment.owner,

@@ -33,15 +33,15 @@ def orphans(
     namespace_exists: Callable[[str], bool],
 ) -> set[str]:
     """Return the pod interfaces that have lost their pod, link or sandbox and have no request in progress."""
-    found = set()
+    names = set()
     for row in interfaces:
         owner = pod_of(row["external_ids"])
         if not owner or row["name"] in active:
             continue
         path = row["external_ids"].get("pod_netns", "")
         if owner not in owners or "No such device" in (row.get("error") or "") or not namespace_exists(path):
-            found.add(row["name"])
-    return found
+            names.add(row["name"])
+    return names
 
 
 class Collector:
@@ -105,14 +105,14 @@ class Collector:
             for row in self._switch.interfaces()
             if pod_of(row["external_ids"]) and (path := row["external_ids"].get("pod_netns", ""))
         }
-        found = orphans(
+        orphaned = orphans(
             self._switch.interfaces(),
             self._cluster.owners(),
             active=self._active(),
             # If an interface has no namespace path, assume that its sandbox exists.
             namespace_exists=lambda path: exists.get(path, True),
         )
-        self._since = {name: self._since.get(name, now) for name in found}
+        self._since = {name: self._since.get(name, now) for name in orphaned}
         due = sorted(name for name, since in self._since.items() if now - since >= self._grace)
         removed = set()
         for name in due:

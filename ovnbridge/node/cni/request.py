@@ -247,13 +247,13 @@ def from_legacy(command: str, body: bytes) -> Request:
     )
 
 
-def _decode(decoder: Any, body: bytes, what: str) -> Any:
+def _decode(decoder: Any, body: bytes, subject: str) -> Any:
     try:
         return decoder(body)
     except msgspec.ValidationError as error:
-        raise CniError(INVALID_CONFIG, f"invalid {what}", str(error)) from None
+        raise CniError(INVALID_CONFIG, f"invalid {subject}", str(error)) from None
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise CniError(DECODING_FAILURE, f"cannot decode {what}", str(error)) from None
+        raise CniError(DECODING_FAILURE, f"cannot decode {subject}", str(error)) from None
 
 
 def _checked(request: Request) -> Request:

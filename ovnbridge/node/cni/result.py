@@ -44,7 +44,7 @@ def to_cni(result: Result, version: str) -> dict[str, Any]:
     """Return the CNI result object for `version`."""
     routes = [_route(route) for route in _routes(result)]
     if version in ("0.1.0", "0.2.0"):
-        return _oldest(result, version, routes)
+        return _oldest_format(result, version, routes)
     interface: dict[str, Any] = {"name": result.interface, "mac": result.mac, "sandbox": result.sandbox}
     if version == "1.1.0" and result.mtu:
         interface["mtu"] = result.mtu
@@ -108,7 +108,7 @@ def error_text(error: CniError) -> str:
     return f"{error.message}: {error.details}" if error.details else error.message
 
 
-def _oldest(result: Result, version: str, routes: list[dict[str, str]]) -> dict[str, Any]:
+def _oldest_format(result: Result, version: str, routes: list[dict[str, str]]) -> dict[str, Any]:
     reply: dict[str, Any] = {"cniVersion": version, "dns": _dns(result.dns)}
     for address in result.addresses:
         family = f"ip{address.version}"
@@ -117,9 +117,11 @@ def _oldest(result: Result, version: str, routes: list[dict[str, str]]) -> dict[
         entry: dict[str, Any] = {"ip": address.with_prefix}
         if address.gateway:
             entry["gateway"] = address.gateway
-        own = [r for r in routes if ipaddress.ip_network(r["dst"], strict=False).version == address.version]
-        if own:
-            entry["routes"] = own
+        of_family = [
+            route for route in routes if ipaddress.ip_network(route["dst"], strict=False).version == address.version
+        ]
+        if of_family:
+            entry["routes"] = of_family
         reply[family] = entry
     return reply
 

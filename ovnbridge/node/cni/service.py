@@ -207,7 +207,9 @@ class CniService:
         if refusal := self._refusal():
             raise CniError(TRY_AGAIN_LATER, refusal, stage="validate-request")
         limits = self._limits
-        waiting = Waiting(tell=lambda what: self._report_waiting(request, what), after=limits.tell, seconds=limits.add)
+        waiting = Waiting(
+            tell=lambda reason: self._report_waiting(request, reason), after=limits.tell, seconds=limits.add
+        )
         try:
             async with asyncio.timeout(limits.add):
                 done = await self._connect_at_once(request, waiting)
@@ -317,36 +319,36 @@ class CniService:
     async def _check(self, request: Request, attachment: Attachment) -> None:
         wanted = interface_of(request, attachment, software_checksum=self._switch.userspace)
         row = self._switch.interface(wanted.host)
-        found: list[str] = []
+        problems: list[str] = []
         if row is None:
-            found.append(f"{wanted.host} is not a port of the integration bridge")
+            problems.append(f"{wanted.host} is not a port of the integration bridge")
         else:
             ids = pod_ids(
                 port=attachment.port, owner=attachment.owner, namespace=attachment.namespace, netns=request.netns
             )
-            found += [
+            problems += [
                 f"{wanted.host} has {k} {row['external_ids'].get(k)}"
                 for k, v in ids.items()
                 if v and row["external_ids"].get(k) != v
             ]
             if not self._switch.installed(wanted.host):
-                found.append(f"{wanted.host} is not programmed by ovn-controller")
+                problems.append(f"{wanted.host} is not programmed by ovn-controller")
         try:
-            found += await self._kernel.run(_link_problems, request, wanted)
+            problems += await self._kernel.run(_link_problems, request, wanted)
         except (netns.NamespaceGone, OSError) as error:
-            found.append(str(error))
-        if found:
+            problems.append(str(error))
+        if problems:
             raise CniError(
-                CHECK_FAILED, f"interface {request.interface} of pod {request.pod_key} is wrong", "; ".join(found)
+                CHECK_FAILED, f"interface {request.interface} of pod {request.pod_key} is wrong", "; ".join(problems)
             )
 
     # ---- events and locking
 
-    def _report_waiting(self, request: Request, what: str) -> None:
+    def _report_waiting(self, request: Request, reason: str) -> None:
         """Emit an event that explains a slow ADD, well before it times out."""
         pod = self._cluster.pods.get(request.pod_key)
         if pod is not None and not pod.metadata.deleting:
-            message = f"interface={request.interface} after={self._limits.tell:g}s {self._redact(request, what)}"
+            message = f"interface={request.interface} after={self._limits.tell:g}s {self._redact(request, reason)}"
             self._pod_event(request, pod.metadata.uid, "Warning", "PodNetworkWaiting", message)
 
     def _enter(self, request: Request) -> _Sandbox:

@@ -85,7 +85,7 @@ def contradiction(attachment: Attachment, lease: IP) -> str:
         "pod": (f"{attachment.namespace}/{attachment.owner}", f"{spec.namespace}/{spec.pod_name}"),
         # Only OVN networks have the subnet in the annotations.
         "subnet": (attachment.subnet if attachment.ovn else spec.subnet, spec.subnet),
-        "addresses": (_values(attachment.ips), _values((spec.v4_ip_address, spec.v6_ip_address))),
+        "addresses": (_parsed(attachment.ips), _parsed((spec.v4_ip_address, spec.v6_ip_address))),
         # IPAM-only networks have no MAC address in their IP object.
         "MAC": (attachment.mac if spec.mac_address else "", spec.mac_address.lower()),
     }
@@ -93,12 +93,12 @@ def contradiction(attachment: Attachment, lease: IP) -> str:
     return f"{' and '.join(wrong)} in the pod's annotations differ from IP object {name}" if wrong else ""
 
 
-def _values(texts: tuple[str, ...]) -> set[object]:
+def _parsed(texts: tuple[str, ...]) -> set[object]:
     """Parse addresses so that their notation does not matter. Invalid ones stay strings."""
-    found: set[object] = set()
+    values: set[object] = set()
     for text in filter(None, texts):
         try:
-            found.add(ipaddress.ip_address(text))
+            values.add(ipaddress.ip_address(text))
         except ValueError:
-            found.add(text)
-    return found
+            values.add(text)
+    return values

@@ -38,15 +38,17 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
         return
     hops = {family(hop): hop for hop in _addresses(subnet.spec.external_egress_gateway)}
     join = {family(hop): hop for hop in port.gateways}
-    for found in reader.query(ranges_of, name):
-        if found.family not in hops or found.family not in join:
+    for subnet_range in reader.query(ranges_of, name):
+        if subnet_range.family not in hops or subnet_range.family not in join:
             continue
-        yield rows.rule(found.cidr, table=table, priority=priority)
-        yield rows.route("::/0" if found.family == "6" else "0.0.0.0/0", table=table, gateway=hops[found.family])
+        yield rows.rule(subnet_range.cidr, table=table, priority=priority)
+        yield rows.route(
+            "::/0" if subnet_range.family == "6" else "0.0.0.0/0", table=table, gateway=hops[subnet_range.family]
+        )
         # Packets that this node's Service rules have redirected to pods must stay in the cluster.
         for cidr in reader.query(routed):
-            if family(cidr) == found.family:
-                yield rows.route(cidr, table=table, gateway=join[found.family])
+            if family(cidr) == subnet_range.family:
+                yield rows.route(cidr, table=table, gateway=join[subnet_range.family])
 
 
 def _addresses(text: str) -> Iterator[str]:
@@ -57,7 +59,7 @@ def _addresses(text: str) -> Iterator[str]:
             continue
 
 
-def _own(row: ActualRow) -> bool:
+def _is_owned(row: ActualRow) -> bool:
     return row.columns.get("table") != rows.MAIN_TABLE and bool(row.columns["protocol"] == rows.PROTOCOL)
 
 
@@ -65,5 +67,5 @@ FEATURE = Feature(
     name="egress-gateway",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
     units=(Unit("egress-gateway", "Subnet", _gateway),),
-    owns={ROUTE: _own, RULE: _own},
+    owns={ROUTE: _is_owned, RULE: _is_owned},
 )

@@ -33,8 +33,8 @@ def _export(reader: Reader, key: str) -> Iterator[Item]:
         yield Row("IPFIX", SET.key, {"targets": frozenset({target}), **_EXPORT}, SET)
 
 
-def _own(row: ActualRow) -> bool:
+def _is_owned(row: ActualRow) -> bool:
     return bool(row.columns["external_ids"] == _IDS)
 
 
-FEATURE = Feature(name="flow-export", units=(Unit("flow-export", TARGET, _export),), owns={SET.table: _own})
+FEATURE = Feature(name="flow-export", units=(Unit("flow-export", TARGET, _export),), owns={SET.table: _is_owned})

@@ -46,7 +46,7 @@ def _forwarding(reader: Reader, _: str) -> Iterator[Item]:
     for family, table, arriving, passing in _FIREWALLS:
         yield host_chain(family, table, arriving, [_FROM])
         yield host_chain(family, table, passing, [_FROM, _TO])
-    cidrs = [found.cidr for found in reader.query(ranges)]
+    cidrs = [subnet_range.cidr for subnet_range in reader.query(ranges)]
     yield from interval_sets(LEAVING, cidrs, " counter;")
     yield from interval_sets(ARRIVING, cidrs, " counter;")
     yield chain("passing", _rules(), hook="filter forward -150")

@@ -65,10 +65,10 @@ def _mirrors(reader: Reader, _: str) -> Iterator[Item]:
         yield link(output)
         yield _mirror(MIRROR, output, set() if everything else here, select_all=everything)
     for value, ports in mirrored.items():
-        if found := tunnel(value):
+        if target := tunnel(value):
             name = f"{_TUNNEL}{hashlib.blake2s(value.encode(), digest_size=5).hexdigest()}"
-            kind = found["type"]
-            more = {key: value for key, value in found.items() if key != "type"}
+            kind = target["type"]
+            more = {key: value for key, value in target.items() if key != "type"}
             yield from port(name, {}, type=kind, options=more)
             yield _mirror(name, name, ports)
 
@@ -84,7 +84,7 @@ def _mirror(name: str, output: str, ports: Iterable[Atom], *, select_all: bool =
     return Row("Mirror", name, columns, Ref("Bridge", INTEGRATION_BRIDGE))
 
 
-def _own(row: ActualRow) -> bool:
+def _is_owned(row: ActualRow) -> bool:
     return row.columns["name"] == MIRROR or _is_tunnel(row)
 
 
@@ -97,5 +97,5 @@ FEATURE = Feature(
     kinds=(Kind(POD, Pod),),
     units=(Unit("mirror", OPTIONS, _mirrors),),
     indexes=(Index(_MIRRORED, "Pod", _mirror_index), GRANTS),
-    owns={"Mirror": _own, "Port": _is_tunnel},
+    owns={"Mirror": _is_owned, "Port": _is_tunnel},
 )

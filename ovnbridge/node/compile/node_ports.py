@@ -67,7 +67,7 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         yield route(everything, table=_TABLE, gateway=gateway)
 
 
-def _host_rules(own: Mapping[int, str]) -> Iterator[str]:
+def _host_rules(internal_ips: Mapping[int, str]) -> Iterator[str]:
     """Yield the rules for host processes.
 
     Connections to other nodes go through OVN. Connections to this node keep their source address, which OVN routes back
@@ -78,7 +78,7 @@ def _host_rules(own: Mapping[int, str]) -> Iterator[str]:
     yield f"ct direction reply ct mark & {_FROM_OVN:#x} != 0 {through_ovn}"
     for ending, word in FAMILIES:
         yield f"{word} daddr @nodes{ending} {PORT} @{_PORTS} {through_ovn}"
-        if address := own.get(int(ending)):
+        if address := internal_ips.get(int(ending)):
             here = f"{word} saddr {address} fib daddr type local"
             yield f"{here} {PORT} @{_PORTS} ct mark set ct mark | {_KEEP_SOURCE:#x}"
 
@@ -105,9 +105,9 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
     pod = reader.get(Pod, key)
     if pod is None or pod.status.phase in ("Succeeded", "Failed"):
         return
-    for found in pod.status.pod_ips or ():
-        yield member(f"{PODS_HERE}{family(found.ip)}", element(found.ip))
-        yield member(f"{HAIRPINS}{family(found.ip)}", element(found.ip, found.ip))
+    for entry in pod.status.pod_ips or ():
+        yield member(f"{PODS_HERE}{family(entry.ip)}", element(entry.ip))
+        yield member(f"{HAIRPINS}{family(entry.ip)}", element(entry.ip, entry.ip))
 
 
 FEATURE = Feature(

@@ -43,8 +43,8 @@ class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 def options(reader: Reader) -> NodeOptions:
     """Return the agent's options."""
-    found: NodeOptions | None = reader.get(OPTIONS, "")
-    return found or NodeOptions()
+    given: NodeOptions | None = reader.get(OPTIONS, "")
+    return given or NodeOptions()
 
 
 def this_node(reader: Reader) -> Node | None:

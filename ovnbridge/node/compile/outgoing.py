@@ -83,8 +83,10 @@ def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
     join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
     if node is None or join is None:
         return ()
-    own = {shortest(one.address) for one in node.status.addresses or ()}
-    return tuple(ip for ip in join.metadata.annotation(NON_TUNNEL_IPS).split(",") if host_family(ip) and ip not in own)
+    of_this_node = {shortest(reported.address) for reported in node.status.addresses or ()}
+    return tuple(
+        ip for ip in join.metadata.annotation(NON_TUNNEL_IPS).split(",") if host_family(ip) and ip not in of_this_node
+    )
 
 
 def _own_connections(node: Node | None) -> Iterator[str]:
@@ -100,10 +102,10 @@ def _own_connections(node: Node | None) -> Iterator[str]:
     words = dict(FAMILIES)
     for join in (text.partition("/")[0] for text in port.addresses):
         ending = family(join)
-        if own := internal.get(int(ending)):
+        if internal_ip := internal.get(int(ending)):
             word = words[ending]
             here = f'oifname "{NODE_INTERFACE}" {word} daddr @{PODS_HERE}{ending}'
-            snat = f"meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} snat {word} to {own}"
+            snat = f"meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} snat {word} to {internal_ip}"
             yield f"{here} ct status dnat fib saddr type local {snat}"
             yield f"{here} ct original {word} daddr != @subnets{ending} fib saddr type local {snat}"  # IPVS
             yield f"{here} {word} saddr {join} {snat}"
@@ -148,18 +150,20 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     """Yield a subnet's `natOutgoingPolicyRules`, and its egress address on this node if it has one."""
     subnet = reader.get(Subnet, name)
     cidrs = reader.query(ranges_of, name)
-    if subnet is None or not options(reader).primary or not any(found.translated for found in cidrs):
+    if subnet is None or not options(reader).primary or not any(subnet_range.translated for subnet_range in cidrs):
         return
     rules = [text for rule in subnet.spec.nat_outgoing_policy_rules for text in _exception(rule)]
-    own = {family(address): address for address in _own_address(subnet, options(reader).node_name)}
+    egress_addresses = {family(address): address for address in _own_address(subnet, options(reader).node_name)}
     exceptions = f"exceptions-{hashlib.blake2b(name.encode(), digest_size=6).hexdigest()}"
     if rules:
         yield chain(exceptions, rules)
-    for found in cidrs:
+    for subnet_range in cidrs:
         if rules:
-            yield entry(f"exceptions{found.family}", element(found.cidr), f"jump {exceptions}")
-        if found.family in own:
-            yield entry(f"sources{found.family}", element(found.cidr), own[found.family])
+            yield entry(f"exceptions{subnet_range.family}", element(subnet_range.cidr), f"jump {exceptions}")
+        if subnet_range.family in egress_addresses:
+            yield entry(
+                f"sources{subnet_range.family}", element(subnet_range.cidr), egress_addresses[subnet_range.family]
+            )
 
 
 def _exception(rule: NatOutgoingPolicyRule) -> Iterator[str]:

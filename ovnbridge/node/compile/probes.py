@@ -49,7 +49,7 @@ def targets(reader: Reader, key: str) -> tuple[Target, ...]:
     pod = reader.get(Pod, key)
     if pod is None or not options(reader).probe_relay or pod.status.phase in ("Succeeded", "Failed"):
         return ()
-    addresses = tuple(found.ip for found in pod.status.pod_ips or ())
+    addresses = tuple(entry.ip for entry in pod.status.pod_ips or ())
     if not addresses or not _in_custom_vpc(reader, pod, addresses):
         return ()
     ports: dict[int, bool] = {}

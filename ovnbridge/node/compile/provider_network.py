@@ -77,7 +77,7 @@ def uplinks(
     for vlan in vlans:
         provider, tag = network_and_tag(vlan)
         tags.setdefault(provider, {0}).add(tag)
-    found = {}
+    by_network = {}
     for network in networks:
         name = network.metadata.name
         spec = network.spec
@@ -85,11 +85,11 @@ def uplinks(
             continue
         selector = spec.node_selector
         member = matches(selector, labels) if selector is not None else node not in spec.exclude_nodes
-        own = (custom.interface for custom in spec.custom_interfaces if node in custom.nodes)
-        interface = next(own, spec.default_interface) if member else ""
+        custom_interfaces = (custom.interface for custom in spec.custom_interfaces if node in custom.nodes)
+        interface = next(custom_interfaces, spec.default_interface) if member else ""
         used = tuple(sorted(tags.get(name, {0})))
         exchanged = spec.exchange_link_name and bool(interface)
-        found[name] = Uplink(
+        by_network[name] = Uplink(
             name,
             interface,
             used,
@@ -98,7 +98,7 @@ def uplinks(
             preserves_all=spec.preserve_vlan_interfaces,
             preserved=spec.vlan_interfaces,
         )
-    return found
+    return by_network
 
 
 def network_and_tag(vlan: Vlan) -> tuple[str, int]:
@@ -226,8 +226,8 @@ def _behind_patch_port(reader: Reader, subnet: Subnet, mac: str) -> Iterator[Ite
     patch = localnet_patch_port(subnet.metadata.name)
     if vlan is not None and valid_mac(mac) and reader.get(_PATCH_PORTS, patch):
         network, tag = network_and_tag(vlan)
-        if found := reader.get(ProviderBridge, network):
-            yield static_mac(found.name, tag, mac, patch)
+        if bridge := reader.get(ProviderBridge, network):
+            yield static_mac(bridge.name, tag, mac, patch)
 
 
 FEATURE = Feature(

@@ -47,7 +47,7 @@ def _routes(reader: Reader, _: str) -> Iterator[Item]:
         )
 
 
-def _own(row: ActualRow) -> bool:
+def _is_owned(row: ActualRow) -> bool:
     """Claim every route through `ovn0` that has a gateway. Link-scope routes belong to the link's addresses."""
     return row.columns["table"] == rows.MAIN_TABLE and bool(row.columns["gateway"])
 
@@ -56,5 +56,5 @@ FEATURE = Feature(
     name="routes",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
     units=(Unit("routes", OPTIONS, _routes),),
-    owns={ROUTE: _own},
+    owns={ROUTE: _is_owned},
 )

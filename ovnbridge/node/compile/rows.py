@@ -62,12 +62,12 @@ def _canonical(part: str) -> str:
 def disjoint(cidrs: Iterable[str]) -> tuple[str, ...]:
     """Drop the prefixes that others contain, because nft rejects overlapping elements in an interval set."""
     networks = sorted({ipaddress.ip_network(cidr, strict=False) for cidr in cidrs}, key=_widest_first)
-    found: list[ipaddress.IPv4Network | ipaddress.IPv6Network] = []
+    widest: list[ipaddress.IPv4Network | ipaddress.IPv6Network] = []
     for network in networks:
-        last = found[-1] if found else None
+        last = widest[-1] if widest else None
         if last is None or last.version != network.version or network.network_address not in last:
-            found.append(network)
-    return tuple(element(str(network)) for network in found)
+            widest.append(network)
+    return tuple(element(str(network)) for network in widest)
 
 
 def _widest_first(network: ipaddress.IPv4Network | ipaddress.IPv6Network) -> tuple[int, int, int]:

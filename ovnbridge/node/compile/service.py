@@ -87,17 +87,17 @@ def _node(reader: Reader, _: str) -> Iterator[Item]:
 def _from_non_pods(cidrs: Iterable[str]) -> Iterator[str]:
     """Yield rules that masquerade non-pod clients of cluster IPs, so that replies return through this node."""
     for number, word in _WORDS:
-        if mine := [cidr for cidr in cidrs if family(cidr) == number]:
-            yield f"{word} daddr {{ {', '.join(disjoint(mine))} }} {word} saddr != @subnets{number} {_MARK}"
+        if of_family := [cidr for cidr in cidrs if family(cidr) == number]:
+            yield f"{word} daddr {{ {', '.join(disjoint(of_family))} }} {word} saddr != @subnets{number} {_MARK}"
 
 
 def _lookup() -> Iterator[str]:
     for number, word in _WORDS:
         yield f"{word} daddr . {PORT} vmap @services{number}"
-        yield f"meta nfproto ipv{number} {_here(number)} {PORT} vmap @node-ports{number}"
+        yield f"meta nfproto ipv{number} {_to_this_node(number)} {PORT} vmap @node-ports{number}"
 
 
-def _here(number: int) -> str:
+def _to_this_node(number: int) -> str:
     """Return the match for packets to this node's addresses. NodePorts are not served on loopback addresses."""
     return f"fib daddr type local {'ip daddr != 127.0.0.0/8' if number == 4 else 'ip6 daddr != ::1'}"
 
@@ -108,7 +108,7 @@ def _rejects() -> Iterator[str]:
     reject = "reject with icmpx port-unreachable"
     for number, word in _WORDS:
         yield f"{word} daddr . {PORT} @refused{number} {reject}"
-        yield f"meta nfproto ipv{number} {PORT} @refused-ports{number} {_here(number)} {reject}"
+        yield f"meta nfproto ipv{number} {PORT} @refused-ports{number} {_to_this_node(number)} {reject}"
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -130,8 +130,12 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 def _slice_ports(reader: Reader, key: str, node: str) -> tuple[SlicePort, ...]:
     """Return the ports of an EndpointSlice, with only the endpoints on `node` if that is set."""
-    found = reader.get(EndpointSlice, key)
-    return slice_ports(found, node) if found is not None and HEADLESS not in found.metadata.all_labels() else ()
+    endpoint_slice = reader.get(EndpointSlice, key)
+    return (
+        slice_ports(endpoint_slice, node)
+        if endpoint_slice is not None and HEADLESS not in endpoint_slice.metadata.all_labels()
+        else ()
+    )
 
 
 class _Port:
@@ -213,21 +217,21 @@ class _Port:
         yield from self._spread(near)
 
     def _guard(self, ranges: Iterable[str], target: str) -> Iterator[str]:
-        if mine := [cidr for cidr in map(str.strip, ranges) if family(cidr) == self._number]:
-            yield f"{self._word} saddr {{ {', '.join(disjoint(mine))} }} goto {target}"
+        if of_family := [cidr for cidr in map(str.strip, ranges) if family(cidr) == self._number]:
+            yield f"{self._word} saddr {{ {', '.join(disjoint(of_family))} }} goto {target}"
         yield "drop"
 
     def _spread(self, backends: set[Backend]) -> Iterator[str]:
         """Yield rules that choose a backend at random or, with session affinity, the client's previous backend."""
-        found = sorted(backends)
-        if not found:
+        ordered = sorted(backends)
+        if not ordered:
             yield "drop"
         elif affinity_seconds(self._service):
-            names = [self._clients_of(backend) for backend in found]
+            names = [self._clients_of(backend) for backend in ordered]
             yield from (f"{self._word} saddr @{name} goto {name}" for name in names)
             yield from _one_of([f"goto {name}" for name in names])
         else:
-            yield from _one_of([f"{self._redirect} {backend}" for backend in found])
+            yield from _one_of([f"{self._redirect} {backend}" for backend in ordered])
 
     def _clients_of(self, backend: Backend) -> str:
         """Return the name of a backend's affinity set, which is also the name of its chain."""

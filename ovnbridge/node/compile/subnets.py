@@ -44,7 +44,7 @@ def family(address: str) -> str:
 
 def ranges(reader: Reader) -> tuple[Range, ...]:
     """Return the CIDRs whose egress passes through nodes, including the join subnet. This is a memoised query."""
-    return tuple(found for name in reader.keys("Subnet") for found in reader.query(ranges_of, name))
+    return tuple(subnet_range for name in reader.keys("Subnet") for subnet_range in reader.query(ranges_of, name))
 
 
 def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
@@ -62,13 +62,13 @@ def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
 
 def prefixes(text: str) -> tuple[str, ...]:
     """Parse a comma-separated list of addresses and CIDRs into canonical CIDRs, skipping invalid entries."""
-    found = []
+    cidrs = []
     for part in text.split(","):
         try:
-            found.append(str(ipaddress.ip_network(part.strip(), strict=False)))
+            cidrs.append(str(ipaddress.ip_network(part.strip(), strict=False)))
         except ValueError:
             continue
-    return tuple(found)
+    return tuple(cidrs)
 
 
 def interval_sets(name: str, cidrs: Iterable[str], more: str = "") -> Iterator[Item]:
@@ -82,7 +82,7 @@ def interval_sets(name: str, cidrs: Iterable[str], more: str = "") -> Iterator[I
 
 
 def _sets(reader: Reader, _: str) -> Iterator[Item]:
-    yield from interval_sets("subnets", [found.cidr for found in reader.query(ranges)])
+    yield from interval_sets("subnets", [subnet_range.cidr for subnet_range in reader.query(ranges)])
 
 
 FEATURE = Feature(name="subnets", kinds=(Kind(SUBNET, Subnet),), units=(Unit("subnets", OPTIONS, _sets),))

@@ -57,7 +57,7 @@ class _Path(NamedTuple):
 
 def _paths(reader: Reader) -> tuple[_Path, ...]:
     """Return the subnets with `enableExternalLBAddress` that OVN has connected on this node. Memoised query."""
-    found = []
+    paths = []
     for name in reader.by(_SUBNETS, ""):
         subnet = reader.get(Subnet, name)
         vlan = reader.get(Vlan, subnet.spec.vlan) if subnet is not None else None
@@ -70,8 +70,8 @@ def _paths(reader: Reader) -> tuple[_Path, ...]:
         uplink, patch = (reader.get(_PORT_NUMBERS, port) for port in (bridge.port, localnet_patch_port(name)))
         if uplink and patch:
             match = f"dl_vlan={tag}" if tag else "vlan_tci=0/0xfff"
-            found.append(_Path(name, subnet.spec.cidr_block, bridge.name, bridge.mac, uplink, patch, match))
-    return tuple(found)
+            paths.append(_Path(name, subnet.spec.cidr_block, bridge.name, bridge.mac, uplink, patch, match))
+    return tuple(paths)
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -96,7 +96,8 @@ def _flows(reader: Reader, service: Service, path: _Path, vip: str) -> Iterator[
     macs = {
         host: mac
         for host in hosts
-        if address.host_family(host) == version and (mac := _mac(reader, service.metadata.namespace, path.subnet, host))
+        if address.host_family(host) == version
+        and (mac := _backend_mac(reader, service.metadata.namespace, path.subnet, host))
     }
     if not macs:
         return
@@ -138,7 +139,7 @@ def _new_connections(
         yield f"table=2,priority=100,reg0={number}/0xffff,{match},actions={translate}"
 
 
-def _mac(reader: Reader, namespace: str, subnet: str, host: str) -> str:
+def _backend_mac(reader: Reader, namespace: str, subnet: str, host: str) -> str:
     """Return the MAC address of the namespace's pod that has this address in the subnet, or ""."""
     for key in reader.by(_PODS, f"{namespace} {subnet} {host}"):
         pod = reader.get(Pod, key)

@@ -34,15 +34,15 @@ class BridgeFlows:
     async def read(self, desired: DesiredStore) -> Rows:
         """Read the owned flows of the desired provider bridges. Raises OSError."""
         wanted = wanted_rows(desired, BRIDGE_FLOW)
-        found = {}
+        rows = {}
         for bridge in map(str, wanted_rows(desired, "Bridge")):
             local = self._switch.interface(bridge)
             if bridge == INTEGRATION_BRIDGE or local is None or not local["ofport"]:
                 continue  # The bridge has a port number once ovs-vswitchd has created it.
             for cookie in _COOKIE.findall(await _ofctl("dump-flows", "--no-stats", bridge)):
                 if cookie.startswith(FLOW_COOKIE) or cookie in _OF_KUBE_OVN:
-                    found[BRIDGE_FLOW, (bridge, cookie)] = dict(wanted.get((bridge, cookie), {"flow": ""}))
-        return dict(found)
+                    rows[BRIDGE_FLOW, (bridge, cookie)] = dict(wanted.get((bridge, cookie), {"flow": ""}))
+        return dict(rows)
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
         """Apply each bridge's changes in one bundle, so that no packet sees a part. Return the errors by row."""

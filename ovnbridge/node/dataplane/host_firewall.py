@@ -41,11 +41,11 @@ class HostFirewall:
                 continue
             assert isinstance(key, tuple)
             if key[0] in _LEGACY:
-                found = await _legacy_rules(*map(str, key))
+                accepted = await _legacy_rules(*map(str, key))
             else:
-                found = await _rules(*map(str, key)) if key in existing else None
-            if found is not None:
-                rows[HOST_CHAIN, key] = {"accepted": frozenset(found) & row.columns["accepted"]}  # type: ignore[operator]
+                accepted = await _rules(*map(str, key)) if key in existing else None
+            if accepted is not None:
+                rows[HOST_CHAIN, key] = {"accepted": frozenset(accepted) & row.columns["accepted"]}  # type: ignore[operator]
         return rows
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:

@@ -31,10 +31,10 @@ async def differences(
     The agent's flags are unknown here. If the kernel has Service chains, the agent is assumed to replace kube-proxy;
     otherwise these chains would all be reported as stale. Raises OSError, NftError.
     """
-    found = await _compare(FEATURES, objects, options, database)
-    if any(isinstance(change, Delete) and "services" in str(change.key) for change in found):
+    changes = await _compare(FEATURES, objects, options, database)
+    if any(isinstance(change, Delete) and "services" in str(change.key) for change in changes):
         return await _compare(WITHOUT_KUBE_PROXY, objects, options, database)
-    return found
+    return changes
 
 
 async def _compare(

@@ -107,7 +107,7 @@ class Nftables:
 def script(changes: Sequence[Change], desired: DesiredStore) -> str:
     """Return the nft script for the changes, ordered so that each line is valid."""
     if any(_redefines(change) for change in changes):
-        return "\n".join([f"add table inet {TABLE}", f"delete table inet {TABLE}", *_lines(_everything(desired))])
+        return "\n".join([f"add table inet {TABLE}", f"delete table inet {TABLE}", *_lines(_all_changes(desired))])
     return "\n".join(_lines(changes))
 
 
@@ -116,7 +116,7 @@ def _redefines(change: Change) -> bool:
     return isinstance(change, Update) and bool({"definition", "hook"} & change.columns.keys())
 
 
-def _everything(desired: DesiredStore) -> Iterator[Change]:
+def _all_changes(desired: DesiredStore) -> Iterator[Change]:
     for table, key in desired.row_keys():
         row = desired.row(table, key) if table in NFTABLES else None
         if row is None:
@@ -186,8 +186,8 @@ def digest(text: str) -> str:
 
 def signed(rule: str) -> str:
     """Return the rule with its digest appended to its comment."""
-    found = _COMMENT.search(rule)
-    words = f"{found[1]} " if found else ""
+    comment = _COMMENT.search(rule)
+    words = f"{comment[1]} " if comment else ""
     return f'{_COMMENT.sub("", rule)} comment "{words}#{digest(rule)}"'
 
 
@@ -196,13 +196,13 @@ def signed(rule: str) -> str:
 
 def texts_of(desired: DesiredStore) -> dict[str, str]:
     """Return all desired rules and definitions by digest."""
-    found: dict[str, str] = {}
+    by_digest: dict[str, str] = {}
     for table, key in desired.row_keys():
         row: Row | None = desired.row(table, key) if table in NFTABLES else None
         if row is not None:
             texts = [str(row.columns.get("definition") or ""), *str(row.columns.get("rules") or "").splitlines()]
-            found.update({digest(text): text for text in texts if text})
-    return found
+            by_digest.update({digest(text): text for text in texts if text})
+    return by_digest
 
 
 def rows_of(listing: Iterable[Mapping[str, Any]], texts: Mapping[str, str]) -> Rows:
@@ -211,8 +211,8 @@ def rows_of(listing: Iterable[Mapping[str, Any]], texts: Mapping[str, str]) -> R
     rules: dict[str, list[str]] = {}
 
     def text(thing: Mapping[str, Any]) -> str:
-        found = _DIGEST.search(str(thing.get("comment", "")))
-        return texts.get(found[1], f"#{found[1]}") if found else "unknown"
+        signature = _DIGEST.search(str(thing.get("comment", "")))
+        return texts.get(signature[1], f"#{signature[1]}") if signature else "unknown"
 
     for entry in listing:
         if (chain := entry.get("chain")) is not None:
@@ -220,14 +220,14 @@ def rows_of(listing: Iterable[Mapping[str, Any]], texts: Mapping[str, str]) -> R
             rows[NFT_CHAIN, chain["name"]] = {"hook": hook, "rules": ""}
         elif (rule := entry.get("rule")) is not None:
             rules.setdefault(rule["chain"], []).append(text(rule))
-        elif (found := entry.get("set")) is not None:
-            elements = frozenset(element_of(element) for element in found.get("elem", ()))
-            rows[NFT_SET, found["name"]] = {"definition": text(found), "elements": elements}
-        elif (found := entry.get("map")) is not None:
-            entries = {element_of(value): element_of(data) for value, data in found.get("elem", ())}
-            rows[NFT_MAP, found["name"]] = {"definition": text(found), "elements": entries}
-    for name, texts_ in rules.items():
-        rows[NFT_CHAIN, name]["rules"] = "\n".join(texts_)
+        elif (nft_set := entry.get("set")) is not None:
+            elements = frozenset(element_of(element) for element in nft_set.get("elem", ()))
+            rows[NFT_SET, nft_set["name"]] = {"definition": text(nft_set), "elements": elements}
+        elif (nft_map := entry.get("map")) is not None:
+            entries = {element_of(value): element_of(data) for value, data in nft_map.get("elem", ())}
+            rows[NFT_MAP, nft_map["name"]] = {"definition": text(nft_map), "elements": entries}
+    for name, lines in rules.items():
+        rows[NFT_CHAIN, name]["rules"] = "\n".join(lines)
     return rows
 
 

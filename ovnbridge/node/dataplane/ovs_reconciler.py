@@ -78,8 +78,8 @@ class SwitchReconciler:
         """Recheck the desired rows that changed in the database. Call this after the units have seen the changes."""
         altered = self._altered
         self._altered = set()
-        if mine := [key for key in altered if self._desired.row(*key) is not None]:
-            self.touch(mine)
+        if desired_keys := [key for key in altered if self._desired.row(*key) is not None]:
+            self.touch(desired_keys)
 
     def _rows_changed(self, touched: set[RowKey]) -> None:
         self._altered |= touched

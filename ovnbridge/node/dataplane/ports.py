@@ -40,8 +40,8 @@ class PodPorts:
         if not self._known:
             self._known = True
             rows = {row["name"]: row["external_ids"] for row in self._switch.interfaces()}
-            found = {name: PodPort(_own(ids), ids.get(LIMITS)) for name, ids in rows.items() if pod_of(ids)}
-            self._world.replace(TABLE, found)
+            ports = {name: PodPort(_managed_ids(ids), ids.get(LIMITS)) for name, ids in rows.items() if pod_of(ids)}
+            self._world.replace(TABLE, ports)
 
     def of(self, pod: Pod) -> dict[str, PodPort]:
         """Return the ports of a pod, or of the virtual machine that it runs, by name. A finished pod has none."""
@@ -89,5 +89,5 @@ class PodPorts:
         return row is not None and ids.items() <= row["external_ids"].items()
 
 
-def _own(ids: Mapping[str, str]) -> dict[str, str]:
+def _managed_ids(ids: Mapping[str, str]) -> dict[str, str]:
     return {key: value for key, value in ids.items() if key in _IDS}

@@ -101,13 +101,13 @@ class Reconciler:
     async def compare(self) -> list[Change]:
         """Read the backend and return the pending changes without applying them."""
         self.rows.rows = await self.facility.read(self._desired)
-        return [change for key in self._all() for change in self._differ.diff(*key)]
+        return [change for key in self._all_keys() for change in self._differ.diff(*key)]
 
     def find(self, table: str, key: Key) -> ActualRow | None:
         """Return a row as it was last read or written."""
         return self.rows.find(table, key)
 
-    def _all(self) -> dict[RowKey, None]:
+    def _all_keys(self) -> dict[RowKey, None]:
         """Return the keys of all desired and existing rows, ordered by table rank."""
         keys = [key for key in self._desired.row_keys() if key[0] in self.tables]
         return dict.fromkeys(sorted((*keys, *self.rows), key=lambda key: KERNEL[key[0]].rank))

@@ -62,10 +62,10 @@ def decode(data: bytes) -> Control | None:
     """Parse a packet. Return None if RFC 5880, section 6.8.6, discards it."""
     if len(data) < _FORMAT.size:
         return None
-    version, bits, mult, length, mine, yours, min_tx, min_rx, _ = _FORMAT.unpack_from(data)
-    packet = Control(bits >> 6, bits & 0x3F, mult, mine, yours, min_tx, min_rx)
-    malformed = version >> 5 != 1 or not _FORMAT.size <= length <= len(data) or not mult or not mine
-    if malformed or bits & (_AUTHENTICATED | _MULTIPOINT) or (not yours and packet.state > DOWN):
+    version, bits, mult, length, my_discriminator, your_discriminator, min_tx, min_rx, _ = _FORMAT.unpack_from(data)
+    packet = Control(bits >> 6, bits & 0x3F, mult, my_discriminator, your_discriminator, min_tx, min_rx)
+    malformed = version >> 5 != 1 or not _FORMAT.size <= length <= len(data) or not mult or not my_discriminator
+    if malformed or bits & (_AUTHENTICATED | _MULTIPOINT) or (not your_discriminator and packet.state > DOWN):
         return None
     return packet
 

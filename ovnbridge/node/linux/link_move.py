@@ -108,7 +108,7 @@ def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Co
         _remove(sock, [thing for prefix, thing in have.items() if prefix not in wanted])
         added = [thing for prefix, thing in wanted.items() if prefix not in have]
         _create(sock, added)
-        moved = {_prefix(payload).network for payload in addresses if _moves(payload, bridge)}
+        moved = {_prefix(payload).network for payload in addresses if _is_movable(payload, bridge)}
         _route_subnets(sock, bridge, {_prefix(payload).network for payload in floating if _has_route(payload)} - moved)
         return len(added) + _move(sock, interface, bridge, _read(sock, interface, without=floating))
 
@@ -131,7 +131,7 @@ def carried(bridge: int, interface: int, *, joined: bool = False, own: Collectio
 def leased(link: int) -> list[str]:
     """Return the link's addresses that have a lifetime (DHCP, SLAAC). `move` makes them permanent."""
     with Netlink() as sock:
-        payloads = [p for p in _dump(sock, netlink.get_addresses(), RTM_NEWADDR) if _moves(p, link)]
+        payloads = [p for p in _dump(sock, netlink.get_addresses(), RTM_NEWADDR) if _is_movable(p, link)]
     return [str(_prefix(payload).ip) for payload in payloads if not payload[2] & _PERMANENT]
 
 
@@ -141,11 +141,11 @@ def restore(link: int, things: Things) -> None:
         _create(sock, _copies(things, 0, link))
 
 
-def _move(sock: Netlink, source: int, target: int, found: Things) -> int:
-    if not found:
+def _move(sock: Netlink, source: int, target: int, things: Things) -> int:
+    if not things:
         return 0
-    originals = _copies(found, source, source)
-    copies = _copies(found, source, target)
+    originals = _copies(things, source, source)
+    copies = _copies(things, source, target)
     before = set(_copies(_read(sock, target), target, target))
     try:
         _create(sock, copies)
@@ -156,22 +156,22 @@ def _move(sock: Netlink, source: int, target: int, found: Things) -> int:
         with contextlib.suppress(NetlinkError):
             _remove(sock, [thing for thing in copies if thing not in before])
         raise
-    return len(found)
+    return len(things)
 
 
 def _floating(
-    addresses: list[bytes], interface: int, bridge: int, *, joined: bool, own: Collection[str]
+    addresses: list[bytes], interface: int, bridge: int, *, joined: bool, node_addresses: Collection[str]
 ) -> list[bytes]:
     """Return the addresses that another program added to the interface beside the host's own.
 
     After the interface has joined the bridge, these are all new addresses. Before, they are the permanent host
     addresses (/32, /128), and new ones in a subnet that an interrupted move has brought to the bridge.
     """
-    here = {_prefix(payload): payload for payload in addresses if _moves(payload, interface)}
-    there = {_prefix(payload) for payload in addresses if _moves(payload, bridge)}
+    here = {_prefix(payload): payload for payload in addresses if _is_movable(payload, interface)}
+    there = {_prefix(payload) for payload in addresses if _is_movable(payload, bridge)}
     families = {prefix.version for prefix in (*here, *there) if prefix.network.num_addresses > 1}
     moved = {prefix.network for prefix in there} - {prefix.network for prefix in there if prefix in here}
-    of_node = set(map(ipaddress.ip_address, own))
+    of_node = set(map(ipaddress.ip_address, node_addresses))
 
     def floats(prefix: _Prefix, payload: bytes) -> bool:
         if prefix in there or prefix.ip in of_node:
@@ -236,7 +236,7 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
     """Read a link's addresses, routes and neighbours, in that order. `without` lists addresses to omit."""
     left_out = set(map(_prefix, without))
     addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
-    addresses = [payload for payload in addresses if _moves(payload, link) and _prefix(payload) not in left_out]
+    addresses = [payload for payload in addresses if _is_movable(payload, link) and _prefix(payload) not in left_out]
     routes = [
         payload
         for family in _FAMILIES
@@ -267,21 +267,21 @@ def _copies(things: Things, source: int, target: int) -> Things:
 
 def _dump(sock: Netlink, request: Any, reply: int) -> list[bytes]:
     """Return the raw payloads of a dump, without the duplicates that a restarted dump produces."""
-    found: dict[bytes, None] = {}
+    payloads: dict[bytes, None] = {}
 
     def keep(payload: bytes) -> bool:
-        found[payload] = None
+        payloads[payload] = None
         return False
 
     sock.dump(request, reply=reply, keep=keep)
-    return list(found)
+    return list(payloads)
 
 
 def _index(payload: bytes) -> int:
     return int(struct.unpack_from("=i", payload, _INDEX)[0])
 
 
-def _moves(payload: bytes, link: int) -> bool:
+def _is_movable(payload: bytes, link: int) -> bool:
     """Return whether an address is on the link and is neither a copy nor IPv6 link-local."""
     if _index(payload) != link or _is_copy(payload):
         return False
@@ -289,8 +289,8 @@ def _moves(payload: bytes, link: int) -> bool:
 
 
 def _prefix(payload: bytes) -> _Prefix:
-    found = dict(_attributes(payload, _ADDRESS_HEADER))
-    return ipaddress.ip_interface((found.get(_IFA_LOCAL) or found[_IFA_ADDRESS], payload[1]))
+    attributes = dict(_attributes(payload, _ADDRESS_HEADER))
+    return ipaddress.ip_interface((attributes.get(_IFA_LOCAL) or attributes[_IFA_ADDRESS], payload[1]))
 
 
 def _is_copy(payload: bytes) -> bool:
@@ -300,15 +300,15 @@ def _is_copy(payload: bytes) -> bool:
 def _address(payload: bytes, _source: int, link: int, *, copy: bool = False) -> bytes:
     """Rewrite an address without its label and lifetime. It is already in use, so DAD is disabled."""
     kept = (_IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_PRIORITY)
-    found = dict(_attributes(payload, _ADDRESS_HEADER))
-    flags = struct.unpack("=I", found.get(_IFA_FLAGS, bytes(4)))[0] & _NO_PREFIX_ROUTE
+    by_kind = dict(_attributes(payload, _ADDRESS_HEADER))
+    flags = struct.unpack("=I", by_kind.get(_IFA_FLAGS, bytes(4)))[0] & _NO_PREFIX_ROUTE
     if copy:
-        found[_IFA_PRIORITY] = _COPY_METRIC
+        by_kind[_IFA_PRIORITY] = _COPY_METRIC
         flags = _NO_PREFIX_ROUTE
     if payload[0] == _INET6:
         flags |= netlink.IFA_F_NODAD
     header = struct.pack("=BBBBi", payload[0], payload[1], 0, payload[3], link)
-    attributes = [(kind, value) for kind, value in found.items() if kind in kept]
+    attributes = [(kind, value) for kind, value in by_kind.items() if kind in kept]
     return header + _encoded([*attributes, (_IFA_FLAGS, struct.pack("=I", flags))])
 
 

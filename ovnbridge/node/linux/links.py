@@ -28,8 +28,8 @@ def read(sock: Netlink, name: str) -> dict[str, Any] | None:
     link = read_link(sock, name)
     if link is None:
         return None
-    found = sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda p: netlink.index_in(p) == link.index)
-    addresses = frozenset(map(netlink.address_of, found))
+    messages = sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda p: netlink.index_in(p) == link.index)
+    addresses = frozenset(map(netlink.address_of, messages))
     local = {text for text in addresses if ipaddress.ip_interface(text).is_link_local}
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
         return {
@@ -46,7 +46,11 @@ def write(sock: Netlink, change: Update, wanted: Mapping[str, Any]) -> None:
     changed = change.columns
     index = socket.if_nametoindex(name)
     # Change the link first, because the kernel rejects IPv6 routes on a link that is down.
-    requests = [netlink.change_link(index, **{word: wanted[c]}) for c, word in _ATTRIBUTES.items() if c in changed]
+    requests = [
+        netlink.change_link(index, **{word: wanted[column]})
+        for column, word in _ATTRIBUTES.items()
+        if column in changed
+    ]
     lacking = [link_local(wanted["mac"])] if "link_local" in changed else []
     if "addresses" in changed:
         present = change.before["addresses"]

@@ -143,10 +143,10 @@ class Netlink:
         if message.get("family") == socket.AF_INET6 and not kernel_has_ipv6():
             return []  # the kernel would reject the request, or reply with the objects of other families
         for _ in range(8):
-            found, consistent = self._dump_once(message, reply, keep)
+            objects, consistent = self._dump_once(message, reply, keep)
             if consistent:
                 break
-        return found
+        return objects
 
     def _dump_once(self, message: Any, reply: int, keep: Callable[[bytes], bool]) -> tuple[list[Any], bool]:
         self._sequence += 1
@@ -154,7 +154,7 @@ class Netlink:
         message["header"]["flags"] = NLM_F_REQUEST | NLM_F_DUMP
         message.encode()
         self.socket.send(message.data)
-        found: list[Any] = []
+        objects: list[Any] = []
         consistent = True
         while True:
             for kind, flags, sequence, payload in self._receive():
@@ -162,12 +162,12 @@ class Netlink:
                     continue
                 consistent = consistent and not flags & _NLM_F_DUMP_INTR
                 if kind == _NLMSG_DONE:
-                    return found, consistent
+                    return objects, consistent
                 if kind == _NLMSG_ERROR:
                     code = -struct.unpack_from("=i", payload)[0]
                     raise NetlinkError(code, os.strerror(code))
                 if kind == reply and keep(payload):
-                    found.append(decode(kind, flags, sequence, payload))
+                    objects.append(decode(kind, flags, sequence, payload))
 
     def _receive(self) -> list[tuple[int, int, int, bytes]]:
         return split(self.socket.recv(_RECEIVE))
@@ -175,15 +175,15 @@ class Netlink:
 
 def split(data: bytes) -> list[tuple[int, int, int, bytes]]:
     """Split a datagram into (type, flags, sequence, payload) messages."""
-    found = []
+    messages = []
     offset = 0
     while offset + _HEADER.size <= len(data):
         length, kind, flags, sequence, _ = _HEADER.unpack_from(data, offset)
         if length < _HEADER.size:
             break
-        found.append((kind, flags, sequence, data[offset + _HEADER.size : offset + length]))
+        messages.append((kind, flags, sequence, data[offset + _HEADER.size : offset + length]))
         offset += (length + 3) & ~3
-    return found
+    return messages
 
 
 def decode(kind: int, flags: int, sequence: int, payload: bytes) -> Any:

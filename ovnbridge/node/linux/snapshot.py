@@ -61,14 +61,14 @@ def read() -> HostState:
     names = dict(socket.if_nameindex())
     with Netlink() as sock:
         addresses = tuple(
-            HostAddress(link=names[m["index"]], address=netlink.address_of(m))
-            for m in sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda p: p[3] != _SCOPE_LINK)
-            if m["index"] in names
+            HostAddress(link=names[message["index"]], address=netlink.address_of(message))
+            for message in sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda p: p[3] != _SCOPE_LINK)
+            if message["index"] in names
         )
         wanted = {entry.link for entry in addresses} | ({NODE_INTERFACE} & set(names.values()))
-        found = [read_link(sock, name) for name in sorted(wanted)]
+        detailed = [read_link(sock, name) for name in sorted(wanted)]
     links = {name: HostLink(name=name, index=index) for index, name in names.items() if name != NODE_INTERFACE}
-    return HostState(links=links | {link.name: link for link in found if link is not None}, addresses=addresses)
+    return HostState(links=links | {link.name: link for link in detailed if link is not None}, addresses=addresses)
 
 
 def _of_main_table(payload: bytes) -> bool:

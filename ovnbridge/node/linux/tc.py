@@ -136,8 +136,8 @@ def _host_end(socket: Netlink, host: str) -> HostLink:
 
 def _buckets(socket: Netlink, index: int) -> list[Any]:
     wanted = ((index, _BUCKET), (index, _INNER_BUCKET))
-    every = _message(RTM_GETQDISC, 0, 0, 0, 0, [])
-    return socket.dump(every, reply=RTM_NEWQDISC, keep=lambda payload: _link_and_handle(payload) in wanted)
+    request = _message(RTM_GETQDISC, 0, 0, 0, 0, [])
+    return socket.dump(request, reply=RTM_NEWQDISC, keep=lambda payload: _link_and_handle(payload) in wanted)
 
 
 def _rate(bucket: Any) -> int:

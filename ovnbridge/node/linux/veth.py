@@ -234,11 +234,11 @@ def to_link(message: Any) -> HostLink:
 
 def read_addresses(socket_: Netlink, index: int) -> list[str]:
     """Return a link's addresses as `ip/prefixlen`, excluding link-local ones."""
-    found = []
+    addresses = []
     for message in socket_.dump(netlink.get_addresses(), reply=RTM_NEWADDR):
         if message["index"] != index:
             continue
         ip = message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS")
         if not ipaddress.ip_address(ip).is_link_local:
-            found.append(f"{ip}/{message['prefixlen']}")
-    return found
+            addresses.append(f"{ip}/{message['prefixlen']}")
+    return addresses

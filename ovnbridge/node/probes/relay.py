@@ -97,11 +97,11 @@ class ProbeRelay:
         while True:
             wake.clear()
             wanted = self._machine.ask(probes.waiting)
-            found = {target.key for target in wanted if await self._listens(target)}
-            if self._machine.world.replace(LISTENING, dict.fromkeys(found, True)):
+            listening = {target.key for target in wanted if await self._listens(target)}
+            if self._machine.world.replace(LISTENING, dict.fromkeys(listening, True)):
                 self._machine.wake()
             if wanted:
-                await asyncio.sleep(_POLL_SECONDS[len(found) == len(wanted)])
+                await asyncio.sleep(_POLL_SECONDS[len(listening) == len(wanted)])
             else:
                 await wake.wait()
 
@@ -135,7 +135,7 @@ def _destination(accepted: socket.socket) -> tuple[str, int]:
 
 def _listening(path: str) -> set[tuple[str, int]]:
     """Return the address ("" for any) and port of each TCP listener in a namespace. Raises NamespaceGone, OSError."""
-    found = set()
+    listeners = set()
     with netns.entered(path):
         texts = [Path(f"/proc/thread-self/net/{name}").read_text() for name in ("tcp", "tcp6")]
     for line in (line for text in texts for line in text.splitlines()[1:]):
@@ -144,5 +144,5 @@ def _listening(path: str) -> set[tuple[str, int]]:
             raw, _, port = fields[1].partition(":")
             words = struct.unpack(f">{len(raw) // 8}I", bytes.fromhex(raw))
             address = ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))
-            found.add(("" if address.is_unspecified else str(address), int(port, 16)))
-    return found
+            listeners.add(("" if address.is_unspecified else str(address), int(port, 16)))
+    return listeners

@@ -47,9 +47,9 @@ def attach_error(interface: HostLink, tags: Collection[int]) -> str:
             tag = _vlan_tag(message, interface.index)
             if tag in tags:
                 name = message.get_attr("IFLA_IFNAME")
-                own = f"host VLAN interface {name} receives all frames with tag {tag}, so pods would get none"
+                conflict = f"host VLAN interface {name} receives all frames with tag {tag}, so pods would get none"
                 shared = "with the kernel datapath, preserveVlanInterfaces lets both use the tag"
-                return f"{own}: remove it, or the Vlan with this id; {shared}"
+                return f"{conflict}: remove it, or the Vlan with this id; {shared}"
     return ""
 
 
@@ -59,8 +59,8 @@ def spare_error(name: str, node_addresses: Collection[str]) -> str:
         link = read_link(sock, name)
         if link is None:
             return f"interface {name} does not exist on this node"
-        own = [text for text in read_addresses(sock, link.index) if text.partition("/")[0] in node_addresses]
-    return f"interface {name} has the node's own address {own[0]}" if own else ""
+        of_node = [text for text in read_addresses(sock, link.index) if text.partition("/")[0] in node_addresses]
+    return f"interface {name} has the node's own address {of_node[0]}" if of_node else ""
 
 
 def _has_carrier(name: str) -> bool:

@@ -82,7 +82,7 @@ class Division:
         for pool, share in shares.items():
             group, _, way = pool.rpartition("/")
             demands = {
-                name: min(self._demands[name].get(way, 0), _most(members[name], way, shares))
+                name: min(self._demands[name].get(way, 0), _highest_rate(members[name], way, shares))
                 for name in self._demands
                 if group in members[name].groups
             }
@@ -93,7 +93,7 @@ class Division:
 
     def needs(self, told: Mapping[str, int], shares: Mapping[str, Share]) -> dict[str, int]:
         """Return the node's demand for each pool, given its last report `told`. Call this after each measurement."""
-        found = {}
+        needs = {}
         for pool, share in shares.items():
             need = self._needs.get(pool, 0)
             before = told.get(pool, 0)
@@ -101,11 +101,11 @@ class Division:
             if need > before or self._less[pool] > _DECREASE_AFTER:
                 before = min(int(need * _REPORT_HEADROOM), share.total)
             if before * _NEGLIGIBLE > share.total:
-                found[pool] = before
-        return found
+                needs[pool] = before
+        return needs
 
 
-def _most(member: Member, way: str, shares: Mapping[str, Share]) -> int:
+def _highest_rate(member: Member, way: str, shares: Mapping[str, Share]) -> int:
     """Return the highest rate that an interface's own limit and its pools' totals allow."""
     others = [share.total for group in member.groups if (share := shares.get(f"{group}/{way}")) is not None]
     return min(member.own.get(way, _MOST), *others, _MOST)

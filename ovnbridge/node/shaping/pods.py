@@ -153,9 +153,9 @@ class PodTraffic:
             self._emit_event(pod, "Warning", "PodQoSUpdateFailed", message)
             return
         text = limits.to_text(settings | limits.shared(caps))
-        own = limits.to_text(settings)
+        requested = limits.to_text(settings)
         before.pop(limits.SHARED, None)
-        changed = own != limits.to_text(before)
+        changed = requested != limits.to_text(before)
         is_outdated = caps or name in self._lost or text != (port.limits or "")
         if is_outdated and not is_vhost_user:
             try:
@@ -167,13 +167,13 @@ class PodTraffic:
                 )
             self._lost.discard(name)
         if changed:
-            log.info("pod limits set", pod=f"{meta.namespace}/{meta.name}", interface=name, limits=own or "none")
+            log.info("pod limits set", pod=f"{meta.namespace}/{meta.name}", interface=name, limits=requested or "none")
         if text != port.limits:
             self._ports.limit(name, text)
         if problems:
             self._emit_event(pod, "Warning", "PodQoSUpdateFailed", "; ".join(problems))
         elif changed and notify:
-            self._emit_event(pod, "Normal", "PodQoSUpdated", f"limits in force: {own or 'none'}")
+            self._emit_event(pod, "Normal", "PodQoSUpdated", f"limits in force: {requested or 'none'}")
 
     def _emit_event(self, pod: Pod, kind: str, reason: str, message: str) -> None:
         """Emit an event on the pod, unless it repeats the previous message."""

@@ -37,12 +37,12 @@ def asked(notes: Mapping[str, str]) -> dict[str, str]:
 
 def values(notes: Mapping[str, str], provider: str, before: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
     """Return an interface's settings and its annotation errors. An invalid setting keeps its value from `before`."""
-    found = {}
+    settings = {}
     problems = []
     for name, most in _LARGEST.items():
         key = annotation(name, provider)
         text = notes.get(key, "").strip()
-        if text and not _readable(name, text, most):
+        if text and not _is_valid(name, text, most):
             kind = "a number" if name == "loss" else "a whole number"
             stays = f"{before[name]} stays in force" if name in before else "it has no effect"
             unit = _UNITS.get(name, "Mbit/s" if name.endswith("rate") else "Mbit")
@@ -50,14 +50,14 @@ def values(notes: Mapping[str, str], provider: str, before: Mapping[str, str]) -
             problems.append(f"annotation {key} is {text!r}: {write}; until then {stays}")
             text = before.get(name, "")
         if text and float(text):
-            found[name] = text
+            settings[name] = text
     mirror = notes.get(annotation(_MIRROR, provider), "")
     if mirror not in ("", "true", "false") and tunnel(mirror) is None:
         problems.append(f"annotation {annotation(_MIRROR, provider)} is {mirror!r}: write true, or gre://ADDRESS/KEY")
-    return found, problems
+    return settings, problems
 
 
-def _readable(name: str, text: str, most: int) -> bool:
+def _is_valid(name: str, text: str, most: int) -> bool:
     digits = text.replace(".", "", 1) if name == "loss" else text
     return digits.isascii() and digits.isdigit() and float(text) <= most
 
