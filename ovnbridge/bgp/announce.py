@@ -89,9 +89,13 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
     annotated = pod.metadata.annotation(BGP)
     if annotated in POLICIES and not reader.query(published_grants, pod.metadata.namespace).may_announce():
         annotated = ""
-    holders = (key, f"{pod.metadata.namespace}/{vm}") if (vm := virtual_machine(pod)) else (key,)
-    leases = (reader.get(IP, name) for holder in holders for name in reader.by(_LEASES.name, holder))
-    for lease in (found.spec for found in leases if found is not None):
+    vm = virtual_machine(pod)
+    holders = [key]
+    if vm:
+        holders.append(f"{pod.metadata.namespace}/{vm}")
+    ips = (reader.get(IP, name) for holder in holders for name in reader.by(_LEASES.name, holder))
+    for ip in filter(None, ips):
+        lease = ip.spec
         if lease.pod_type and (lease.pod_type == VIRTUAL_MACHINE) != bool(vm):
             continue  # The address of another workload with the same name.
         policy = POLICIES.get(annotated, "") if annotated else reader.query(subnet_policy, lease.subnet)

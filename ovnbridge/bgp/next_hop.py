@@ -28,8 +28,8 @@ class NextHops:
     ) -> None:
         self._peers = peers
         self._pod_ips = pod_ips
-        self._nodes: Mapping[int, str] = {f: ip for ip in reversed(node_ips) if (f := host_family(ip))}
-        self._pods: Mapping[int, str] = {f: ip for ip in reversed(pod_ips) if (f := host_family(ip))}
+        self._nodes = _first_by_family(node_ips)
+        self._pods = _first_by_family(pod_ips)
         self._allowed = frozenset(allowed)
 
     def problems(self) -> list[str]:
@@ -56,3 +56,11 @@ class NextHops:
                 hops[source_family] = source
             next_hops[peer] = NextHop(hops[4], hops[6])
         return next_hops
+
+
+def _first_by_family(ips: Sequence[str]) -> Mapping[int, str]:
+    by_family: dict[int, str] = {}
+    for ip in ips:
+        if family := host_family(ip):
+            by_family.setdefault(family, ip)
+    return by_family

@@ -55,7 +55,8 @@ class Interconnector:
     def _configuration(self) -> Configuration | None:
         config_map = self._world.get("ConfigMap", f"{self._settings.namespace}/{CONFIG}")
         secure = any(remote.startswith("ssl:") for remote in northbound_remotes(self._settings.ovn_nb_addr))
-        config = configuration(config_map.data or {} if config_map is not None else None, "ssl" if secure else "tcp")
+        data = None if config_map is None else config_map.data or {}
+        config = configuration(data, "ssl" if secure else "tcp")
         if isinstance(config, str) and config != self._last_problem:
             log.warning("invalid interconnection configuration", problem=config)
         self._last_problem = config if isinstance(config, str) else ""

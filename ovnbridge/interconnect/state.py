@@ -93,12 +93,12 @@ def _zone(row: Mapping[str, Any], zones: Mapping[str, str]) -> str:
     return zones.get(row["availability_zone"], "")
 
 
-def _choose_address(cidr: str, zone: str, taken: Mapping[str, str], known: Sequence[str]) -> str:
+def _choose_address(cidr: str, zone: str, taken: Mapping[str, str], known: Sequence[str]) -> str | None:
     """Choose this zone's address in a CIDR. If two zones chose the same one, the first by name keeps it."""
     try:
         network = ipaddress.ip_network(cidr)
     except ValueError:
-        return ""
+        return None
     for text in known:
         interface = ipaddress.ip_interface(text)
         if interface.network == network and taken.get(str(interface.ip), zone) >= zone:
@@ -109,7 +109,7 @@ def _choose_address(cidr: str, zone: str, taken: Mapping[str, str], known: Seque
         address = str(network[1 + (first + step) % count])
         if address not in taken:
             return f"{address}/{network.prefixlen}"
-    return ""
+    return None
 
 
 def leave(zone: str, south: Rows) -> Iterable[dict[str, Any]]:

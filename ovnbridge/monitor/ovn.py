@@ -88,8 +88,10 @@ class Member:
     def sample(self) -> tuple[Sequence[str], float]:
         """Return the member's labels and its value, which is 1 while it serves the database."""
         server = self.database.server
-        role = "" if server is None or not self.database.connected else "leader" if server.leader else "follower"
-        return (self.database.name, self.remote, role or "none"), float(bool(role))
+        if server is None or not self.database.connected:
+            return (self.database.name, self.remote, "none"), 0.0
+        role = "leader" if server.leader else "follower"
+        return (self.database.name, self.remote, role), 1.0
 
 
 class OvnMonitor:
@@ -178,12 +180,15 @@ class OvnMonitor:
                 clusters[name] = read_cluster_status(text)
                 role = clusters[name].fields.get("Role", "")
                 content.append(((self._node, component, clusters[name].servers), 1.0))
-            status.append(((self._node, component), 0.0 if not answers else 1.0 if role == "leader" else 2.0))
+            state = 0.0
+            if answers:
+                state = 1.0 if role == "leader" else 2.0
+            status.append(((self._node, component), state))
             storage = await self._ask(name, "ovsdb-server/get-db-storage-status", name)
             healthy.append(((self._node, name), float("status: ok" in storage)))
         if "northd" in self._controls:
-            state = (await self._ask("northd", "status")).removeprefix("Status:").strip()
-            status.append(((self._node, "ovn-northd"), {"active": 1.0, "standby": 2.0}.get(state, 0.0)))
+            role = (await self._ask("northd", "status")).removeprefix("Status:").strip()
+            status.append(((self._node, "ovn-northd"), {"active": 1.0, "standby": 2.0}.get(role, 0.0)))
         await metrics.family("kube_ovn_ovn_status", "1 leader, 2 follower, 0 down", ("hostname", "component"), status)
         labels = ("hostname", "component", "status")
         await metrics.family("kube_ovn_ovn_status_content", "Raft servers known to a member", labels, content)
@@ -214,28 +219,19 @@ class OvnMonitor:
         south = self._readers["OVN_Southbound"]
         chassis = await select(south, "Chassis", ("_uuid", "name", "hostname", "encaps"))
         tunnels = {row["_uuid"]: row["ip"] for row in await select(south, "Encap", ("_uuid", "ip"))}
-        samples = [
-            (
-                (
-                    row["hostname"],
-                    row["_uuid"],
-                    row["name"],
-                    ",".join(sorted(tunnels.get(e, "") for e in row["encaps"])),
-                ),
-                1.0,
-            )
-            for row in chassis
-        ]
+        samples = []
+        for row in chassis:
+            tunnel_ips = ",".join(sorted(tunnels.get(encap, "") for encap in row["encaps"]))
+            samples.append(((row["hostname"], row["_uuid"], row["name"], tunnel_ips), 1.0))
         await metrics.family("kube_ovn_chassis_info", "A node's chassis", ("hostname", "uuid", "name", "ip"), samples)
         switches = await select(north, "Logical_Switch", ("_uuid", "name", "external_ids", "ports"))
         host = self._node
         infos = [((host, switch["_uuid"], switch["name"]), 1.0) for switch in switches]
         await metrics.family("kube_ovn_logical_switch_info", "A logical switch", ("hostname", "uuid", "name"), infos)
-        ids = [
-            ((host, switch["_uuid"], k, v, switch["name"]), 1.0)
-            for switch in switches
-            for k, v in switch["external_ids"].items()
-        ]
+        ids = []
+        for switch in switches:
+            for key, value in switch["external_ids"].items():
+                ids.append(((host, switch["_uuid"], key, value, switch["name"]), 1.0))
         labels = ("hostname", "uuid", "key", "value", "logical_switch_name")
         await metrics.family("kube_ovn_logical_switch_external_id", "external_ids of a switch", labels, ids)
         of_switch = ("hostname", "uuid", "logical_switch_name")

@@ -167,10 +167,16 @@ class SwitchMonitor:
 async def publish_files(metrics: Metrics, node: str, logs: Mapping[str, Path], data: Mapping[str, Path]) -> None:
     """Publish the sizes of log files by component, and of database files by name. Missing files are omitted."""
     labels = ("hostname", "component", "filename")
-    sizes = [((node, component, str(path)), float(size)) for component, path in logs.items() if (size := _size(path))]
-    await metrics.family("kube_ovn_log_file_size_bytes", "Size of a log file", labels, sizes)
-    found = [((node, name), float(size)) for name, path in data.items() if (size := _size(path))]
-    await metrics.family("kube_ovn_db_file_size_bytes", "Size of a database file", ("hostname", "db_name"), found)
+    log_sizes = []
+    for component, path in logs.items():
+        if size := _size(path):
+            log_sizes.append(((node, component, str(path)), float(size)))
+    await metrics.family("kube_ovn_log_file_size_bytes", "Size of a log file", labels, log_sizes)
+    db_sizes = []
+    for name, path in data.items():
+        if size := _size(path):
+            db_sizes.append(((node, name), float(size)))
+    await metrics.family("kube_ovn_db_file_size_bytes", "Size of a database file", ("hostname", "db_name"), db_sizes)
 
 
 def _value(value: Any) -> float:

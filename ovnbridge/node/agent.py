@@ -177,7 +177,7 @@ class Agent:
             waited=self._waited,
             collect=lambda: self.collector.ask(),
             connected=self._connected,
-            refusal=self._chain_problem,
+            refusal=lambda: self._chain_problem() or "",
             kubelet_directory=options.kubelet_directory,
         )
         self.collector = Collector(
@@ -235,30 +235,31 @@ class Agent:
     def not_ready(self) -> str | None:
         """Return why the agent is not ready, or None."""
         if self.ready.is_set():
-            return self.encryption.problem or self._chain_problem() or None
+            return self.encryption.problem or self._chain_problem()
         return self.host.problems or "the node's network is not set up yet"
 
     async def _connected(self, pod: str) -> None:
         await self.traffic.connected(pod)
         await self.nat_gateways.connected(pod)
 
-    def _chain_problem(self) -> str:
-        """Return why Cilium would not protect a new pod, or ""."""
+    def _chain_problem(self) -> str | None:
+        """Return why Cilium would not protect a new pod, or None."""
         options = self._options
         if not options.cilium:
-            return ""
+            return None
         if self.switch.userspace:
             return f"{chain.USERSPACE}: use the kernel datapath, or remove --cni-chaining"
         if options.plugin_directory is not None and not (options.plugin_directory / chain.CILIUM).is_file():
             return f"the plug-in {chain.CILIUM} is not installed: start Cilium's agent on this node"
-        return ""
+        return None
 
     async def configuration(self) -> dict[str, Any]:
         """Describe the CNI configuration in force, for `doctor`. It is empty if this agent installs none."""
         target = self._options.configuration
         binaries = self._options.plugin_directory
-        found = await asyncio.to_thread(chain.in_force, target.parent, binaries) if target else chain.InForce()
-        return msgspec.structs.asdict(found)
+        if target is None:
+            return msgspec.structs.asdict(chain.InForce())
+        return msgspec.structs.asdict(await asyncio.to_thread(chain.in_force, target.parent, binaries))
 
     async def _clean_up_kube_ovn(self) -> None:
         """Remove Kube-OVN's iptables rules after ovnbridge's nftables rules are in place."""

@@ -57,7 +57,11 @@ class ClusterView:
         """Replace all objects of a kind. A reflector calls this after a list."""
         objects = objects or {}
         copy = dict(objects)
-        self.world.replace(resource.kind, {key: seen for key, obj in copy.items() if (seen := self._for_units(obj))})
+        for_units = {}
+        for key, obj in copy.items():
+            if reduced := self._for_units(obj):
+                for_units[key] = reduced
+        self.world.replace(resource.kind, for_units)
         self._missing.discard(resource.kind)
         if not self._missing:
             self.listed.set()

@@ -26,16 +26,23 @@ def clean() -> list[str]:
     if sets is not None and not names:
         return []  # skip iptables-save, which is slow with many kube-proxy rules
     done: list[str] = []
-    for program in (f"{family}{end}" for end in ("", "-legacy") if not end or legacy_in_use() for family in _FAMILIES):
+    for program in _programs():
         saved = _run(f"{program}-save")
         script = "\n".join(removal((saved.stdout if saved else "").splitlines()))
         if script:
             result = _run(f"{program}-restore", "--noflush", "--wait", "5", text=f"{script}\n")
             problem = "program missing" if result is None else result.stderr.strip()
-            done.append(f"{program}: {problem or f'{script.count(chr(10)) + 1} lines'}")
+            line_count = script.count("\n") + 1
+            done.append(f"{program}: {problem or f'{line_count} lines'}")
     for name in names:
         _run("ipset", "destroy", name)
     return [*done, f"ipsets: {len(names)}"]
+
+
+def _programs() -> Iterator[str]:
+    yield from _FAMILIES
+    if legacy_in_use():
+        yield from (f"{family}-legacy" for family in _FAMILIES)
 
 
 def removal(saved: Iterable[str]) -> Iterator[str]:

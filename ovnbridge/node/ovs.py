@@ -100,13 +100,14 @@ class LocalSwitch:
     def bridges_by_port(self) -> dict[str, str]:
         """Map each port of a provider bridge, created by ovnbridge or Kube-OVN, to its bridge."""
         ports = self.rows.get("Port", {})
-        return {
-            ports[uuid]["name"]: bridge["name"]
-            for bridge in self.rows.get("Bridge", {}).values()
-            if bridge["external_ids"].get("vendor") == VENDOR
-            for uuid in bridge["ports"]
-            if uuid in ports and ports[uuid]["name"] != bridge["name"]
-        }
+        bridges = {}
+        for bridge in self.rows.get("Bridge", {}).values():
+            if bridge["external_ids"].get("vendor") != VENDOR:
+                continue
+            for uuid in bridge["ports"]:
+                if uuid in ports and ports[uuid]["name"] != bridge["name"]:
+                    bridges[ports[uuid]["name"]] = bridge["name"]
+        return bridges
 
     # ---- waiting
 

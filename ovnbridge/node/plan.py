@@ -108,7 +108,8 @@ def internal_ips(node: Node) -> dict[int, str]:
     """Return the node's InternalIP addresses by IP version."""
     by_version: dict[int, str] = {}
     for address in node.status.addresses or ():
-        if address.type == "InternalIP" and (version := _version(address.address)):
+        version = _version(address.address)
+        if address.type == "InternalIP" and version:
             by_version.setdefault(version, address.address)
     return by_version
 
@@ -302,9 +303,8 @@ def host_routes(cidrs: Iterable[str], port: NodePort, node: Node, *, local_ips: 
             continue
         if node_ip and ipaddress.ip_address(node_ip) in network:
             continue
-        routes.append(
-            HostRoute(destination=cidr, gateway=gateways[network.version], source=node_ip if node_ip in local else "")
-        )
+        source = node_ip if node_ip in local else ""
+        routes.append(HostRoute(destination=cidr, gateway=gateways[network.version], source=source))
     return routes
 
 

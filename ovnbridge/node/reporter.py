@@ -70,11 +70,11 @@ class Reporter:
                 )  # a deleted pod
                 (log.debug if expected else log.warning)("write to Kubernetes failed", what=job.what, error=error)
 
-    def _queue(self, what: str, work: Callable[[], Awaitable[Any]]) -> None:
+    def _queue(self, description: str, work: Callable[[], Awaitable[Any]]) -> None:
         try:
-            self._jobs.put_nowait(_Job(what, work))
+            self._jobs.put_nowait(_Job(description, work))
         except asyncio.QueueFull:
-            log.warning("write to Kubernetes dropped: the queue is full", what=what)
+            log.warning("write to Kubernetes dropped: the queue is full", what=description)
 
     def lease_used_here(self, lease: IP) -> None:
         """Queue an update of an IP object that names another node, as when a StatefulSet pod has moved."""

@@ -87,7 +87,8 @@ def return_interfaces(database: Path) -> Iterator[str]:
     """Move the host's addresses from the provider bridges in the database file back to their interfaces."""
     query = ["Open_vSwitch", {"op": "select", "table": "Bridge", "where": [], "columns": ["name", "external_ids"]}]
     answers = json.loads(_run("ovsdb-tool", "query", str(database), json.dumps(query)) or "[]")
-    for row in (row for answer in answers for row in answer.get("rows", ())):
+    rows = [row for answer in answers for row in answer.get("rows", ())]
+    for row in rows:
         ids = dict(row["external_ids"][1])
         if NETWORK not in ids:
             continue
@@ -139,11 +140,12 @@ def _state() -> Iterator[str]:
     for volume in (run_directory() / "vhost_sockets").glob("*"):
         _run("umount", "--lazy", str(volume))  # the files in a pod's volume must stay
     folders = (database_directory(), directory(), run_directory(), KEYS)
-    for path in (path for folder in folders if folder.is_dir() for path in folder.iterdir()):
-        if path.is_dir():
-            shutil.rmtree(path, ignore_errors=True)
-        else:
-            path.unlink(missing_ok=True)
+    for folder in filter(Path.is_dir, folders):
+        for path in folder.iterdir():
+            if path.is_dir():
+                shutil.rmtree(path, ignore_errors=True)
+            else:
+                path.unlink(missing_ok=True)
     yield "files of Open vSwitch and OVN"
 
 

@@ -170,13 +170,17 @@ class HealthServer:
 
     async def _observed(self, _: web.Request) -> web.Response:
         """Serve the observations. No token is required, so a secured server returns only their subjects."""
-        found = [one for observe in self._observers for one in await observe()]
+        observations: list[Observation] = []
+        for observe in self._observers:
+            observations += await observe()
         if self._guard is not None:
-            found = [Observation(name, f"{name}: {_WITHHELD}") for name in sorted({one.subject for one in found})]
-        return web.Response(body=msgspec.json.encode(found), content_type="application/json")
+            subjects = sorted({observation.subject for observation in observations})
+            observations = [Observation(subject, f"{subject}: {_WITHHELD}") for subject in subjects]
+        return web.Response(body=msgspec.json.encode(observations), content_type="application/json")
 
     async def _checks(self, checks: dict[str, Check]) -> web.Response:
-        failed = {name: problem for name, check in checks.items() if (problem := check()) is not None}
+        results = {name: check() for name, check in checks.items()}
+        failed = {name: problem for name, problem in results.items() if problem is not None}
         lines = [f"[-]{name} {problem}" for name, problem in failed.items()] or ["ok"]
         return web.Response(text="\n".join(lines) + "\n", status=503 if failed else 200)
 

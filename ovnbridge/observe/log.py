@@ -36,10 +36,11 @@ def logger(name: str) -> structlog.stdlib.BoundLogger:
 
 def _as_fields(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
     """Convert exceptions to their messages, and rename fields that would clash with `LogRecord` attributes."""
-    return {
-        f"{key}_" if key in _OF_RECORDS else key: str(value) if isinstance(value, Exception) else value
-        for key, value in event.items()
-    }
+    fields = {}
+    for key, value in event.items():
+        name = f"{key}_" if key in _OF_RECORDS else key
+        fields[name] = str(value) if isinstance(value, Exception) else value
+    return fields
 
 
 def _on_one_line(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
@@ -92,9 +93,11 @@ def configure(*, verbosity: int = 0, json: bool = False) -> None:
         timestamper,
         structlog.stdlib.ExtraAdder(),
     ]
-    renderer: structlog.typing.Processor = (
-        structlog.processors.JSONRenderer() if json else structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty())
-    )
+    renderer: structlog.typing.Processor
+    if json:
+        renderer = structlog.processors.JSONRenderer()
+    else:
+        renderer = structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty())
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(

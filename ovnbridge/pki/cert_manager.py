@@ -82,8 +82,8 @@ class CertManagerAuthority(TunnelAuthority):
             raise
 
 
-def _failure(status: dict[str, Any]) -> str:
-    """Return why cert-manager will never sign a CertificateRequest, or ""."""
+def _failure(status: dict[str, Any]) -> str | None:
+    """Return why cert-manager will never sign a CertificateRequest, or None."""
     for condition in status.get("conditions") or ():
         kind = condition.get("type")
         state = condition.get("status")
@@ -91,4 +91,4 @@ def _failure(status: dict[str, Any]) -> str:
         rejected = kind in ("Denied", "InvalidRequest") and state == "True"
         if rejected or (kind == "Ready" and reason in ("Failed", "Denied")):
             return str(condition.get("message") or reason or kind)
-    return ""
+    return None

@@ -67,7 +67,8 @@ class Signer:
             raise
         for condition in status.get("conditions") or ():
             if condition["type"] in ("Denied", "Failed"):
-                self._pending, self._denied = "", (time.monotonic(), condition.get("message") or condition["type"])
+                self._pending = ""
+                self._denied = (time.monotonic(), condition.get("message") or condition["type"])
                 raise ToolError(f"request {name} was denied: {self._denied[1]}")
         if not status.get("certificate"):
             raise ToolError(f"request {name} is not signed yet: waiting for ovnbridge's leading controller")

@@ -61,7 +61,8 @@ class SigningRequest(msgspec.Struct, frozen=True):
     @property
     def waits(self) -> bool:
         """Whether the request is pending. One that is approved but not signed counts as pending."""
-        return not self.status.certificate and not {"Denied", "Failed"} & {one.type for one in self.status.conditions}
+        condition_types = {condition.type for condition in self.status.conditions}
+        return not self.status.certificate and not {"Denied", "Failed"} & condition_types
 
 
 class Denied(Exception):
@@ -157,9 +158,10 @@ class NodeCertificates:
 
     def _check_delegate(self, request: SigningRequest) -> None:
         """Raise Denied if the node expects another CA than the controller uses."""
-        both = (request.metadata.annotation(ISSUER_NOTE), self._issuer.delegate)
-        if both[0] != both[1]:
-            expected, used = (f"ClusterIssuer {name}" if name else "the built-in CA" for name in both)
+        requested = request.metadata.annotation(ISSUER_NOTE)
+        if requested != self._issuer.delegate:
+            expected = _issuer_text(requested)
+            used = _issuer_text(self._issuer.delegate)
             advice = "give both the same --cert-manager-ipsec-cert and --cert-manager-issuer-name"
             raise Denied(f"the agent expects {expected}, and the controller uses {used}: {advice}")
 
@@ -197,6 +199,10 @@ class NodeCertificates:
         condition = {"type": kind, "status": "True", "reason": "ovnbridge", "message": message, "lastUpdateTime": now}
         change = {"status": {"conditions": [condition]}}
         await self._connection.patch(REQUEST, "", name, change, subresource="approval")
+
+
+def _issuer_text(cluster_issuer: str) -> str:
+    return f"ClusterIssuer {cluster_issuer}" if cluster_issuer else "the built-in CA"
 
 
 # The former name, kept for compatibility.

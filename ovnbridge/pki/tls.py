@@ -34,7 +34,9 @@ def directory() -> Path:
 def options(**files: str) -> list[str]:
     """Return the TLS options of OVS and OVN programs. `files` overrides file names, as in `cacert="nodes"`."""
     names = {option: files.get(file, file) for option, file in _OPTIONS.items()}
-    return [f"--{option}={directory() / file}" for option, file in names.items()] if enabled() else []
+    if not enabled():
+        return []
+    return [f"--{option}={directory() / file}" for option, file in names.items()]
 
 
 def have(**files: str) -> None:

@@ -60,7 +60,7 @@ class Prober:
 
     async def round(self, plan: Plan, *, spread: float = _SPREAD) -> list[str]:
         """Run all probes of a plan. Returns a message for each failure."""
-        found = await asyncio.gather(
+        api_server, internal_name, external_name, pods, nodes, external, ports = await asyncio.gather(
             self._probe("apiserver", "the API server", self._ask_api_server(), 10.0),
             self._name("internal_dns", plan.internal_name),
             self._name("external_dns", plan.external_name),
@@ -69,8 +69,8 @@ class Prober:
             self._each(plan.external, self._external, spread),
             self._each((*plan.ports, *plan.check_ports), self._port, spread),
         )
-        self.unreached = [*found[0], *found[3], *found[4]]
-        return [problem for problems in found for problem in problems]
+        self.unreached = [*api_server, *pods, *nodes]
+        return [*api_server, *internal_name, *external_name, *pods, *nodes, *external, *ports]
 
     async def _ask_api_server(self) -> None:
         """Raise OSError, as the other probes do, if the API server is unreachable or replies with an error."""
@@ -79,10 +79,10 @@ class Prober:
         except ApiError as error:
             raise OSError(str(error)) from error
 
-    async def _each(self, targets: Sequence[T], ask: Callable[[T], Awaitable[str]], spread: float) -> list[str]:
+    async def _each(self, targets: Sequence[T], ask: Callable[[T], Awaitable[str | None]], spread: float) -> list[str]:
         allowed = asyncio.Semaphore(AT_ONCE)
 
-        async def ask_in_turn(target: T) -> str:
+        async def ask_in_turn(target: T) -> str | None:
             await asyncio.sleep(random.uniform(0, spread))
             async with allowed:
                 return await ask(target)
@@ -102,7 +102,7 @@ class Prober:
         self._metrics.observe(f"pinger_{metric}_latency_ms", f"Latency of {metric} in ms", took, labels, _LATENCY)
         return []
 
-    async def _pod(self, target: Target) -> str:
+    async def _pod(self, target: Target) -> str | None:
         labels = {
             "src_node_name": self._here.node,
             "src_node_ip": self._here.node_ip,
@@ -113,7 +113,7 @@ class Prober:
         }
         return await self._ping("pod", f"pod {target.address} on {target.node}", target.address, labels)
 
-    async def _node(self, target: Target) -> str:
+    async def _node(self, target: Target) -> str | None:
         labels = {
             "src_node_name": self._here.node,
             "src_node_ip": self._here.node_ip,
@@ -123,7 +123,7 @@ class Prober:
         }
         return await self._ping("node", f"node {target.node} ({target.address})", target.address, labels)
 
-    async def _external(self, address: str) -> str:
+    async def _external(self, address: str) -> str | None:
         labels = {
             "src_node_name": self._here.node,
             "src_node_ip": self._here.node_ip,
@@ -134,7 +134,8 @@ class Prober:
 
     async def _ping(
         self, kind: str, subject: str, address: str, labels: Mapping[str, str], buckets: tuple[float, ...] = _PING
-    ) -> str:
+    ) -> str | None:
+        """Ping an address and publish the result. Return a message if a request was lost."""
         result = await echoes(address)
         name = f"pinger_{kind}_ping"
         if result.times:
@@ -142,16 +143,17 @@ class Prober:
         self._metrics.count(f"{name}_lost_total", "Echo requests without a reply", labels, result.lost)
         if kind != "external":
             self._metrics.count(f"{name}_count_total", "Echo requests sent", labels, result.sent)
-        return f"{subject} answered {len(result.times)} of {result.sent} pings" if result.lost else ""
+        return f"{subject} answered {len(result.times)} of {result.sent} pings" if result.lost else None
 
-    async def _port(self, port: Port) -> str:
+    async def _port(self, port: Port) -> str | None:
         ask = answers.tcp if port.protocol == "tcp" else answers.udp
         took = await answers.timed(ask(port.address, port.port), 3.0)
-        return f"{port} does not answer" if took is None else ""
+        return f"{port} does not answer" if took is None else None
 
 
 def problems_of_switch(answering: Mapping[str, bool], missing: Iterable[str]) -> list[str]:
     """Return messages for this node's unresponsive daemons and unbound ports."""
-    silent = [f"{daemon} does not answer" for daemon, up in answering.items() if not up]
-    unbound = sorted(missing)
-    return silent + ([f"ports without a binding in OVN: {', '.join(unbound)}"] if unbound else [])
+    problems = [f"{daemon} does not answer" for daemon, up in answering.items() if not up]
+    if unbound := sorted(missing):
+        problems.append(f"ports without a binding in OVN: {', '.join(unbound)}")
+    return problems

@@ -108,7 +108,9 @@ def _compiled(reader: Reader, request: Request) -> Iterator[Denial]:
     Errors with `waits` are skipped, because the missing object may be next in the same manifest.
     """
     for unit in FEATURES.units:
-        for item in unit.run(reader, request.key) if unit.table == request.kind else ():
+        if unit.table != request.kind:
+            continue
+        for item in unit.run(reader, request.key):
             if isinstance(item, Event) and (item.kind, item.key) == (request.kind, request.key):
                 for fault in item.faults:
                     field = fault.field.replace(ANNOTATIONS, request.annotations, 1)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any, Final
 
 import msgspec
-import orjson
 
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, INVALID, UPDATE, Caution, Denial, Request
 from ovnbridge.engine.items import presentable
@@ -31,8 +30,8 @@ class MalformedReview(Exception):
 def answer(judge: Judge, body: bytes) -> bytes:
     """Return the response to one AdmissionReview. Raise MalformedReview if the body is not one."""
     try:
-        document = orjson.loads(body)
-    except orjson.JSONDecodeError as error:
+        document = msgspec.json.decode(body)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise MalformedReview(f"not JSON: {error}") from None
     submitted = document.get("request") if isinstance(document, dict) else None
     if not isinstance(submitted, dict) or not isinstance(submitted.get("uid"), str):
@@ -46,12 +45,14 @@ def answer(judge: Judge, body: bytes) -> bytes:
         response["status"] = _status(submitted, problems)
     elif findings:
         response["warnings"] = [presentable(str(finding)) for finding in findings]
-    return orjson.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
+    return msgspec.json.encode({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
 
 
 def rejects_deletion(body: bytes, reply: bytes) -> bool:
     """Return whether a reply rejects a deletion. The object's users may have been deleted just before it."""
-    return not orjson.loads(reply)["response"]["allowed"] and orjson.loads(body)["request"].get("operation") == DELETE
+    if msgspec.json.decode(reply)["response"]["allowed"]:
+        return False
+    return bool(msgspec.json.decode(body)["request"].get("operation") == DELETE)
 
 
 def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:
@@ -76,10 +77,13 @@ def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:
 
 
 def _kind(submitted: dict[str, Any]) -> str | None:
-    found = submitted.get("kind")
-    kind = found.get("kind") if isinstance(found, dict) else None
-    known = isinstance(kind, str) and isinstance(found, dict) and _GROUPS.get(kind) == found.get("group")
-    return kind if known else None
+    group_and_kind = submitted.get("kind")
+    if not isinstance(group_and_kind, dict):
+        return None
+    kind = group_and_kind.get("kind")
+    if isinstance(kind, str) and _GROUPS.get(kind) == group_and_kind.get("group"):
+        return kind
+    return None
 
 
 def _key(submitted: dict[str, Any], document: Any) -> str:

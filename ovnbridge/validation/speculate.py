@@ -49,17 +49,23 @@ class Speculation(Reader):
 
     def keys(self, table: str) -> list[str]:
         """Return the sorted keys of a table."""
-        found = set(self._world.keys(table))
+        keys = set(self._world.keys(table))
         if table == self._candidate.space:
-            (found.discard if self._value is None else found.add)(self._candidate.key)
-        return sorted(found)
+            if self._value is None:
+                keys.discard(self._candidate.key)
+            else:
+                keys.add(self._candidate.key)
+        return sorted(keys)
 
     def by(self, index: str, key: str) -> list[Any]:
         """Return the sorted entries of an `Index` or `Catalogue` for one key."""
-        found = set(self._world.lookup(index, key))
+        members = set(self._world.lookup(index, key))
         for member, present in self._entries.get((index, key), {}).items():
-            (found.add if present else found.discard)(member)
-        return sorted(found)
+            if present:
+                members.add(member)
+            else:
+                members.discard(member)
+        return sorted(members)
 
     def any(self, index: str, key: str) -> bool:
         """Return whether an index has any entry for a key."""

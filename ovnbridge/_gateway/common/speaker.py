@@ -33,7 +33,10 @@ class BgpSpeaker:
 
     def announce(self, bgp: Bgp | None, next_hops: tuple[str, ...]) -> None:
         """Announce the prefixes of `bgp`, with one next hop for each family."""
-        self._daemon.follow((_settings(bgp), NextHop(*split(",".join(next_hops)))) if bgp else None)
+        if bgp:
+            self._daemon.follow((_settings(bgp), NextHop(*split(",".join(next_hops)))))
+        else:
+            self._daemon.follow(None)
         if bgp != self._bgp:
             self._bgp = bgp
             self._prefixes_changed.set()

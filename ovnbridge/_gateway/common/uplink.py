@@ -24,12 +24,9 @@ async def watch(external: Side, report: Callable[[bool], None], *, optional: boo
     A gateway that has never answered may filter ICMP. It then counts as working while it answers ARP or neighbour
     discovery, or always if it is `optional`.
     """
-    pairs = [
-        (source, to)
-        for source in external.addresses
-        for to in external.gateways
-        if host_family(source) == host_family(to)
-    ]
+    pairs = []
+    for host in external.addresses:
+        pairs += [(host, gateway) for gateway in external.gateways if host_family(host) == host_family(gateway)]
     if not pairs:
         return
     source, gateway = pairs[0]

@@ -146,7 +146,10 @@ class NatGateways:
         for name in world.keys(VpcNatGateway.__name__):
             obj = world.get(VpcNatGateway.__name__, name)
             plan = decode(obj.metadata.annotation(PLAN), Plan) if obj is not None else None
-            if plan is None or not plan.lan or (pod := self._local_pod(plan)) is None:
+            if plan is None or not plan.lan:
+                continue
+            pod = self._local_pod(plan)
+            if pod is None:
                 continue
             gateway = self._gateways[name] = before.get(name) or _Gateway(plan, pod)
             if name not in before or (gateway.plan, gateway.pod) != (plan, pod):

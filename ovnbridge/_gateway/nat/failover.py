@@ -203,4 +203,6 @@ def _sync_ends(config: ReplicaConfig) -> tuple[str, str, str] | None:
     """Return conntrackd's interface and the addresses of both replicas, or None while one has no address."""
     local = config.plan.own
     peer = config.plan.peer
-    return (config.inner, local.lan[0], peer.lan[0]) if peer and local.lan and peer.lan else None
+    if peer and local.lan and peer.lan:
+        return config.inner, local.lan[0], peer.lan[0]
+    return None

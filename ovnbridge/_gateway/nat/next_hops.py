@@ -32,4 +32,6 @@ class NextHops:
                     lost.append(gateway)
         with Netlink() as sock:
             sock.attempt([netlink.use_neighbour(ifindex, gateway) for gateway in gateways])
-        return f"the uplink is lost: {', '.join(lost)} does not answer; check the node's interface" if lost else ""
+        if not lost:
+            return ""
+        return f"the uplink is lost: {', '.join(lost)} does not answer; check the node's interface"

@@ -64,7 +64,8 @@ class Program:
             self._speaker.announce(bgp_of(config, addresses), plan.failover.next_hops if plan.failover else addresses)
         except ValueError as error:
             return replace(status, warning=f"cannot use bgpSpeaker: {error}")
-        if not status.warning and (down := await self._speaker.down()):
+        down = () if status.warning else await self._speaker.down()
+        if down:
             advice = f"check that the router accepts {' and '.join(addresses)}"
             return replace(status, warning=f"no BGP session with {', '.join(down)}: {advice}")
         return status

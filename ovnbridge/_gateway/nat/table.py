@@ -46,6 +46,7 @@ def counters() -> Counters:
             with suppress(SetupError):
                 listed = listing("nft", "-j", f"list set {TABLE} {direction}_{ip}")["nftables"][-1]["set"]
                 for item in listed.get("elem", ()):
-                    if isinstance(item, dict) and (counter := item["elem"].get("counter")):
+                    counter = item["elem"].get("counter") if isinstance(item, dict) else None
+                    if counter:
                         totals[direction, str(item["elem"]["val"])] = counter["packets"], counter["bytes"]
     return totals

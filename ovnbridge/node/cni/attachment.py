@@ -131,11 +131,10 @@ def decide(
     )
     extra, warnings = _routes(pod.metadata.annotation(annotation("routes", prefix)), request)
     attachment = msgspec.structs.replace(attachment, routes=extra, warnings=warnings)
-    if not ovn:
+    if not ovn or (subnet is None and not attachment.subnet):
         return attachment
     if subnet is None:
-        name = value("logical_switch")
-        return Pending("get-subnet", f"subnet {name} of pod {request.pod_key} is not known yet") if name else attachment
+        return Pending("get-subnet", f"subnet {attachment.subnet} of pod {request.pod_key} is not known yet")
     activation = pod.metadata.annotation(annotation("activation_strategy", prefix))
     return _in_subnet(
         attachment,
@@ -231,7 +230,10 @@ def _version(ip: str) -> int:
 
 
 def _addresses(ip: str, cidr: str) -> tuple[Address, ...]:
-    networks = {n.version: n for n in (ipaddress.ip_network(part, strict=False) for part in _split(cidr))}
+    networks = {}
+    for part in _split(cidr):
+        network = ipaddress.ip_network(part, strict=False)
+        networks[network.version] = network
     addresses = []
     for part in _split(ip):
         address = ipaddress.ip_address(part)
@@ -268,9 +270,14 @@ def _routes(text: str, request: Request) -> tuple[tuple[Route, ...], tuple[str, 
     if len(annotated) > _MOST_ROUTES:
         message = f"{len(annotated)} routes exceed the limit of {_MOST_ROUTES}"
         raise CniError(INVALID_POD, "invalid routes", message, stage="parse-routes")
-    warnings = tuple(f"route {r.dst or 'default'} via {r.gw}: {p}" for r in annotated if (p := route_problem(r)))
-    good = tuple(route for route in annotated if not route_problem(route))
-    return tuple(dict.fromkeys(request.routes + good)), warnings
+    warnings = []
+    valid = []
+    for route in annotated:
+        if problem := route_problem(route):
+            warnings.append(f"route {route.dst or 'default'} via {route.gw}: {problem}")
+        else:
+            valid.append(route)
+    return tuple(dict.fromkeys((*request.routes, *valid))), tuple(warnings)
 
 
 def _provider_network_mtu(node: Node | None, provider_network: str) -> int:

@@ -240,18 +240,18 @@ class Connector:
             row = self._switch.interface(wanted.host)
             return self._switch.installed(wanted.host) or (row is not None and bool(row.get("error")))
 
-        if not await self._switch.until(installed_or_broken, timeout=self._port_seconds) or not self._switch.installed(
-            wanted.host
-        ):
+        settled = await self._switch.until(installed_or_broken, timeout=self._port_seconds)
+        if not settled or not self._switch.installed(wanted.host):
             row = self._switch.interface(wanted.host)
             details = str(row["error"]) if row and row.get("error") else "ovn-controller has not installed its flows"
             message = f"ovs interface {wanted.host} is not ready after {self._port_seconds:g}s"
             raise CniError(PORT_NOT_READY, message, details, stage="configure-nic")
         if attachment.localnet:
             patch = localnet_patch_port(attachment.localnet)
-            if not await self._switch.until(
+            has_patch = await self._switch.until(
                 lambda: self._switch.interface(patch) is not None, timeout=self._port_seconds
-            ):
+            )
+            if not has_patch:
                 message = f"patch port {patch} is not ready after {self._port_seconds:g}s"
                 raise CniError(PORT_NOT_READY, message, stage="configure-nic")
 

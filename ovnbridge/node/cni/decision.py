@@ -89,7 +89,8 @@ class Decider:
                     problem = await self.doubt(decision)
                     if not problem:
                         return decision
-                    decision, pause = Pending("wait-address", problem), backoff.next()
+                    decision = Pending("wait-address", problem)
+                    pause = backoff.next()
                 else:
                     pause = self._address_seconds
                 waiting.what = decision.reason

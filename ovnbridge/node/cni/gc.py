@@ -100,11 +100,11 @@ class Collector:
     async def _round(self) -> float | None:
         """Remove the orphans whose grace period is over. Return the seconds until the next one is due."""
         now = asyncio.get_running_loop().time()
-        exists = {
-            path: netns.exists(path)
-            for row in self._switch.interfaces()
-            if pod_of(row["external_ids"]) and (path := row["external_ids"].get("pod_netns", ""))
-        }
+        exists = {}
+        for row in self._switch.interfaces():
+            path = row["external_ids"].get("pod_netns", "")
+            if path and pod_of(row["external_ids"]):
+                exists[path] = netns.exists(path)
         orphaned = orphans(
             self._switch.interfaces(),
             self._cluster.owners(),

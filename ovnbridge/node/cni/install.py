@@ -80,7 +80,10 @@ def install_configuration(
     if target.exists():
         if target.stat().st_mode & 0o777 != CONFIG_MODE:
             target.chmod(CONFIG_MODE)
-        if not cilium or (content := _chained(target, target.read_bytes())) == target.read_bytes():
+        if not cilium:
+            return False
+        content = _chained(target, target.read_bytes())
+        if content == target.read_bytes():
             return False
         _write(target, content, CONFIG_MODE)
         return True

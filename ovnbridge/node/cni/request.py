@@ -270,11 +270,15 @@ def _checked(request: Request) -> Request:
         raise CniError(INVALID_ENVIRONMENT, "CNI_NETNS must be an absolute path")
     if "\0" in request.netns or len(request.netns) > 4095:
         raise CniError(INVALID_ENVIRONMENT, "invalid CNI_NETNS")
-    for route in request.routes if request.command == "ADD" else ():
-        problem = route_problem(route)
-        if problem:
-            raise CniError(INVALID_CONFIG, f"invalid route: {problem}")
+    if request.command == "ADD":
+        _check_routes(request.routes)
     return request
+
+
+def _check_routes(routes: tuple[Route, ...]) -> None:
+    for route in routes:
+        if problem := route_problem(route):
+            raise CniError(INVALID_CONFIG, f"invalid route: {problem}")
 
 
 def route_problem(route: Route) -> str:

@@ -71,10 +71,10 @@ def chained(reply: dict[str, Any], previous: PreviousResult | None) -> dict[str,
         return reply
     # This plug-in's entries stay first, so their interface indexes do not change.
     shift = len(reply["interfaces"])
-    ips = [
-        ip | {"interface": ip["interface"] + shift} if type(ip.get("interface")) is int and ip["interface"] >= 0 else ip
-        for ip in previous.ips or ()
-    ]
+    ips = []
+    for ip in previous.ips or ():
+        has_interface = type(ip.get("interface")) is int and ip["interface"] >= 0
+        ips.append(ip | {"interface": ip["interface"] + shift} if has_interface else ip)
     earlier = {"interfaces": previous.interfaces, "ips": ips, "routes": previous.routes}
     merged = {name: [*reply.get(name, ()), *values] for name, values in earlier.items() if values}
     return reply | merged | {"dns": reply["dns"] or previous.dns or {}}

@@ -326,11 +326,10 @@ class CniService:
             ids = pod_ids(
                 port=attachment.port, owner=attachment.owner, namespace=attachment.namespace, netns=request.netns
             )
-            problems += [
-                f"{wanted.host} has {k} {row['external_ids'].get(k)}"
-                for k, v in ids.items()
-                if v and row["external_ids"].get(k) != v
-            ]
+            for key, value in ids.items():
+                actual = row["external_ids"].get(key)
+                if value and actual != value:
+                    problems.append(f"{wanted.host} has {key} {actual}")
             if not self._switch.installed(wanted.host):
                 problems.append(f"{wanted.host} is not programmed by ovn-controller")
         try:
@@ -377,7 +376,8 @@ class CniService:
     def _redact(request: Request, text: str) -> str:
         """Redact node-local details, such as the container ID and paths, from the text of an event."""
         for secret in (request.container_id, request.netns, request.device_id, *nic_names(*request.sandbox)):
-            text = text.replace(secret, REDACTED) if secret else text
+            if secret:
+                text = text.replace(secret, REDACTED)
         return text
 
     def _pod_event(self, request: Request, uid: str, kind: str, reason: str, message: str) -> None:

@@ -90,7 +90,9 @@ def contradiction(attachment: Attachment, lease: IP) -> str:
         "MAC": (attachment.mac if spec.mac_address else "", spec.mac_address.lower()),
     }
     wrong = [field for field, (annotated, leased) in compared.items() if annotated != leased]
-    return f"{' and '.join(wrong)} in the pod's annotations differ from IP object {name}" if wrong else ""
+    if not wrong:
+        return ""
+    return f"{' and '.join(wrong)} in the pod's annotations differ from IP object {name}"
 
 
 def _parsed(texts: tuple[str, ...]) -> set[object]:

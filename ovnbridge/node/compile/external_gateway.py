@@ -21,7 +21,9 @@ NEXT_HOP_LINK: Final = "NextHopLink"
 def requested_uplink(node: Node) -> Uplink | None:
     """Return the provider network that the ConfigMap `ovn-external-gw-config` requests on this node."""
     wanted = from_text(node.metadata.annotation(BRIDGE), ExternalBridge)
-    return Uplink(wanted.network, wanted.interface, tuple(sorted({0, wanted.vlan}))) if wanted is not None else None
+    if wanted is None:
+        return None
+    return Uplink(wanted.network, wanted.interface, tuple(sorted({0, wanted.vlan})))
 
 
 def _next_hop(reader: Reader, name: str) -> Iterator[Item]:

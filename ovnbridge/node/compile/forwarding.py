@@ -74,7 +74,9 @@ def _asymmetric(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _node_link(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
-    return ("", row["ifindex"] or None) if row["name"] == NODE_INTERFACE else (row["name"], None)
+    if row["name"] == NODE_INTERFACE:
+        return "", row["ifindex"] or None
+    return row["name"], None
 
 
 def _rules() -> Iterator[str]:

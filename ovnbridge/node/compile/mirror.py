@@ -45,14 +45,21 @@ def _mirrored_ports(reader: Reader) -> Mapping[str, set[Atom]]:
     """Return the OVS ports to mirror, grouped by the value of their mirror annotation."""
     mirrored: dict[str, set[Atom]] = {}
     for pod in filter(None, (reader.get(Pod, key) for key in reader.by(_MIRRORED, ""))):
-        for name in (name for owner in owners([pod]) for name in reader.by(PORTS_OF, owner)):
-            if (found := reader.get(PodPort, name)) and _configures(pod, found.ids):
-                value = pod.metadata.annotation(annotation("mirror", provider_of(found.ids)))
-                target = tunnel(value)
-                grants = reader.query(published_grants, pod.metadata.namespace)
-                if target is None or grants.may_mirror_to(target["remote_ip"]):
-                    mirrored.setdefault(value, set()).add(Ref("Port", name))
+        for name, value in _mirror_requests(reader, pod):
+            target = tunnel(value)
+            grants = reader.query(published_grants, pod.metadata.namespace)
+            if target is None or grants.may_mirror_to(target["remote_ip"]):
+                mirrored.setdefault(value, set()).add(Ref("Port", name))
     return mirrored
+
+
+def _mirror_requests(reader: Reader, pod: Pod) -> Iterator[tuple[str, str]]:
+    """Yield each port of a pod, with the value of its mirror annotation."""
+    for owner in owners([pod]):
+        for name in reader.by(PORTS_OF, owner):
+            pod_port = reader.get(PodPort, name)
+            if pod_port and _configures(pod, pod_port.ids):
+                yield name, pod.metadata.annotation(annotation("mirror", provider_of(pod_port.ids)))
 
 
 def _mirrors(reader: Reader, _: str) -> Iterator[Item]:

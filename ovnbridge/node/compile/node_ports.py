@@ -47,7 +47,8 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     if not options(reader).primary:
         return
     yield nft_set(_PORTS, f"typeof {PORT};")
-    yield from interval_sets(_BALANCED, [found.cidr for found in reader.query(ranges) if found.balanced])
+    balanced = [subnet_range.cidr for subnet_range in reader.query(ranges) if subnet_range.balanced]
+    yield from interval_sets(_BALANCED, balanced)
     node = this_node(reader)
     yield chain("node-ports-asked", _host_rules(plan.internal_ips(node) if node else {}), hook="route output -150")
     keep_source = f"ct mark & {_KEEP_SOURCE:#x} != 0 meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x}"
@@ -61,7 +62,9 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     from_nodes = [f"{from_ovn} {word} saddr @nodes{ending} {marked}" for ending, word in FAMILIES]
     yield chain("node-ports-comers", from_nodes, hook="filter prerouting -150")
     port = plan.node_port(node) if node is not None else None
-    for gateway in port.gateways if port is not None else ():
+    if port is None:
+        return
+    for gateway in port.gateways:
         everything = _EVERYTHING[family(gateway)]
         yield rule(everything, mark=_THROUGH_OVN, table=_TABLE, priority=_TABLE)
         yield route(everything, table=_TABLE, gateway=gateway)

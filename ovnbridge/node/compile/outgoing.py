@@ -43,7 +43,8 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     """Yield the sets, maps and chains that all subnets share."""
     if not options(reader).primary:
         return
-    yield from interval_sets("translated", [found.cidr for found in reader.query(ranges) if found.translated])
+    translated = [subnet_range.cidr for subnet_range in reader.query(ranges) if subnet_range.translated]
+    yield from interval_sets("translated", translated)
     yield from interval_sets("nodes", [*reader.keys(TUNNEL_ENDS), *reader.query(_non_tunnel_ips)])
     yield from _centralized.sets(reader)
     for ending, word in FAMILIES:
@@ -52,7 +53,10 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     remote = reader.query(_remote_cidrs)
     if remote:
         yield from interval_sets("remote", remote)
-    rules = [*_own_connections(this_node(reader)), *(_other_clusters() if remote else ()), *_rules()]
+    rules = list(_own_connections(this_node(reader)))
+    if remote:
+        rules += _other_clusters()
+    rules += _rules()
     yield chain("outgoing", rules, hook="nat postrouting 95")
     sources = [f"snat {word} to {word} saddr map @sources{ending} fully-random" for ending, word in FAMILIES]
     yield chain(_SNAT_CHAIN, [*sources, _MASQUERADE])
@@ -84,9 +88,8 @@ def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
     if node is None or join is None:
         return ()
     of_this_node = {shortest(reported.address) for reported in node.status.addresses or ()}
-    return tuple(
-        ip for ip in join.metadata.annotation(NON_TUNNEL_IPS).split(",") if host_family(ip) and ip not in of_this_node
-    )
+    listed = join.metadata.annotation(NON_TUNNEL_IPS).split(",")
+    return tuple(ip for ip in listed if host_family(ip) and ip not in of_this_node)
 
 
 def _own_connections(node: Node | None) -> Iterator[str]:
@@ -175,14 +178,14 @@ def _exception(rule: NatOutgoingPolicyRule) -> Iterator[str]:
     verdict = "accept" if rule.action == "forward" else f"goto {_SNAT_CHAIN}"
     if not sources and not destinations:
         yield verdict
+    sides = {side: cidrs for side, cidrs in (("saddr", sources), ("daddr", destinations)) if cidrs}
     for ending, word in FAMILIES:
-        sides = [
-            f"{word} {side} {{ {', '.join(disjoint(mine))} }} "
-            for side, given in (("saddr", sources), ("daddr", destinations))
-            if (mine := [cidr for cidr in given if family(cidr) == ending])
-        ]
-        if sides and len(sides) == bool(sources) + bool(destinations):
-            yield f"{''.join(sides)}{verdict}"
+        matches = []
+        for side, cidrs in sides.items():
+            if of_family := [cidr for cidr in cidrs if family(cidr) == ending]:
+                matches.append(f"{word} {side} {{ {', '.join(disjoint(of_family))} }} ")
+        if matches and len(matches) == len(sides):  # Each side that the rule restricts needs this family.
+            yield f"{''.join(matches)}{verdict}"
 
 
 def _own_address(subnet: Subnet, node: str) -> Iterator[str]:

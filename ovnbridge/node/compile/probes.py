@@ -84,7 +84,8 @@ def _ports(container: Container) -> Iterator[tuple[int, bool]]:
 
 def waiting(reader: Reader) -> tuple[Target, ...]:
     """Return all targets of `tcpSocket` probes, whose listening state is needed. This is a memoised query."""
-    return tuple(target for key in reader.keys("Pod") for target in reader.query(targets, key) if target.only_opened)
+    all_targets = (target for key in reader.keys("Pod") for target in reader.query(targets, key))
+    return tuple(target for target in all_targets if target.only_opened)
 
 
 def _rules(reader: Reader, _: str) -> Iterator[Item]:

@@ -187,7 +187,9 @@ def _bridge(reader: Reader, network: str) -> Iterator[Item]:
 
 
 def _patch_port(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
-    return (row["name"], row["ofport"]) if row["type"] == "patch" and (row["ofport"] or 0) > 0 else ("", None)
+    if row["type"] == "patch" and (row["ofport"] or 0) > 0:
+        return row["name"], row["ofport"]
+    return "", None
 
 
 def _router_mac(reader: Reader, name: str) -> Iterator[Item]:

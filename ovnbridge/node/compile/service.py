@@ -69,7 +69,9 @@ def _shared(reader: Reader, _: str) -> Iterator[Item]:
         yield nft_map(f"node-ports{number}", f"typeof {PORT} : verdict;")
         yield nft_set(f"refused{number}", f"typeof {word} daddr . {PORT};")
         yield nft_set(f"refused-ports{number}", f"typeof {PORT};")
-    cidrs = [*options(reader).service_cidrs, *(cidr for found in reader.all(ServiceCIDR) for cidr in found.spec.cidrs)]
+    cidrs = list(options(reader).service_cidrs)
+    for service_cidr in reader.all(ServiceCIDR):
+        cidrs += service_cidr.spec.cidrs
     redirect = [*_from_non_pods(cidrs), *_lookup()]
     yield chain("services-incoming", redirect, hook="nat prerouting -105")
     yield chain("services-own", redirect, hook="nat output -105")
@@ -99,7 +101,8 @@ def _lookup() -> Iterator[str]:
 
 def _to_this_node(number: int) -> str:
     """Return the match for packets to this node's addresses. NodePorts are not served on loopback addresses."""
-    return f"fib daddr type local {'ip daddr != 127.0.0.0/8' if number == 4 else 'ip6 daddr != ::1'}"
+    not_loopback = "ip daddr != 127.0.0.0/8" if number == 4 else "ip6 daddr != ::1"
+    return f"fib daddr type local {not_loopback}"
 
 
 def _rejects() -> Iterator[str]:
@@ -116,8 +119,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if service is None or service.metadata.label(OTHER_PROXY):
         return
     slices = reader.by("service-slices", key)
-    everywhere = [port for found in slices for port in reader.query(_slice_ports, found, "")]
-    here = [port for found in slices for port in reader.query(_slice_ports, found, options(reader).node_name)]
+    everywhere = [port for name in slices for port in reader.query(_slice_ports, name, "")]
+    here = [port for name in slices for port in reader.query(_slice_ports, name, options(reader).node_name)]
     if check_port := service.spec.health_check_node_port:
         first = next(map(family, cluster_addresses(service)), 0)
         ready = {backend.address for port in here if port.family == first for backend in port.ready}
@@ -131,11 +134,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 def _slice_ports(reader: Reader, key: str, node: str) -> tuple[SlicePort, ...]:
     """Return the ports of an EndpointSlice, with only the endpoints on `node` if that is set."""
     endpoint_slice = reader.get(EndpointSlice, key)
-    return (
-        slice_ports(endpoint_slice, node)
-        if endpoint_slice is not None and HEADLESS not in endpoint_slice.metadata.all_labels()
-        else ()
-    )
+    if endpoint_slice is None or HEADLESS in endpoint_slice.metadata.all_labels():
+        return ()
+    return slice_ports(endpoint_slice, node)
 
 
 class _Port:

@@ -22,6 +22,7 @@ from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
 from ovnbridge.model.service import (
     OTHER_PROXY,
+    SlicePort,
     cluster_addresses,
     given_addresses,
     outer_addresses,
@@ -39,12 +40,10 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     addresses = [*cluster_addresses(service), *given_addresses(service), *outer_addresses(service)]
     if not (ports and addresses):
         return
-    slices = (reader.get(EndpointSlice, name) for name in reader.by("service-slices", key))
-    found = [port for one in slices if one is not None for port in slice_ports(one) if port.protocol == "UDP"]
+    udp_ports = _udp_ports(reader, key)
     for port in ports:
         for family, anywhere in ANY_ADDRESS.items():
-            mine = [one for one in found if (one.family, one.name) == (family, port.name)]
-            serving = {host_port(shortest(host), number) for one in mine for host, number in (*one.ready, *one.last)}
+            serving = _serving(udp_ports, family, port.name)
             if not serving:
                 continue
             for address in addresses:
@@ -52,6 +51,25 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
                     yield from udp_service(shortest(address), port.port, serving)
             if port.node_port:
                 yield from udp_service(anywhere, port.node_port, serving)
+
+
+def _udp_ports(reader: Reader, key: str) -> list[SlicePort]:
+    """Return the UDP ports of a Service's EndpointSlices."""
+    ports = []
+    for name in reader.by("service-slices", key):
+        endpoint_slice = reader.get(EndpointSlice, name)
+        if endpoint_slice is not None:
+            ports += [port for port in slice_ports(endpoint_slice) if port.protocol == "UDP"]
+    return ports
+
+
+def _serving(ports: list[SlicePort], family: int, name: str) -> set[str]:
+    """Return the endpoints of a Service's port that may keep their clients."""
+    endpoints = set()
+    for port in ports:
+        if port.family == family and port.name == name:
+            endpoints |= {host_port(shortest(host), number) for host, number in (*port.ready, *port.last)}
+    return endpoints
 
 
 FEATURE: Final = Feature(

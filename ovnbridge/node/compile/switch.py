@@ -68,7 +68,10 @@ def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:
     """Yield the tunnel link, with transmit checksum offload disabled where NICs compute wrong checksums."""
     given = options(reader)
     if name := _TUNNEL_LINKS.get(given.network_type):
-        yield link(name, tx_checksum=False) if given.network_type == "geneve" or given.vxlan_tx_off else link(name)
+        if given.network_type == "geneve" or given.vxlan_tx_off:
+            yield link(name, tx_checksum=False)
+        else:
+            yield link(name)
 
 
 def _node_port(reader: Reader, _: str) -> Iterator[Item]:
@@ -120,7 +123,7 @@ def _with_tunnel_address(reader: Reader, wanted: PodPort | None) -> PodPort | No
     return msgspec.structs.replace(wanted, ids={**wanted.ids, ENCAPSULATION: address})
 
 
-def _tunnel_address(reader: Reader, ids: Mapping[str, str]) -> str:
+def _tunnel_address(reader: Reader, ids: Mapping[str, str]) -> str | None:
     """Return an interface's tunnel address if the node has several networks. The addresses may change.
 
     An interface outside these networks gets the default address, because OVN before 24.03 would pick any.
@@ -128,7 +131,7 @@ def _tunnel_address(reader: Reader, ids: Mapping[str, str]) -> str:
     networks = plan.node_networks(this_node(reader))
     usual = reader.get(Encapsulation, "")
     if not networks or usual is None:
-        return ""
+        return None
     pod = reader.get(Pod, pod_of(ids))
     if pod is None:
         return ids.get(ENCAPSULATION, usual.ip)

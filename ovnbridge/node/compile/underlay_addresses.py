@@ -88,17 +88,14 @@ def _flows(reader: Reader, service: Service, path: _Path, vip: str) -> Iterator[
     """Yield the flows of one address, if this node has a backend in the address's subnet."""
     node = options(reader).node_name
     version = address.host_family(vip) or 4
-    slices = [
-        one for name in reader.by("service-slices", service.metadata.key) if (one := reader.get(EndpointSlice, name))
-    ]
-    # An endpoint that is not ready gets no new connections, but keeps its open ones.
-    hosts = {host for one in slices for e in one.endpoints or () if e.node_name == node for host in e.addresses[:1]}
-    macs = {
-        host: mac
-        for host in hosts
-        if address.host_family(host) == version
-        and (mac := _backend_mac(reader, service.metadata.namespace, path.subnet, host))
-    }
+    names = reader.by("service-slices", service.metadata.key)
+    slices = list(filter(None, (reader.get(EndpointSlice, name) for name in names)))
+    macs = {}
+    for host in _local_hosts(slices, node):
+        if address.host_family(host) != version:
+            continue
+        if mac := _backend_mac(reader, service.metadata.namespace, path.subnet, host):
+            macs[host] = mac
     if not macs:
         return
     ip, field = ("ip", "nw") if version == 4 else ("ipv6", "ipv6")
@@ -112,11 +109,22 @@ def _flows(reader: Reader, service: Service, path: _Path, vip: str) -> Iterator[
     yield "table=1,priority=1,ct_state=+trk+dnat,actions=drop"  # The connection's backend is gone.
     yield "table=1,priority=0,actions=NORMAL"
     yield "table=3,priority=0,actions=NORMAL"
-    here = [port for one in slices for port in slice_ports(one, node)]
+    here = [port for endpoint_slice in slices for port in slice_ports(endpoint_slice, node)]
     for port in service.spec.ports or ():
-        backends = sorted(one for one in chosen(here, version, port.name, port.protocol) if one.address in macs)
+        candidates = chosen(here, version, port.name, port.protocol)
+        backends = sorted(backend for backend in candidates if backend.address in macs)
         if backends and port.protocol in _PROTOCOLS:
             yield from _new_connections(service, port, path, vip, backends)
+
+
+def _local_hosts(slices: list[EndpointSlice], node: str) -> set[str]:
+    """Return the endpoints on a node. One that is not ready gets no new connections, but keeps its open ones."""
+    hosts: set[str] = set()
+    for endpoint_slice in slices:
+        for endpoint in endpoint_slice.endpoints or ():
+            if endpoint.node_name == node:
+                hosts.update(endpoint.addresses[:1])
+    return hosts
 
 
 def _new_connections(
@@ -124,7 +132,11 @@ def _new_connections(
 ) -> Iterator[str]:
     """Yield the flows that choose a backend by a hash: of the connection, or with session affinity, of the client."""
     version = address.host_family(vip)
-    protocol, field = (port.protocol.lower(), "nw") if version == 4 else (f"{port.protocol.lower()}6", "ipv6")
+    protocol = port.protocol.lower()
+    field = "nw"
+    if version != 4:
+        protocol += "6"
+        field = "ipv6"
     match = f"{path.vlan},{protocol},{field}_dst={vip},tp_dst={port.port}"
     hashed = "nw_src" if service.spec.session_affinity == "ClientIP" else "symmetric_l3l4+udp"
     choose = f"multipath({hashed},0,hrw,{len(backends)},0,reg0[0..15]),resubmit(,2)"
@@ -139,15 +151,18 @@ def _new_connections(
         yield f"table=2,priority=100,reg0={number}/0xffff,{match},actions={translate}"
 
 
-def _backend_mac(reader: Reader, namespace: str, subnet: str, host: str) -> str:
-    """Return the MAC address of the namespace's pod that has this address in the subnet, or ""."""
-    for key in reader.by(_PODS, f"{namespace} {subnet} {host}"):
+def _backend_mac(reader: Reader, namespace: str, subnet: str, host: str) -> str | None:
+    """Return the MAC address of the namespace's pod that has this address in the subnet, or None."""
+    wanted = f"{namespace} {subnet} {host}"
+    for key in reader.by(_PODS, wanted):
         pod = reader.get(Pod, key)
-        for provider, name in _addresses(pod) if pod is not None else ():
-            mac = pod.metadata.annotation(annotation("mac_address", provider)) if pod is not None else ""
-            if name == f"{namespace} {subnet} {host}" and address.valid_mac(mac):
+        if pod is None:
+            continue
+        for provider, name in _addresses(pod):
+            mac = pod.metadata.annotation(annotation("mac_address", provider))
+            if name == wanted and address.valid_mac(mac):
                 return mac
-    return ""
+    return None
 
 
 def _addresses(pod: Pod) -> Iterator[tuple[str, str]]:
@@ -163,7 +178,9 @@ def _addresses(pod: Pod) -> Iterator[tuple[str, str]]:
 
 def _port_number(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
     logical = "iface-id" in row["external_ids"]
-    return (row["name"], row["ofport"]) if not logical and (row["ofport"] or 0) > 0 else ("", None)
+    if not logical and (row["ofport"] or 0) > 0:
+        return row["name"], row["ofport"]
+    return "", None
 
 
 FEATURE: Final = Feature(

@@ -54,13 +54,12 @@ class Announcer:
 
 
 def _read() -> Rows:
+    rows: Rows = {}
     with Netlink() as sock:
-        found = [
-            message
-            for family in (socket.AF_INET, socket.AF_INET6)
-            for message in sock.dump(netlink.get_routes(family), reply=RTM_NEWROUTE, keep=_is_owned)
-        ]
-    return {(LOCAL_ADDRESS, message.get_attr("RTA_DST")): {} for message in found}
+        for family in (socket.AF_INET, socket.AF_INET6):
+            for message in sock.dump(netlink.get_routes(family), reply=RTM_NEWROUTE, keep=_is_owned):
+                rows[LOCAL_ADDRESS, message.get_attr("RTA_DST")] = {}
+    return rows
 
 
 def _is_owned(payload: bytes) -> bool:
@@ -78,7 +77,10 @@ def _write(changes: Sequence[Change]) -> None:
     with Netlink() as sock:
         sock.apply(requests)
         for change in changes:
-            if isinstance(change, Delete) and (link := _link(sock, str(change.key))) and ":" in str(change.key):
+            if not isinstance(change, Delete):
+                continue
+            link = _link(sock, str(change.key))
+            if link and ":" in str(change.key):
                 with contextlib.suppress(NetlinkError):  # the entry was removed when the link was recreated
                     sock.apply([netlink.answer_for(link.index, str(change.key), answer=False)])
 

@@ -76,11 +76,11 @@ class Conntrack:
             texts.append(await appctl("dpctl/dump-conntrack"))
         for key, target, backend in stale("\n".join(texts), self._backends, self._gained):
             self._stale.setdefault((UDP_SERVICE, key), set()).add((target, backend))
-        found = {(UDP_SERVICE, key): backends for key, backends in self._backends.items()}
-        return {
-            at: {"backends": backends | {str(backend) for _, backend in self._stale.get(at, ())}}
-            for at, backends in found.items()
-        }
+        rows: Rows = {}
+        for key, backends in self._backends.items():
+            stale_backends = {str(backend) for _, backend in self._stale.get((UDP_SERVICE, key), ())}
+            rows[UDP_SERVICE, key] = {"backends": backends | stale_backends}
+        return rows
 
     def _update_backends(self, desired: DesiredStore) -> None:
         """Store the desired backends, and record which rows gained one."""
@@ -141,7 +141,10 @@ def stale(
     Entries without DNAT count only for the rows in `gained`.
     """
     for target, backend in flows(text):
-        key = target if target in backends else (ANY_ADDRESS[6 if ":" in target[0] else 4], target[1])
+        key = target
+        if target not in backends:  # It may be a node port, whose row has no address.
+            version = 6 if ":" in target[0] else 4
+            key = (ANY_ADDRESS[version], target[1])
         if key in backends and str(backend) not in backends[key] and (target != backend or key in gained):
             yield key, target, backend
 

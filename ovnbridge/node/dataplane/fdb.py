@@ -31,17 +31,17 @@ class StaticMacs:
     async def read(self, desired: DesiredStore) -> Rows:
         """Read the owned entries of the desired bridges. Raises OSError."""
         bridges = wanted_rows(desired, "Bridge")
-        patches = {
-            (bridge, row["ofport"]): name
-            for name, bridge in self._switch.bridges_by_port().items()
-            if bridge in bridges and (row := self._switch.interface(name)) and row["type"] == "patch"
-        }
-        return {
-            (STATIC_MAC, (bridge, int(vlan), mac)): {"port": port}
-            for bridge in {bridge for bridge, _ in patches}
-            for number, vlan, mac in _STATIC.findall(await appctl("fdb/show", bridge))
-            if (port := patches.get((bridge, int(number))))
-        }
+        patches = {}
+        for name, bridge in self._switch.bridges_by_port().items():
+            row = self._switch.interface(name)
+            if bridge in bridges and row and row["type"] == "patch":
+                patches[bridge, row["ofport"]] = name
+        rows: Rows = {}
+        for bridge in {bridge for bridge, _ in patches}:
+            for number, vlan, mac in _STATIC.findall(await appctl("fdb/show", bridge)):
+                if port := patches.get((bridge, int(number))):
+                    rows[STATIC_MAC, (bridge, int(vlan), mac)] = {"port": port}
+        return rows
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
         """Apply the changes one by one. Return the error of each row that failed."""

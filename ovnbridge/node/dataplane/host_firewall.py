@@ -30,10 +30,10 @@ class HostFirewall:
 
     async def read(self, desired: DesiredStore) -> Rows:
         """Read the desired chains that exist. Raises OSError."""
-        listed = msgspec.json.decode(
-            (await _commands.complete("nft", "-j", "list", "chains"))[1] or b'{"nftables": []}'
-        )["nftables"]
-        existing = {(c["family"], c["table"], c["name"]) for entry in listed if (c := entry.get("chain"))}
+        done = await _commands.complete("nft", "-j", "list", "chains")
+        listed = msgspec.json.decode(done.output or b'{"nftables": []}')["nftables"]
+        chains = (entry["chain"] for entry in listed if entry.get("chain"))
+        existing = {(chain["family"], chain["table"], chain["name"]) for chain in chains}
         rows: Rows = {}
         for table, key in desired.row_keys():
             row = desired.row(table, key) if table == HOST_CHAIN else None
@@ -105,11 +105,12 @@ async def _legacy_rules(family: str, table: str, chain: str) -> list[str] | None
     if table not in _legacy_tables(family):
         return None
     code, output, _ = await _commands.complete(program, "-w", "5", "-t", table, "-S", chain)
-    lines = output.decode().splitlines()
-    found = [
-        f'{name} "{line.split()[3]}"'
-        for line in lines
-        for name, option in _INTERFACES.items()
-        if line.startswith(f"-A {chain} {option} ") and line.endswith("-j ACCEPT") and len(line.split()) == 6
-    ]
-    return None if code else found
+    if code:
+        return None
+    accepted = []
+    for line in output.decode().splitlines():
+        words = line.split()
+        for name, option in _INTERFACES.items():
+            if line.startswith(f"-A {chain} {option} ") and line.endswith("-j ACCEPT") and len(words) == 6:
+                accepted.append(f'{name} "{words[3]}"')
+    return accepted

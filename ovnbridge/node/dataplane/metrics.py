@@ -24,15 +24,15 @@ _FAMILIES: Final = {
 
 async def publish(machine: Machine, metrics: Metrics) -> None:
     """Read the counters and publish them as metrics."""
-    names = [f"{way}{ending}" for way in _DIRECTIONS for ending, _ in FAMILIES]
-    subnets: Mapping[str, Range] = {found.cidr: found for found in machine.ask(ranges)}
-    samples = [
-        ((machine.node_name, f"{found.subnet}/{direction}/{protocol}", found.cidr, direction, protocol), counter)
-        for name in names
-        for cidr, counter in _counters(await machine.nftables.elements(name))
-        if (found := subnets.get(cidr)) is not None
-        for direction, protocol in [(_DIRECTIONS[name[:-1]], f"IPv{name[-1]}")]
-    ]
+    subnets: Mapping[str, Range] = {subnet_range.cidr: subnet_range for subnet_range in machine.ask(ranges)}
+    samples = []
+    for way, direction in _DIRECTIONS.items():
+        for ending, _ in FAMILIES:
+            protocol = f"IPv{ending}"
+            for cidr, counter in _counters(await machine.nftables.elements(f"{way}{ending}")):
+                if cidr in subnets:
+                    key = f"{subnets[cidr].subnet}/{direction}/{protocol}"
+                    samples.append(((machine.node_name, key, cidr, direction, protocol), counter))
     for name, (unit, doc) in _FAMILIES.items():
         await metrics.family(
             name, doc, _LABELS, ((labels, counter[unit]) for labels, counter in samples), kind="counter"

@@ -135,30 +135,36 @@ def _lines(changes: Iterable[Change]) -> Iterator[str]:
 
     A map is deleted before the chains that it jumps to, and both after the rules that refer to them.
     """
-    steps: list[list[str]] = [[f"add table inet {TABLE}"], [], [], [], [], [], []]
+    create: list[str] = []
+    delete_elements: list[str] = []
+    write_rules: list[str] = []
+    add_elements: list[str] = []
+    delete_sets: list[str] = []
+    delete_chains: list[str] = []
     for change in changes:
         name = f"inet {TABLE} {change.key}"
         if isinstance(change, Delete):
             if change.table == NFT_CHAIN:
-                steps[3].append(f"flush chain {name}")
-                steps[6].append(f"delete chain {name}")
+                write_rules.append(f"flush chain {name}")
+                delete_chains.append(f"delete chain {name}")
             else:
-                steps[5].append(f"delete {_KIND[change.table]} {name}")
+                delete_sets.append(f"delete {_KIND[change.table]} {name}")
         elif isinstance(change, Mutate):
             if change.remove:
-                steps[2].append(f"delete element {name} {{ {', '.join(sorted(map(str, change.remove)))} }}")
+                delete_elements.append(f"delete element {name} {{ {', '.join(sorted(map(str, change.remove)))} }}")
             if change.add:
-                steps[4].append(_elements(name, change.add))
+                add_elements.append(_elements(name, change.add))
         else:
             if isinstance(change, Insert):
-                steps[1].append(_container(change.table, name, change.columns))
+                create.append(_container(change.table, name, change.columns))
             if "rules" in change.columns:
-                steps[3].append(f"flush chain {name}")
+                write_rules.append(f"flush chain {name}")
                 rules = str(change.columns["rules"] or "").splitlines()
-                steps[3].extend(f"add rule {name} {signed(rule)}" for rule in rules)
+                write_rules.extend(f"add rule {name} {signed(rule)}" for rule in rules)
             if elements := change.columns.get("elements"):
-                steps[4].append(_elements(name, elements))  # type: ignore[arg-type]
-    return (line for step in steps for line in step)
+                add_elements.append(_elements(name, elements))  # type: ignore[arg-type]
+    table = f"add table inet {TABLE}"
+    return iter([table, *create, *delete_elements, *write_rules, *add_elements, *delete_sets, *delete_chains])
 
 
 def _container(table: str, name: str, columns: Mapping[str, Any]) -> str:

@@ -47,8 +47,13 @@ class PodPorts:
         """Return the ports of a pod, or of the virtual machine that it runs, by name. A finished pod has none."""
         if _replaced(pod, self._pods()):
             return {}
-        names = [name for owner in owners([pod]) for name in self._world.lookup(PORTS_OF, owner)]
-        return {name: port for name in names if (port := self._world.get(TABLE, name)) and _configures(pod, port.ids)}
+        ports = {}
+        for owner in owners([pod]):
+            for name in self._world.lookup(PORTS_OF, owner):
+                port = self._world.get(TABLE, name)
+                if port and _configures(pod, port.ids):
+                    ports[name] = port
+        return ports
 
     def _pods(self) -> Iterator[Pod]:
         for key in self._world.keys("Pod"):
@@ -82,7 +87,11 @@ class PodPorts:
             self._changed()
 
     def _old_limits(self, owner: str) -> list[RowKey]:
-        return [(t, k) for t in ("QoS", "Queue") for k in self._reconciler.replica.keys(t) if owner and k[0] == owner]
+        rows: list[RowKey] = []
+        if owner:
+            for table in ("QoS", "Queue"):
+                rows += [(table, key) for key in self._reconciler.replica.keys(table) if key[0] == owner]
+        return rows
 
     def _has(self, name: str, ids: Mapping[str, str]) -> bool:
         row = self._switch.interface(name)

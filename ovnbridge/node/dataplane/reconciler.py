@@ -136,7 +136,10 @@ class Reconciler:
     async def _back_off_if_undone(self, changes: list[Change]) -> None:
         """Back off if the same changes are needed repeatedly, which means that another process reverts them."""
         now = asyncio.get_running_loop().time()
-        self._repeated = self._repeated + 1 if changes == self._written and now < self._calm_at else 0
+        if changes == self._written and now < self._calm_at:
+            self._repeated += 1
+        else:
+            self._repeated = 0
         if self._repeated >= _REPETITIONS:
             names = ", ".join(f"{change.table} {change.key}" for change in changes[:3])
             pause = min(2.0 ** (self._repeated - _REPETITIONS), _LONGEST_DELAY)

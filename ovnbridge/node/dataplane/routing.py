@@ -53,7 +53,7 @@ def _read(wanted: Mapping[Any, Mapping[str, Any]], wanted_links: Iterable[Any]) 
     rows: Rows = {}
     elsewhere: Rows = {}
     with Netlink() as sock:
-        rows |= {(LINK, name): found for name in wanted_links if (found := links.read(sock, name))}
+        rows |= _read_links(sock, wanted_links)
         for family in _FAMILIES:
             for message in sock.dump(netlink.get_routes(family), reply=RTM_NEWROUTE, keep=_may_concern):
                 prefix = _prefix(message, "RTA_DST", "dst_len")
@@ -72,6 +72,14 @@ def _read(wanted: Mapping[Any, Mapping[str, Any]], wanted_links: Iterable[Any]) 
                     key = (message.get_attr("FRA_PRIORITY") or 0, _prefix(message, "FRA_SRC", "src_len"), table)
                     rows[RULE, key] = {"protocol": message.get_attr("FRA_PROTOCOL") or 0, "mark": mark}
     return elsewhere | rows
+
+
+def _read_links(sock: Netlink, names: Iterable[Any]) -> Rows:
+    rows: Rows = {}
+    for name in names:
+        if columns := links.read(sock, name):
+            rows[LINK, name] = columns
+    return rows
 
 
 def _may_concern(payload: bytes) -> bool:

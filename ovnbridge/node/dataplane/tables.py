@@ -18,7 +18,13 @@ _EMPTY: Mapping[str, dict[str, Any]] = {NFT_SET: {"elements": frozenset()}, NFT_
 
 def wanted_rows(desired: DesiredStore, table: str) -> dict[Key, Mapping[str, Any]]:
     """Return the columns of a table's desired rows, by key."""
-    return {key: row.columns for name, key in desired.row_keys() if name == table and (row := desired.row(name, key))}
+    columns: dict[Key, Mapping[str, Any]] = {}
+    for name, key in desired.row_keys():
+        if name != table:
+            continue
+        if row := desired.row(name, key):
+            columns[key] = row.columns
+    return columns
 
 
 class KernelTables:

@@ -119,15 +119,17 @@ def tunnel_states(policies: str, states: str) -> Iterator[str]:
     def of_tunnel(line: str) -> bool:
         return "mode transport" in line and any(f"{selector} " in line for selector in _SELECTORS)
 
-    used = {
-        found.groups()
-        for line in filter(of_tunnel, policies.splitlines())
-        if (found := re.match(r"src ([^/ ]+)\S* dst ([^/ ]+).* reqid (\d+)", line))
-    }
+    used = set()
+    for line in filter(of_tunnel, policies.splitlines()):
+        if policy := re.match(r"src ([^/ ]+)\S* dst ([^/ ]+).* reqid (\d+)", line):
+            used.add(policy.groups())
     for line in states.splitlines():
-        found = re.match(r"src (\S+) dst ([^\s\\]+).*?proto esp spi (\w+) reqid (\d+) mode transport", line)
-        if found and (of_tunnel(line) or found.group(1, 2, 4) in used):
-            yield f"src {found[1]} dst {found[2]} proto esp spi {found[3]}"
+        state = re.match(r"src (\S+) dst ([^\s\\]+).*?proto esp spi (\w+) reqid (\d+) mode transport", line)
+        if state is None:
+            continue
+        source, destination, spi, request_id = state.groups()
+        if of_tunnel(line) or (source, destination, request_id) in used:
+            yield f"src {source} dst {destination} proto esp spi {spi}"
 
 
 class StrongSwan:

@@ -162,7 +162,9 @@ class Endpoint(abc.ABC):
         except OSError:
             return
         on_link = any(struct.unpack("i", value)[0] == _TTL for _, _, value in ancillary)
-        if on_link and peer in self.peers and (packet := decode(data)):
+        if not on_link or peer not in self.peers:
+            return
+        if packet := decode(data):
             self._receive(peer, packet)
 
     def _receive(self, peer: str, packet: Control) -> None:

@@ -128,7 +128,8 @@ def remove(host: str) -> None:
             _leave_sandbox(record, alias=f"{host.removesuffix('_h')}_c")
         function = _sriov.find(record.device)
         # When a sandbox ends first, the kernel moves the function back, with the name that it had there.
-        if record.link_name and (link := _link_at(outside, function.link)):
+        link = _link_at(outside, function.link) if record.link_name else None
+        if link:
             outside.apply([netlink.change_link(link.index, ifname=record.link_name, address=record.link_mac)])
         _set_mac(outside, function, _NO_MAC)
         outside.apply([netlink.change_link(representor.index, ifname=record.representor_name, ifalias="")])
@@ -159,7 +160,9 @@ def problems(device: str, wanted: Interface, path: str) -> list[str]:
         return []
     with netns.entered(path), Netlink() as inside:
         link = read_link(inside, wanted.name)
-        return veth._differences(inside, wanted, link) if link else [f"interface {wanted.name} does not exist"]
+        if link is None:
+            return [f"interface {wanted.name} does not exist"]
+        return veth._differences(inside, wanted, link)
 
 
 def is_representor(host: str) -> bool:

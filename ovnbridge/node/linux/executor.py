@@ -66,6 +66,9 @@ async def _settled(future: Future[Any]) -> None:
 
 
 def _report(future: Future[Any]) -> None:
-    if not future.cancelled() and (error := future.exception()) is not None:
-        gone = isinstance(error, NamespaceGone) or (isinstance(error, OSError) and error.errno in _GONE)
-        (log.debug if gone else log.warning)("background kernel work failed", error=error)
+    error = None if future.cancelled() else future.exception()
+    if error is None:
+        return
+    is_gone = isinstance(error, NamespaceGone) or (isinstance(error, OSError) and error.errno in _GONE)
+    report = log.debug if is_gone else log.warning
+    report("background kernel work failed", error=error)

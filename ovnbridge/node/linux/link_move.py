@@ -102,7 +102,7 @@ def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Co
     """
     with Netlink() as sock:
         addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
-        floating = _floating(addresses, interface, bridge, joined=joined, own=own)
+        floating = _floating(addresses, interface, bridge, joined=joined, node_addresses=own)
         wanted = {_prefix(payload): (RTM_NEWADDR, _address(payload, 0, bridge, copy=True)) for payload in floating}
         have = {_prefix(p): (RTM_NEWADDR, p) for p in addresses if _index(p) == bridge and _is_copy(p)}
         _remove(sock, [thing for prefix, thing in have.items() if prefix not in wanted])
@@ -116,16 +116,21 @@ def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Co
 def snapshot(*links: int) -> Things:
     """Return everything that `move` would take from these links."""
     with Netlink() as sock:
-        return list(dict.fromkeys(thing for link in links for thing in _copies(_read(sock, link), link, 0)))
+        things: Things = []
+        for link in links:
+            things += _copies(_read(sock, link), link, 0)
+        return list(dict.fromkeys(things))
 
 
 def carried(bridge: int, interface: int, *, joined: bool = False, own: Collection[str] = ()) -> Things:
     """Return what the bridge will have after `move_to_bridge`, without the copies of floating addresses."""
     with Netlink() as sock:
         addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
-        floating = _floating(addresses, interface, bridge, joined=joined, own=own)
-        found = (_copies(_read(sock, link, without=floating), link, 0) for link in (bridge, interface))
-        return list(dict.fromkeys(thing for things in found for thing in things))
+        floating = _floating(addresses, interface, bridge, joined=joined, node_addresses=own)
+        things: Things = []
+        for link in (bridge, interface):
+            things += _copies(_read(sock, link, without=floating), link, 0)
+        return list(dict.fromkeys(things))
 
 
 def leased(link: int) -> list[str]:
@@ -182,7 +187,7 @@ def _floating(
             return False
         if prefix.network.num_addresses > 1:
             return prefix.network in moved
-        return bool(of_node) or prefix.version in families  # without `own`, a single address may be the node's
+        return bool(of_node) or prefix.version in families  # without the node's addresses, a single one may be its own
 
     return [payload for prefix, payload in here.items() if floats(prefix, payload)]
 
@@ -237,20 +242,8 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
     left_out = set(map(_prefix, without))
     addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
     addresses = [payload for payload in addresses if _is_movable(payload, link) and _prefix(payload) not in left_out]
-    routes = [
-        payload
-        for family in _FAMILIES
-        for route in _dump(sock, netlink.get_routes(family), RTM_NEWROUTE)
-        for payload in _separate_hops(route)
-        if payload[4] != netlink.LOCAL_TABLE and payload[5] not in (_BY_KERNEL, _COPY_PROTOCOL)
-        if _leads_to(payload, link)
-    ]
-    neighbours = [
-        payload
-        for family in _FAMILIES
-        for payload in _dump(sock, netlink.get_neighbours(family), RTM_NEWNEIGH)
-        if _index(payload) == link and struct.unpack_from("=H", payload, 8)[0] == netlink.NUD_PERMANENT
-    ]
+    routes = _routes_to(sock, link)
+    neighbours = _permanent_neighbours(sock, link)
     # Routes to gateways must come first. The narrowest scope has the highest number.
     routes.sort(key=lambda payload: -payload[6])
     return [
@@ -258,6 +251,27 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
         *((RTM_NEWROUTE, payload) for payload in routes),
         *((RTM_NEWNEIGH, payload) for payload in neighbours),
     ]
+
+
+def _routes_to(sock: Netlink, link: int) -> list[bytes]:
+    """Return the routes through a link, except the kernel's own and those of floating addresses."""
+    routes = []
+    for family in _FAMILIES:
+        for route in _dump(sock, netlink.get_routes(family), RTM_NEWROUTE):
+            for payload in _separate_hops(route):
+                is_configured = payload[4] != netlink.LOCAL_TABLE and payload[5] not in (_BY_KERNEL, _COPY_PROTOCOL)
+                if is_configured and _leads_to(payload, link):
+                    routes.append(payload)
+    return routes
+
+
+def _permanent_neighbours(sock: Netlink, link: int) -> list[bytes]:
+    neighbours = []
+    for family in _FAMILIES:
+        for payload in _dump(sock, netlink.get_neighbours(family), RTM_NEWNEIGH):
+            if _index(payload) == link and struct.unpack_from("=H", payload, 8)[0] == netlink.NUD_PERMANENT:
+                neighbours.append(payload)
+    return neighbours
 
 
 def _copies(things: Things, source: int, target: int) -> Things:
@@ -338,7 +352,8 @@ def _route(payload: bytes, source: int, target: int) -> bytes:
     attributes = []
     for kind, value in _attributes(payload, _ROUTE_HEADER):
         if kind == _RTA_OIF:
-            value = struct.pack("=i", target) if struct.unpack("=i", value)[0] == source else value
+            if struct.unpack("=i", value)[0] == source:
+                value = struct.pack("=i", target)
         elif kind == _RTA_MULTIPATH:
             hops = bytearray(value)
             for offset, link in _hops(value):

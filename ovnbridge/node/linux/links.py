@@ -56,7 +56,9 @@ def write(sock: Netlink, change: Update, wanted: Mapping[str, Any]) -> None:
         present = change.before["addresses"]
         requests += [netlink.delete_address(index, address) for address in sorted(present - wanted["addresses"])]
         lacking += sorted(wanted["addresses"] - present)
-    requests += [netlink.new_address(index, a, flags=netlink.IFA_F_NODAD if ":" in a else 0) for a in lacking]
+    for address in lacking:
+        flags = netlink.IFA_F_NODAD if ":" in address else 0
+        requests.append(netlink.new_address(index, address, flags=flags))
     sock.apply(requests, tolerate=(errno.EEXIST, errno.EADDRNOTAVAIL))
     if "tx_checksum" in changed:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:

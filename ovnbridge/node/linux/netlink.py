@@ -401,8 +401,9 @@ def forget_neighbour(index: int, ip: str) -> Any:
 def answer_for(index: int, ip: str, *, answer: bool = True) -> Any:
     """Build a request that adds a proxy neighbour entry, or deletes it if `answer` is false."""
     fields = {"family": family(ip), "ifindex": index, "flags": NTF_PROXY}
-    kind, flags = (RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE) if answer else (RTM_DELNEIGH, 0)
-    return _message(ndmsg, kind, flags, fields, [("NDA_DST", ip)])
+    if answer:
+        return _message(ndmsg, RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, fields, [("NDA_DST", ip)])
+    return _message(ndmsg, RTM_DELNEIGH, 0, fields, [("NDA_DST", ip)])
 
 
 def one(netlink: Netlink, message: Any) -> Any | None:

@@ -29,7 +29,11 @@ _IPV6_ADDRESS_GROUP: Final = 0x100
 _FIRST_PAUSES: Final = (0.1, 0.2, 0.4)
 _ECHO_IDENTIFIER: Final = 0x6F62
 _PROBES: Final = 3
-_PROBE_WAIT, _PROBE_MIN, _PROBE_MAX, _ANNOUNCE_WAIT = 1.0, 1.0, 2.0, 2.0  # RFC 5227, 1.1
+# The times of RFC 5227, 1.1.
+_PROBE_WAIT = 1.0
+_PROBE_MIN = 1.0
+_PROBE_MAX = 2.0
+_ANNOUNCE_WAIT = 2.0
 _LINK_AND_STATE: Final = struct.Struct("=4xiH")
 """The start of a neighbour message (`struct ndmsg`)."""
 _USABLE: Final = NUD_REACHABLE | 0x08 | 0x10 | netlink.NUD_PERMANENT  # reachable, delay, probe, permanent

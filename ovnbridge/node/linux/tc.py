@@ -153,8 +153,12 @@ def _link_and_handle(payload: bytes) -> tuple[int, int]:
 def counters() -> tuple[float, dict[str, tuple[int, int]]]:
     """Return the monotonic time, and the received and transmitted bytes of each host interface."""
     lines = Path("/proc/thread-self/net/dev").read_text().splitlines()[2:]
-    found = {name.strip(): rest.split() for name, _, rest in (line.partition(":") for line in lines)}
-    return time.monotonic(), {name: (int(fields[0]), int(fields[8])) for name, fields in found.items()}
+    totals = {}
+    for line in lines:
+        name, _, rest = line.partition(":")
+        fields = rest.split()
+        totals[name.strip()] = (int(fields[0]), int(fields[8]))
+    return time.monotonic(), totals
 
 
 def _set(socket: Netlink, index: int, disciplines: list[Any]) -> None:

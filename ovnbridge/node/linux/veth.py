@@ -159,7 +159,8 @@ def remove(host: str) -> bool:
 def problems(wanted: Interface, path: str) -> list[str]:
     """Return how the interface differs from its desired configuration, for CHECK. Raises NamespaceGone."""
     with Netlink() as outside, netns.entered(path), Netlink() as inside:
-        host, link = read_link(outside, wanted.host), read_link(inside, wanted.name)
+        host = read_link(outside, wanted.host)
+        link = read_link(inside, wanted.name)
         if host is None or link is None:
             return [f"interface {wanted.host if host is None else wanted.name} does not exist"]
         differences = _differences(inside, wanted, link)

@@ -28,8 +28,9 @@ log = logger(__name__)
 
 _ORIGINAL_DESTINATION: Final = 80
 _CONNECT_SECONDS: Final = 5.0
-_POLL_SECONDS: Final = (0.2, 1.0)
-"""The interval between checks for listening ports: while any is closed, and while all are open."""
+_CLOSED_POLL_SECONDS: Final = 0.2
+_OPEN_POLL_SECONDS: Final = 1.0
+"""The intervals between checks for listening ports: while any is closed, and while all are open."""
 _LISTENS: Final = "0A"
 
 
@@ -101,7 +102,8 @@ class ProbeRelay:
             if self._machine.world.replace(LISTENING, dict.fromkeys(listening, True)):
                 self._machine.wake()
             if wanted:
-                await asyncio.sleep(_POLL_SECONDS[len(listening) == len(wanted)])
+                all_open = len(listening) == len(wanted)
+                await asyncio.sleep(_OPEN_POLL_SECONDS if all_open else _CLOSED_POLL_SECONDS)
             else:
                 await wake.wait()
 
@@ -136,9 +138,11 @@ def _destination(accepted: socket.socket) -> tuple[str, int]:
 def _listening(path: str) -> set[tuple[str, int]]:
     """Return the address ("" for any) and port of each TCP listener in a namespace. Raises NamespaceGone, OSError."""
     listeners = set()
+    lines = []
     with netns.entered(path):
-        texts = [Path(f"/proc/thread-self/net/{name}").read_text() for name in ("tcp", "tcp6")]
-    for line in (line for text in texts for line in text.splitlines()[1:]):
+        for name in ("tcp", "tcp6"):
+            lines += Path(f"/proc/thread-self/net/{name}").read_text().splitlines()[1:]
+    for line in lines:
         fields = line.split()
         if fields[3] == _LISTENS:
             raw, _, port = fields[1].partition(":")

@@ -121,5 +121,6 @@ def _options(data: bytes) -> dict[int, bytes]:
             data = data[1:]
         else:
             end = 2 + data[1]
-            options[data[0]], data = data[2:end], data[end:]
+            options[data[0]] = data[2:end]
+            data = data[end:]
     return options

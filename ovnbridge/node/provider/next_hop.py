@@ -125,7 +125,8 @@ class NextHopPort:
         timers = bfd.Timers(wanted.min_tx * 1000, wanted.min_rx * 1000, wanted.detect_mult)
         if self._speaker is None:
             self._speaker = bfd.Speaker(await self._kernel.run(_sockets, path), timers)
-        self._speaker.timers, self._speaker.peers = timers, frozenset(wanted.peers)
+        self._speaker.timers = timers
+        self._speaker.peers = frozenset(wanted.peers)
         self._built = wanted
 
     def _close(self) -> None:

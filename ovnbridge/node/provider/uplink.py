@@ -73,7 +73,8 @@ def _has_carrier(name: str) -> bool:
 def exchange(name: str, port: str) -> str:
     """Rename the interface `name` to `port`, so that the bridge can take its name. Return "" if nothing changed."""
     with Netlink() as sock:
-        link, renamed = read_link(sock, name), read_link(sock, port)
+        link = read_link(sock, name)
+        renamed = read_link(sock, port)
         if renamed is not None:
             if not renamed.alias:  # Kube-OVN renamed it
                 sock.apply([netlink.change_link(renamed.index, ifalias=f"{_NAMED}{name}")])

@@ -76,7 +76,7 @@ class Division:
 
     def divide(self, shares: Mapping[str, Share], members: Mapping[str, Member]) -> None:
         """Recompute `caps` for the `members` that are registered or measured."""
-        self._demands = {name: found for name, found in self._demands.items() if name in members}
+        self._demands = {name: by_way for name, by_way in self._demands.items() if name in members}
         self.caps = {name: {} for name in self._demands}
         self._needs = {}
         for pool, share in shares.items():
@@ -97,7 +97,10 @@ class Division:
         for pool, share in shares.items():
             need = self._needs.get(pool, 0)
             before = told.get(pool, 0)
-            self._less[pool] = self._less.get(pool, 0) + 1 if before > need * _REPORT_SLACK else 0
+            if before > need * _REPORT_SLACK:
+                self._less[pool] = self._less.get(pool, 0) + 1
+            else:
+                self._less[pool] = 0
             if need > before or self._less[pool] > _DECREASE_AFTER:
                 before = min(int(need * _REPORT_HEADROOM), share.total)
             if before * _NEGLIGIBLE > share.total:
@@ -107,5 +110,6 @@ class Division:
 
 def _highest_rate(member: Member, way: str, shares: Mapping[str, Share]) -> int:
     """Return the highest rate that an interface's own limit and its pools' totals allow."""
-    others = [share.total for group in member.groups if (share := shares.get(f"{group}/{way}")) is not None]
-    return min(member.own.get(way, _MOST), *others, _MOST)
+    pools = (f"{group}/{way}" for group in member.groups)
+    totals = [shares[pool].total for pool in pools if pool in shares]
+    return min(member.own.get(way, _MOST), *totals, _MOST)

@@ -67,7 +67,8 @@ class PodTraffic:
 
     def _on_object(self, plural: str, key: str) -> None:
         if plural == PODS:
-            for name in (key,) if key else {*self._requested, *self._cluster.pods}:
+            keys = {key} if key else {*self._requested, *self._cluster.pods}
+            for name in keys:
                 self._on_pod(name)
 
     def _on_pod(self, key: str) -> None:

@@ -95,7 +95,10 @@ class SharedRates:
         return node.metadata.annotation(name) if node is not None else ""
 
     def _on_object(self, plural: str, _: str) -> None:
-        if plural == NODES and (shares := from_text(self._node_annotation(SHARES), Share)) != self._shares:
+        if plural != NODES:
+            return
+        shares = from_text(self._node_annotation(SHARES), Share)
+        if shares != self._shares:
             self._shares = shares
             self._divide()
             self._wake.set()
@@ -118,17 +121,19 @@ class SharedRates:
     def _members(self) -> dict[str, Member]:
         """Return the interfaces that share a limit, by name."""
         limited = {pool.rpartition("/")[0] for pool in self._shares}
-        found: dict[str, Member] = {}
+        members: dict[str, Member] = {}
         self._owners = {}
-        for key, pod in self._cluster.pods.items() if limited else ():
+        if not limited:
+            return members
+        for key, pod in self._cluster.pods.items():
             for name, port in self._ports.of(pod).items():
                 groups = tuple(group for group in _groups(pod, provider_of(port.ids)) if group in limited)
                 if groups:
                     settings = limits.from_text(port.limits or "")
-                    own = {way: rate for way in DIRECTIONS if (rate := limits.own_rate(settings, way))}
-                    found[name] = Member(groups, own)
+                    rates = {way: limits.own_rate(settings, way) for way in DIRECTIONS}
+                    members[name] = Member(groups, {way: rate for way, rate in rates.items() if rate})
                     self._owners[name] = key
-        return found
+        return members
 
     def _divide(self) -> None:
         caps = self._division.caps
