@@ -11,8 +11,10 @@ import secrets
 import socket
 import struct
 from collections.abc import Callable, Collection
+from functools import partial
 from typing import Final, NamedTuple
 
+from ovnbridge.node.compile.provider_network import Uplink
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
@@ -79,6 +81,36 @@ class Renewals:
                 log.info("DHCP lease renewed", address=lease.address, bridge=lease.bridge, seconds=seconds)
                 failing = False
                 await asyncio.sleep(min(max(seconds / 2, 1), _LONGEST_PAUSE))
+
+
+class MovedLeases:
+    """Keeps the leases of each provider network. `warn` receives the reason and the message of an event."""
+
+    def __init__(self, warn: Callable[[str, str], None]) -> None:
+        self._warn = warn
+        self._by_network: dict[str, list[Lease]] = {}
+        self._renewals = Renewals(partial(warn, "LeaseNotRenewed"))
+
+    def take(self, uplink: Uplink, mac: str, leased: list[str], moved: list[str]) -> None:
+        """Set the `leased` addresses of a network's bridge, and warn about the dynamic ones that have just `moved`."""
+        self._by_network[uplink.network] = [Lease(uplink.bridge, address, mac) for address in leased]
+        if moved:
+            message = (
+                f"{', '.join(moved)} of {uplink.interface} came from DHCP or SLAAC and is now permanent on "
+                f"{uplink.bridge}. The agent renews the leases of IPv4 addresses, and nothing renews IPv6 ones. Make "
+                f"NetworkManager or systemd-networkd leave {uplink.interface} unmanaged, or use a static address"
+            )
+            self._warn("DynamicAddressMoved", message)
+
+    def forget(self, network: str) -> None:
+        self._by_network.pop(network, None)
+
+    def renew(self) -> None:
+        """Renew exactly the present leases from now on."""
+        self._renewals.keep([lease for leases in self._by_network.values() for lease in leases])
+
+    def stop_renewing(self) -> None:
+        self._renewals.keep(())
 
 
 async def renew(lease: Lease) -> int:

@@ -3,19 +3,16 @@
 Changes in Kubernetes, Open vSwitch and the kernel trigger a full pass, so the next pass completes an interrupted one.
 Each step updates the network's `ProviderBridge` in the World, and the engine writes the OVS rows.
 
-A bridge's row records its network and the host addresses that it holds, because a userspace datapath loses the bridge's
-link on every restart.
+Other modules of this package keep the record of the moved addresses (`_record`), renew their DHCP leases (`_dhcp`),
+move VLAN interfaces (`_vlan_moves`), and report the result on the Node (`_status`).
 """
 
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
-import re
 import time
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -23,7 +20,6 @@ from pyroute2.netlink.rtnl import RTM_NEWADDR
 
 from ovnbridge.model.address import derived_mac
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import label_value
 from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.compile.external_gateway import requested_uplink
 from ovnbridge.node.compile.provider_network import ProviderBridge, Uplink, read_bridge, read_bridges, uplinks
@@ -34,32 +30,24 @@ from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError, changed_names
 from ovnbridge.node.plan import HostLink, internal_ips
+from ovnbridge.node.provider import _record, _status, _vlan_moves
 from ovnbridge.node.provider import uplink as uplink_link
-from ovnbridge.node.provider._dhcp import Lease, Renewals
+from ovnbridge.node.provider._dhcp import MovedLeases
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
 from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 
-SUFFIX: Final = ".provider-network.kubernetes.io/"
+SUFFIX: Final = _status.SUFFIX
 _LINK_SECONDS: Final = 5.0
 _FAILED_MOVE_SECONDS: Final = 600.0
-_BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 _TABLE: Final = ProviderBridge.__name__
 _PLURALS: Final = frozenset({"provider-networks", "vlans", NODES})
 
 
 class UnderlayError(Exception):
     """An interface cannot be attached to a provider bridge. The message is shown to users."""
-
-
-class _State(msgspec.Struct, frozen=True):
-    """The state of a provider network that is reported on the Node."""
-
-    uplink: Uplink
-    mtu: int = 0
-    problem: str = ""
 
 
 class _Failure(msgspec.Struct, frozen=True):
@@ -87,8 +75,8 @@ class Underlay:
         self._problems: dict[str, str] = {}
         self._failed: dict[str, _Failure] = {}
         self._ports: dict[str, str] = {}
-        self._leases: dict[str, list[Lease]] = {}
-        self._renewals = Renewals(partial(self._warn, "LeaseNotRenewed"))
+        self._leases = MovedLeases(self._warn)
+        self._vlans = _vlan_moves.VlanMoves(switch, kernel)
         self._announced: dict[str, int] = {}
         """For each network, the ifindex on which this process has announced the addresses. A restart announces again.
         """
@@ -103,7 +91,7 @@ class Underlay:
             try:
                 await self._reconcile_loop()
             finally:
-                self._renewals.keep(())
+                self._leases.stop_renewing()
 
     async def _reconcile_loop(self) -> None:
         backoff = Backoff(first=1.0, longest=30.0, jitter=False)
@@ -140,34 +128,51 @@ class Underlay:
         if node is None:
             return True  # a missing Node is no reason to remove bridges
         world = self._cluster.world
-        networks, vlans = ([world.get(kind, key) for key in world.keys(kind)] for kind in ("ProviderNetwork", "Vlan"))
-        wanted = uplinks(filter(None, networks), filter(None, vlans), node.metadata.name, node.metadata.all_labels())
+        networks = filter(None, [world.get("ProviderNetwork", key) for key in world.keys("ProviderNetwork")])
+        vlans = filter(None, [world.get("Vlan", key) for key in world.keys("Vlan")])
+        wanted = uplinks(networks, vlans, node.metadata.name, node.metadata.all_labels())
         rejected = await self._add_external_gateway(node, wanted)
         self._ports = {network: uplink.port for network, uplink in wanted.items() if uplink.interface}
         self._links = set()
         self._names = {name for uplink in wanted.values() for name in (uplink.bridge, uplink.port) if name}
         self._failed = {network: failure for network, failure in self._failed.items() if network in wanted}
-        ok = True
+        released = await self._release_unwanted(wanted)
+        restored = await self._restore_unused_interfaces(wanted)
+        states = [await self._reconcile_network(uplink) for _, uplink in sorted(wanted.items())]
+        self._leases.renew()
+        if rejected is not None:
+            states = [state for state in states if state.uplink.network != rejected.uplink.network]
+            states.append(rejected)
+        reported = await self._report(states)
+        return reported and released and restored and not any(state.problem for state in states)
+
+    async def _release_unwanted(self, wanted: dict[str, Uplink]) -> bool:
+        """Remove the bridges whose network is gone or has other names now. Return whether all are removed."""
+        complete = True
         for network, bridge in self._bridges().items():
             uplink = wanted.get(network)
-            if uplink is None or (uplink.bridge, uplink.port) != (bridge.name, bridge.port):
-                ok &= not await self._attempt(network, self._release(network, bridge))
+            if uplink is not None and (uplink.bridge, uplink.port) == (bridge.name, bridge.port):
+                continue
+            if await self._attempt(network, self._release(network, bridge)):
+                complete = False
+        return complete
+
+    async def _restore_unused_interfaces(self, wanted: dict[str, Uplink]) -> bool:
+        """Undo the changes to interfaces that no network uses any more. Return whether all are undone."""
         in_use = {name for uplink in wanted.values() if uplink.interface for name in (uplink.network, uplink.port)}
         done, complete = await self._kernel.run(uplink_link.restore, in_use)
         for action in done:
             log.info("host interface restored", what=action)
-        ok &= complete
-        states = []
-        for network, uplink in sorted(wanted.items()):
-            problem = await self._attempt(network, self._set_up(uplink)) if uplink.interface else ""
-            link = await self._link(uplink.port) if uplink.interface else None
-            states.append(_State(uplink, link.mtu if link else 0, problem))
-        self._renewals.keep([lease for leases in self._leases.values() for lease in leases])
-        if rejected is not None:
-            states = [*(state for state in states if state.uplink.network != rejected.uplink.network), rejected]
-        return await self._report(states) and ok and not any(state.problem for state in states)
+        return complete
 
-    async def _add_external_gateway(self, node: Node, wanted: dict[str, Uplink]) -> _State | None:
+    async def _reconcile_network(self, uplink: Uplink) -> _status.State:
+        if not uplink.interface:
+            return _status.State(uplink)
+        problem = await self._attempt(uplink.network, self._set_up(uplink))
+        link = await self._link(uplink.port)
+        return _status.State(uplink, link.mtu if link else 0, problem)
+
+    async def _add_external_gateway(self, node: Node, wanted: dict[str, Uplink]) -> _status.State | None:
         """Add the bridge of the default VPC's external gateway to `wanted`, or return why its interface is rejected.
 
         An existing bridge keeps its interface while the requested one is rejected.
@@ -178,18 +183,18 @@ class Underlay:
         existing = self._bridges().get(uplink.network)
         problem = ""
         if existing is None or existing.port != uplink.port:
-            own = {*internal_ips(node).values(), self._switch.external_ids().get("ovn-encap-ip", "")}
-            holder = next((name for name, ports in _ports(self._switch).items() if uplink.port in ports), "")
-            if holder not in ("", uplink.bridge):
+            node_addresses = {*internal_ips(node).values(), self._switch.external_ids().get("ovn-encap-ip", "")}
+            holder = _bridge_of(self._switch, uplink.port)
+            if holder not in (None, uplink.bridge):
                 problem = f"interface {uplink.interface} is a port of the OVS bridge {holder}"
             else:
-                problem = await self._kernel.run(uplink_link.spare_error, uplink.interface, own)
+                problem = await self._kernel.run(uplink_link.spare_error, uplink.interface, node_addresses)
         if not problem:
             wanted[uplink.network] = uplink
             return None
         if existing is not None:
             wanted[uplink.network] = msgspec.structs.replace(uplink, interface=existing.port)
-        return _State(uplink, problem=f"{problem}: set external-gw-nic to a spare interface")
+        return _status.State(uplink, problem=f"{problem}: set external-gw-nic to a spare interface")
 
     def _bridges(self) -> dict[str, ProviderBridge]:
         """Return the managed bridges by network. Bridges from before a restart are adopted from their rows."""
@@ -211,8 +216,8 @@ class Underlay:
         before = self._bridges().get(network) or read_bridge(self._switch.rows, network, uplink.bridge, uplink.port)
         await self._put(network, msgspec.structs.replace(before, **fields))
 
-    async def _attempt(self, network: str, work: Any) -> str:
-        """Await `work` and return its error message, or "". Log the message when it changes."""
+    async def _attempt(self, network: str, work: Any) -> str | None:
+        """Await `work` and return its error message, or None. Log the message when it changes."""
         try:
             await work
         except (UnderlayError, SwitchError, OSError, LookupError) as error:
@@ -220,23 +225,24 @@ class Underlay:
         else:
             problem = ""
         if problem != self._problems.get(network, ""):
-            (log.warning if problem else log.info)("provider network", network=network, problem=problem or "none")
+            report = log.warning if problem else log.info
+            report("provider network", network=network, problem=problem or "none")
             self._problems[network] = problem
-        return problem
+        return problem or None
 
     async def _link(self, name: str) -> HostLink | None:
-        return await self._kernel.run(_read, name)
+        return await self._kernel.run(_read_link, name)
 
     async def _set_up(self, uplink: Uplink) -> None:
         """Set up one network. The bridge is up before the interface is attached, so that no packet is lost."""
         interface = await self._interface(uplink)
         switch = self._switch
         self._links.add(interface.index)
-        holder = next((name for name, ports in _ports(switch).items() if uplink.port in ports), "")
-        if holder not in ("", uplink.bridge):
+        holder = _bridge_of(switch, uplink.port)
+        if holder not in (None, uplink.bridge):
             raise UnderlayError(f"interface {uplink.interface} is a port of the OVS bridge {holder}")
-        if not holder:
-            tags_for_pods = set(uplink.tags) - await self._movable_tags(uplink, interface)
+        if holder is None:
+            tags_for_pods = set(uplink.tags) - await self._vlans.movable_tags(uplink, interface)
             if reason := await self._kernel.run(uplink_link.attach_error, interface, tags_for_pods):
                 raise UnderlayError(reason)
         await self._check_earlier_failure(uplink, interface)
@@ -248,11 +254,11 @@ class Underlay:
         self._links.add(bridge.index)
         for link in (bridge, interface):
             if not link.up:
-                await self._kernel.run(_up, link.index)
+                await self._kernel.run(_set_link_up, link.index)
         await self._trunk(uplink, interface, bridge)
         joined = self._has_joined(uplink)
         await self._restore(uplink, bridge, interface, joined)
-        await self._record(uplink, bridge, interface, joined)  # first, because the bridge's link can vanish
+        await self._write_record(uplink, bridge, interface, joined)  # first, because the bridge's link can vanish
         dynamic = await self._kernel.run(link_move.leased, interface.index)
         if moved := await self._move(uplink, interface, bridge, joined):
             log.info("moved to the bridge", interface=uplink.interface, bridge=uplink.bridge, things=moved)
@@ -261,33 +267,18 @@ class Underlay:
         if moved or self._announced.get(uplink.network) != bridge.index:
             self._announced[uplink.network] = bridge.index
             self._kernel.later(_announce, bridge)
-        await self._record(uplink, bridge, interface, joined=True)
+        await self._write_record(uplink, bridge, interface, joined=True)
         await self._change(uplink, served=True)
-
-    def _moves_vlans(self, uplink: Uplink) -> bool:
-        """Return whether VLAN interfaces may move. They would vanish with the link of a userspace bridge."""
-        return bool(uplink.preserves_all or uplink.preserved) and not self._switch.userspace
-
-    async def _movable_tags(self, uplink: Uplink, interface: HostLink) -> set[int]:
-        if not self._moves_vlans(uplink):
-            return set()
-        from ovnbridge.node.provider import _host_vlans  # few nodes need it
-
-        return await self._kernel.run(_host_vlans.movable_tags, interface.index, uplink._is_preserved)
 
     async def _trunk(self, uplink: Uplink, interface: HostLink, bridge: HostLink) -> None:
         """Attach the interface with its tags. A VLAN interface of the host is on the bridge only while its tag is."""
-        tags = tuple(sorted({*uplink.tags, *_kube_ovn_tags(self._switch, uplink.bridge)}))
+        ports = _ports(self._switch).get(uplink.bridge, ())
+        tags = tuple(sorted({*uplink.tags, *_vlan_moves.kube_ovn_tags(uplink.bridge, ports)}))
         if set(self._bridges()[uplink.network].tags) - set(tags):
-            for name in await self._kernel.run(_return_vlans, bridge, interface, tags):
+            for name in await self._kernel.run(_vlan_moves.move_back, bridge, interface, tags):
                 log.info("VLAN interface moved", interface=name, parent=interface.name)
         await self._change(uplink, tags=tags)
-        if not self._moves_vlans(uplink):
-            return
-        from ovnbridge.node.provider import _host_vlans  # few nodes need it
-
-        move = partial(_host_vlans.move_to_bridge, interface.index, bridge.index, uplink.tags, uplink._is_preserved)
-        for name in await self._kernel.run(move):
+        for name in await self._vlans.move_to_bridge(uplink, interface, bridge):
             log.info("VLAN interface moved", interface=name, parent=bridge.name)
 
     async def _take_leases(self, uplink: Uplink, interface: HostLink, moved: list[str], joined: bool) -> None:
@@ -295,14 +286,7 @@ class Underlay:
         earlier = self._bridges()[uplink.network].leased if joined else ()
         leased = sorted({*earlier, *(address for address in moved if ":" not in address)})
         await self._change(uplink, leased=tuple(leased))
-        self._leases[uplink.network] = [Lease(uplink.bridge, address, interface.mac) for address in leased]
-        if moved:
-            message = (
-                f"{', '.join(moved)} of {uplink.interface} came from DHCP or SLAAC and is now permanent on "
-                f"{uplink.bridge}. The agent renews the leases of IPv4 addresses, and nothing renews IPv6 ones. Make "
-                f"NetworkManager or systemd-networkd leave {uplink.interface} unmanaged, or use a static address"
-            )
-            self._warn("DynamicAddressMoved", message)
+        self._leases.take(uplink, interface.mac, leased, moved)
 
     def _warn(self, reason: str, message: str) -> None:
         log.warning(message)
@@ -311,7 +295,7 @@ class Underlay:
     def _has_joined(self, uplink: Uplink) -> bool:
         """Return whether the interface's addresses have moved to the bridge since the host's boot."""
         kept = self._bridges()[uplink.network]
-        return kept.served and _decode_record(kept.carried)[0] == _boot()
+        return kept.served and _record.decode(kept.carried).is_of_this_boot()
 
     def _own_addresses(self) -> list[str]:
         node = self._cluster.node
@@ -323,7 +307,8 @@ class Underlay:
         try:
             return await self._kernel.run(move, interface.index, bridge.index)
         except NetlinkError as error:
-            kept, now = self._bridges()[uplink.network], await self._link(bridge.name)
+            kept = self._bridges()[uplink.network]
+            now = await self._link(bridge.name)
             if kept.served or now is None or now.index != bridge.index:
                 raise
             problem = (
@@ -347,8 +332,10 @@ class Underlay:
 
     async def _interface(self, uplink: Uplink) -> HostLink:
         """Return the physical interface, after renaming or creating it if necessary."""
-        if uplink.exchanged and (action := await self._kernel.run(uplink_link.exchange, uplink.interface, uplink.port)):
-            log.info("host interface renamed", what=action)
+        if uplink.exchanged:
+            action = await self._kernel.run(uplink_link.exchange, uplink.interface, uplink.port)
+            if action:
+                log.info("host interface renamed", what=action)
         link = await self._link(uplink.port)
         if link is None and uplink.made:
             if action := await self._kernel.run(uplink_link.make_vlan, uplink.port, uplink.network):
@@ -375,17 +362,16 @@ class Underlay:
 
     async def _restore(self, uplink: Uplink, bridge: HostLink, interface: HostLink, joined: bool) -> None:
         """Restore the recorded addresses and routes if the bridge's link was recreated during this boot."""
-        boot, index, things = _decode_record(self._bridges()[uplink.network].carried)
-        if things and boot == _boot() and index != bridge.index:
+        record = _record.decode(self._bridges()[uplink.network].carried)
+        if record.things and record.is_of_this_boot() and record.ifindex != bridge.index:
             # A recorded route may lead through the subnet of a floating address, so that comes first.
-            await self._kernel.run(
-                link_move.restore, bridge.index, [thing for thing in things if thing[0] == RTM_NEWADDR]
-            )
+            addresses = [thing for thing in record.things if thing[0] == RTM_NEWADDR]
+            await self._kernel.run(link_move.restore, bridge.index, addresses)
             await self._move(uplink, interface, bridge, joined)
-            await self._kernel.run(link_move.restore, bridge.index, things)
-            log.info("restored on the bridge", bridge=uplink.bridge, things=len(things))
+            await self._kernel.run(link_move.restore, bridge.index, record.things)
+            log.info("restored on the bridge", bridge=uplink.bridge, things=len(record.things))
 
-    async def _record(self, uplink: Uplink, bridge: HostLink, interface: HostLink, joined: bool) -> None:
+    async def _write_record(self, uplink: Uplink, bridge: HostLink, interface: HostLink, joined: bool) -> None:
         """Record in the bridge's row which addresses, routes and neighbours the bridge should have."""
         carried = partial(link_move.carried, joined=joined, own=self._own_addresses())
         things = await self._kernel.run(carried, bridge.index, interface.index)
@@ -394,12 +380,11 @@ class Underlay:
             if now is None or now.index != link.index or not now.up:
                 # A disappearing link has already lost its routes and addresses, so do not record this snapshot.
                 raise UnderlayError(f"link {link.name} disappeared while its addresses were being read")
-        text = msgspec.json.encode([_boot(), bridge.index, [[k, base64.b64encode(p).decode()] for k, p in things]])
-        await self._change(uplink, carried=text.decode())
+        await self._change(uplink, carried=_record.encode(bridge.index, things))
 
     async def _release(self, network: str, bridge: ProviderBridge) -> None:
         """Move the addresses back to the interface, and then remove the bridge."""
-        self._leases.pop(network, None)
+        self._leases.forget(network)
         await self._put(network, msgspec.structs.replace(bridge, served=False))
         if action := await self._kernel.run(give_back, bridge):
             log.info("provider network removed", network=network, what=action)
@@ -414,30 +399,12 @@ class Underlay:
             with contextlib.suppress(OSError):  # release the interface even if it cannot send
                 await self._kernel.run(_announce, link)  # now, because the link may be renamed next
 
-    async def _report(self, states: list[_State]) -> bool:
+    async def _report(self, states: list[_status.State]) -> bool:
         """Report the states in the Node's labels and error annotations. Return False if the patch failed."""
         node = self._cluster.node
         if node is None:
             return True
-        known = {f"{state.uplink.network}{SUFFIX}vlan_interfaces" for state in states}  # keep Kube-OVN's labels
-        labels: dict[str, str | None]
-        labels = {key: None for key in node.metadata.all_labels() if SUFFIX in key and key not in known}
-        errors: dict[str, str | None] = {
-            key: None for key in node.metadata.all_annotations() if key.endswith(f"{SUFFIX}err_mesg")
-        }
-        for state in states:
-            prefix = f"{state.uplink.network}{SUFFIX}"
-            if not state.uplink.interface:
-                labels[f"{prefix}exclude"] = "true"
-            elif state.problem:
-                errors[f"{prefix}err_mesg"] = state.problem
-            else:
-                labels[f"{prefix}ready"] = "true"
-                labels[f"{prefix}interface"] = label_value(state.uplink.interface)
-                labels[f"{prefix}mtu"] = str(state.mtu)
-        labels = {key: value for key, value in labels.items() if node.metadata.label(key) != (value or "")}
-        errors = {key: value for key, value in errors.items() if node.metadata.annotation(key) != (value or "")}
-        return not (labels or errors) or await self._reporter.mark_node(labels=labels, annotations=errors)
+        return await _status.report(self._reporter, node, states)
 
 
 def give_back(bridge: ProviderBridge) -> str:
@@ -445,33 +412,23 @@ def give_back(bridge: ProviderBridge) -> str:
 
     If the bridge's link is gone or was recreated, the recorded addresses are used.
     """
-    source = _read(bridge.name)
-    target = _read(bridge.port)
+    source = _read_link(bridge.name)
+    target = _read_link(bridge.port)
     if target is None:
         return ""
-    boot, index, things = _decode_record(bridge.carried)
-    if boot == _boot() and (source is None or source.index != index):  # userspace links vanish with ovs-vswitchd
-        link_move.restore(target.index, things)
+    record = _record.decode(bridge.carried)
+    # Userspace links vanish with ovs-vswitchd.
+    if record.is_of_this_boot() and (source is None or source.index != record.ifindex):
+        link_move.restore(target.index, record.things)
     if source is not None:
         link_move.move(source.index, target.index)
-        _return_vlans(source, target, ())
+        _vlan_moves.move_back(source, target, ())
     return f"{bridge.name}: addresses and routes moved back to {target.name}"
 
 
-def _return_vlans(bridge: HostLink, interface: HostLink, staying_tags: tuple[int, ...]) -> list[str]:
-    """Move the host's VLAN interfaces from a bridge back to its interface, and return their names. Blocking."""
-    if bridge.kind != "openvswitch" or not uplink_link._has_moved_vlans():
-        return []
-    from ovnbridge.node.provider import _host_vlans  # few nodes need it
-
-    return _host_vlans.move_back(bridge.index, interface.index, staying_tags)
-
-
-def _kube_ovn_tags(switch: LocalSwitch, bridge: str) -> set[int]:
-    """Return the tags of the internal ports into which Kube-OVN has turned the host's VLAN interfaces."""
-    pattern = re.compile(rf"{re.escape(bridge)}-vlan(\d+)|kv(\d+)-[a-z2-7]+")
-    matches = map(pattern.fullmatch, _ports(switch).get(bridge, ()))
-    return {int(match[1] or match[2]) for match in matches if match}
+def _bridge_of(switch: LocalSwitch, port: str) -> str | None:
+    """Return the OVS bridge that has a port."""
+    return next((name for name, ports in _ports(switch).items() if port in ports), None)
 
 
 def _ports(switch: LocalSwitch) -> dict[str, set[str]]:
@@ -481,24 +438,12 @@ def _ports(switch: LocalSwitch) -> dict[str, set[str]]:
     return {row["name"]: {ports[uuid]["name"] for uuid in row["ports"] if uuid in ports} for row in bridges}
 
 
-def _boot() -> str:
-    """Return the host's boot ID."""
-    return _BOOT.read_text().strip()
-
-
-def _decode_record(text: str) -> tuple[str, int, link_move.Things]:
-    if not text:
-        return "", 0, []
-    boot, index, things = msgspec.json.decode(text, type=tuple[str, int, list[tuple[int, str]]])
-    return boot, index, [(kind, base64.b64decode(payload)) for kind, payload in things]
-
-
-def _read(name: str) -> HostLink | None:
+def _read_link(name: str) -> HostLink | None:
     with Netlink() as sock:
         return read_link(sock, name) if name else None
 
 
-def _up(index: int) -> None:
+def _set_link_up(index: int) -> None:
     with Netlink() as sock:
         sock.apply([netlink.change_link(index, up=True)])
 
