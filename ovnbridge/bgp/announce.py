@@ -52,7 +52,7 @@ def _speaker(reader: Reader) -> Speaker:
     return reader.get(Speaker, "") or Speaker()
 
 
-def _announced(*prefixes: str) -> Iterator[Item]:
+def _announcements(*prefixes: str) -> Iterator[Item]:
     for prefix in prefixes:
         yield Member(_TABLE, "", "prefixes", prefix)
 
@@ -75,9 +75,11 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     if subnet is None or _speaker(reader).gateway:
         return
     # A subnet that is not Ready, as with an invalid ACL, still forwards. The nodes route every validated CIDR.
-    validated = any(c.type == "Validated" and c.status == "True" for c in subnet.status.conditions)
+    validated = any(
+        condition.type == "Validated" and condition.status == "True" for condition in subnet.status.conditions
+    )
     if validated and reader.query(subnet_policy, name) == CLUSTER:
-        yield from _announced(*(str(network) for network in address.networks(subnet.spec.cidr_block)))
+        yield from _announcements(*(str(network) for network in address.networks(subnet.spec.cidr_block)))
 
 
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
@@ -100,7 +102,7 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
             continue  # The address of another workload with the same name.
         policy = POLICIES.get(annotated, "") if annotated else reader.query(subnet_policy, lease.subnet)
         if policy == CLUSTER or (policy == LOCAL and pod.spec.node_name == speaker.node):
-            yield from _announced(*_hosts((lease.v4_ip_address, lease.v6_ip_address)))
+            yield from _announcements(*_hosts((lease.v4_ip_address, lease.v6_ip_address)))
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -111,9 +113,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if not reader.query(published_grants, service.metadata.namespace).may_announce():
         return
     if speaker.cluster_ips:
-        yield from _announced(*_hosts(service.spec.cluster_ips or (service.spec.cluster_ip,)))
+        yield from _announcements(*_hosts(service.spec.cluster_ips or (service.spec.cluster_ip,)))
     if service.spec.type == "LoadBalancer":
-        yield from _announced(*_hosts(entry.ip for entry in service.status.load_balancer.ingress or ()))
+        yield from _announcements(*_hosts(entry.ip for entry in service.status.load_balancer.ingress or ()))
 
 
 def _eip(reader: Reader, name: str) -> Iterator[Item]:
@@ -122,7 +124,7 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
     if eip is None or not speaker.gateway or eip.metadata.label(GATEWAY_LABEL) != speaker.gateway:
         return
     if eip.metadata.annotation(BGP) == "true" and eip.status.ready:
-        yield from _announced(*_hosts((eip.spec.v4_ip, eip.spec.v6_ip)))
+        yield from _announcements(*_hosts((eip.spec.v4_ip, eip.spec.v6_ip)))
 
 
 def _ovn_eip(reader: Reader, name: str) -> Iterator[Item]:
@@ -133,7 +135,7 @@ def _ovn_eip(reader: Reader, name: str) -> Iterator[Item]:
     for hop in filter(address.host_family, eip.metadata.annotation(ROUTER_ADDRESSES).split(",")):
         host = eip.status.v6_ip if ":" in hop else eip.status.v4_ip
         if host != hop:
-            yield from _announced(*(f"{prefix}{VIA}{address.canonical(hop)}" for prefix in _hosts((host,))))
+            yield from _announcements(*(f"{prefix}{VIA}{address.canonical(hop)}" for prefix in _hosts((host,))))
 
 
 FEATURE: Final = Feature(

@@ -168,8 +168,8 @@ def next_hops(settings: Settings, hops: Mapping[str, NextHop], before: Mapping[s
         return
     for hop in dict.fromkeys(changed.values()):
         yield from (f"route-map {hop.route_map} permit 5", f"match tag {_OWN_TAG}", "set ip next-hop unchanged")
-        yield from _sets(settings, NextHop())
-        yield from (f"route-map {hop.route_map} permit 10", *_sets(settings, hop))
+        yield from _set_clauses(settings, NextHop())
+        yield from (f"route-map {hop.route_map} permit 10", *_set_clauses(settings, hop))
     for peer, hop in changed.items():
         yield f"router bgp {settings.local_as}"
         for family, version in (("ipv4", 4), ("ipv6", 6)):
@@ -180,7 +180,7 @@ def next_hops(settings: Settings, hops: Mapping[str, NextHop], before: Mapping[s
                 yield "exit-address-family"
 
 
-def _sets(settings: Settings, hop: NextHop) -> Iterator[str]:
+def _set_clauses(settings: Settings, hop: NextHop) -> Iterator[str]:
     if hop.v4:
         yield f"set ip next-hop {hop.v4}"
     if hop.v6:

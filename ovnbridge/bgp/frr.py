@@ -196,13 +196,13 @@ class Engine:
 
     async def sessions(self) -> dict[str, Any]:
         """Return the output of `show bgp neighbors json`, which is empty while bgpd is not running."""
-        sessions: dict[str, Any] = await _shown(self._bgpd, "show bgp neighbors json")
+        sessions: dict[str, Any] = await _show_json(self._bgpd, "show bgp neighbors json")
         return sessions
 
     async def bfd_peers(self) -> list[dict[str, Any]]:
         """Return the BFD sessions with their counters."""
-        peers: Any = await _shown(self._bfdd, "show bfd peers json") or []
-        counters: Any = await _shown(self._bfdd, "show bfd peers counters json") or []
+        peers: Any = await _show_json(self._bfdd, "show bfd peers json") or []
+        counters: Any = await _show_json(self._bfdd, "show bfd peers counters json") or []
         known = {entry.get("peer"): entry for entry in counters}
         return [{**known.get(entry.get("peer"), {}), **entry} for entry in peers]
 
@@ -219,31 +219,31 @@ class Engine:
         # FRR 10 rejects IPv6 routes on an IPv4 session unless zebra reports a local IPv6 address.
         with_zebra = settings.bfd is not None or settings.both_families or settings.vpn is not None
         if with_zebra:
-            await self._child("zebra")
-            await _resolve_via_default(await self._connected("zebra"))
+            await self._start_daemon("zebra")
+            await _resolve_via_default(await self._connect_to("zebra"))
         if settings.vpn is not None:
             await self._assign_vni(settings.vpn)
         if settings.bfd is not None:
-            await self._child("bfdd")
-            self._bfdd = await self._connected("bfdd")
+            await self._start_daemon("bfdd")
+            self._bfdd = await self._connect_to("bfdd")
         flags = (*(() if settings.vpn else ("-n",)), *(() if with_zebra else ("-Z",)))
-        await self._child("bgpd", *flags, *(() if settings.passive else ("-p", "0")))
-        self._bgpd = await self._connected("bgpd")
+        await self._start_daemon("bgpd", *flags, *(() if settings.passive else ("-p", "0")))
+        self._bgpd = await self._connect_to("bgpd")
 
     async def _assign_vni(self, vpn: Vpn) -> None:
         """Tell zebra the VNI of the VRF. In FRR 10, only mgmtd accepts zebra's configuration."""
         lines = (f"vrf {vpn.vrf}", f"vni {vpn.vni} prefix-routes-only")
         try:
-            with contextlib.closing(await self._connected("zebra")) as zebra:
+            with contextlib.closing(await self._connect_to("zebra")) as zebra:
                 await zebra.configure(lines)
         except VtyError as error:
             if "Unknown command" not in str(error):
                 raise
-            await self._child("mgmtd")
-            with contextlib.closing(await self._connected("mgmtd")) as mgmtd:
+            await self._start_daemon("mgmtd")
+            with contextlib.closing(await self._connect_to("mgmtd")) as mgmtd:
                 await mgmtd.configure(lines)
 
-    async def _child(self, name: str, *arguments: str) -> None:
+    async def _start_daemon(self, name: str, *arguments: str) -> None:
         directory = self._directory
         self._children[name] = await asyncio.create_subprocess_exec(
             self._programs / name,
@@ -255,7 +255,7 @@ class Engine:
             process_group=0,  # the speaker stops the daemons in a fixed order
         )
 
-    async def _connected(self, name: str) -> Vty:
+    async def _connect_to(self, name: str) -> Vty:
         deadline = asyncio.get_running_loop().time() + _START_SECONDS
         while True:
             try:
@@ -301,7 +301,7 @@ async def _resolve_via_default(zebra: Vty) -> None:
         zebra.close()
 
 
-async def _shown(vty: Vty | None, command: str) -> Any:
+async def _show_json(vty: Vty | None, command: str) -> Any:
     if vty is None:
         return {}
     try:

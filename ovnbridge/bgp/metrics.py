@@ -43,7 +43,7 @@ async def publish(metrics: Metrics, engine: Engine, node: str) -> None:
         labels = ("node", "peer", "type")
         samples = _messages(peers, node, end)
         await metrics.family(f"{_PREFIX}_bgp_peer_{direction}_messages", f"Messages {direction}", labels, samples)
-    await _bfd(metrics, await engine.bfd_peers(), node)
+    await _publish_bfd(metrics, await engine.bfd_peers(), node)
 
 
 async def _peers(engine: Engine) -> dict[str, Any]:
@@ -65,7 +65,7 @@ def _messages(peers: Mapping[str, Any], node: str, end: str) -> Iterator[_Sample
             yield (node, address, kind), float(counts.get(f"{name}{end}", 0))
 
 
-async def _bfd(metrics: Metrics, peers: Sequence[Mapping[str, Any]], node: str) -> None:
+async def _publish_bfd(metrics: Metrics, peers: Sequence[Mapping[str, Any]], node: str) -> None:
     if not peers:
         return
     for name, doc, value in (

@@ -110,12 +110,12 @@ class KubernetesAccess:
                 if self._clock() >= until:
                     body = await self._connection.request("GET", NAMESPACE.path(""))
                     names = (namespace["metadata"]["name"] for namespace in msgspec.json.decode(body)["items"])
-                    namespaces = await self._permitted(user, names)
+                    namespaces = await self._permitted_namespaces(user, names)
                     _remember(self._searches, identity, (self._clock() + _SEARCH_SECONDS, namespaces))
                     return namespaces
-        return await self._permitted(user, namespaces)
+        return await self._permitted_namespaces(user, namespaces)
 
-    async def _permitted(self, user: Mapping[str, Any], namespaces: Iterable[str]) -> frozenset[str]:
+    async def _permitted_namespaces(self, user: Mapping[str, Any], namespaces: Iterable[str]) -> frozenset[str]:
         names = list(namespaces)
         answers = await asyncio.gather(*(self._is_allowed(user, name) for name in names))
         return frozenset(name for name, answer in zip(names, answers) if answer)

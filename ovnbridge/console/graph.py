@@ -151,7 +151,7 @@ def _item(kind: str, key: str, *details: tuple[str, object], **fields: Any) -> I
     return Item(id=f"{kind} {key}", kind=kind, name=name, namespace=namespace, details=shown, **fields)
 
 
-def _joined(*texts: str) -> str:
+def _comma_list(*texts: str) -> str:
     return ", ".join(filter(None, texts))
 
 
@@ -164,13 +164,13 @@ def _vpcs(topology: Topology) -> Iterator[Item]:
             ("Static route", f"{route.cidr} via {route.next_hop_ip}") for route in spec.static_routes[:_MOST_RULES]
         )
         summary = "default VPC" if name == topology.default_vpc else ""
-        yield _item("Vpc", name, ("Namespaces", _joined(*spec.namespaces)), *routes, summary=summary)
+        yield _item("Vpc", name, ("Namespaces", _comma_list(*spec.namespaces)), *routes, summary=summary)
 
 
 def _provider_networks(facts: Facts, roots: dict[str, str]) -> Iterator[Item]:
     for name, network in sorted(facts.all("ProviderNetwork").items()):
         status = network.status
-        nodes = ("Ready nodes", len(status.ready_nodes)), ("Nodes not ready", _joined(*status.not_ready_nodes))
+        nodes = ("Ready nodes", len(status.ready_nodes)), ("Nodes not ready", _comma_list(*status.not_ready_nodes))
         yield _item("ProviderNetwork", name, *nodes, summary=network.spec.default_interface)
     if _OTHER_NETWORKS in roots.values():
         yield Item(id=_OTHER_NETWORKS, kind="Networks", name="outside OVN")
@@ -211,8 +211,8 @@ def _gateways(facts: Facts) -> Iterator[Item]:
         yield _item("VpcNatGateway", name, *details, summary=gateway.status.lan_ip or gateway.spec.lan_ip)
     for key, gateway in sorted(facts.all("VpcEgressGateway").items()):
         status = gateway.status
-        details = ("Internal addresses", _joined(*status.internal_ips)), ("Replicas", gateway.spec.replicas)
-        yield _item("VpcEgressGateway", key, *details, summary=_joined(*status.external_ips))
+        details = ("Internal addresses", _comma_list(*status.internal_ips)), ("Replicas", gateway.spec.replicas)
+        yield _item("VpcEgressGateway", key, *details, summary=_comma_list(*status.external_ips))
 
 
 def _ovn_eips(topology: Topology, facts: Facts) -> Iterator[Item]:
@@ -225,7 +225,7 @@ def _ovn_eips(topology: Topology, facts: Facts) -> Iterator[Item]:
         rules = (("Translation", text) for text in of_object(topology.state, "OvnEip", name)[:_MOST_RULES])
         parent = f"Vpc {vpcs[name]}" if vpcs.get(name) else f"Subnet {eip.spec.external_subnet}"
         details = ("Type", eip.spec.type), ("External subnet", eip.spec.external_subnet), *rules
-        yield _item("OvnEip", name, *details, parent=parent, summary=_joined(eip.status.v4_ip, eip.status.v6_ip))
+        yield _item("OvnEip", name, *details, parent=parent, summary=_comma_list(eip.status.v4_ip, eip.status.v6_ip))
 
 
 def _iptables_eips(facts: Facts) -> Iterator[Item]:
@@ -242,7 +242,7 @@ def _nodes(topology: Topology) -> Iterator[Item]:
     for name, end in topology.nodes.items():
         port = topology.ports.get(node_port_name(name))
         parent = f"Subnet {port.switch}" if port is not None else ""
-        yield _item("Node", name, parent=parent, summary=_joined(*end.addresses))
+        yield _item("Node", name, parent=parent, summary=_comma_list(*end.addresses))
 
 
 def _workloads(topology: Topology, facts: Facts) -> Iterator[Item]:
@@ -273,12 +273,12 @@ def _services_and_policies(facts: Facts, items: Sequence[Item]) -> Iterator[Item
     for key, service in sorted(facts.all("Service").items()):
         spec = service.spec
         selector = LabelSelector(match_labels=service.spec.selector)
-        ports = _joined(*(f"{port.protocol.lower()}/{port.port}" for port in spec.ports or ()))
-        addresses = _joined(*cluster_addresses(service), *outer_addresses(service))
+        ports = _comma_list(*(f"{port.protocol.lower()}/{port.port}" for port in spec.ports or ()))
+        addresses = _comma_list(*cluster_addresses(service), *outer_addresses(service))
         selects = selected(service.metadata.namespace, selector) if spec.selector else ()
         yield _item("Service", key, ("Type", spec.type), ("Ports", ports), summary=addresses, selects=selects)
     for key, policy in sorted(facts.all("NetworkPolicy").items()):
-        isolates = _joined(*("ingress" if way is INGRESS else "egress" for way, _ in directions(policy)))
+        isolates = _comma_list(*("ingress" if way is INGRESS else "egress" for way, _ in directions(policy)))
         selects = selected(policy.metadata.namespace, policy.spec.pod_selector or LabelSelector())
         yield _item("NetworkPolicy", key, ("Isolates", isolates), selects=selects)
     for kind in _CLUSTER_POLICIES:

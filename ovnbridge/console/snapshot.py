@@ -132,11 +132,11 @@ class Snapshots:
 
     async def get(self, freshness: Freshness = FOR_VIEWS) -> Snapshot:
         """Return a snapshot that is fresh enough, taking one if necessary. Raises InputError."""
-        snapshot = self._usable(freshness)
+        snapshot = self._latest_if_fresh(freshness)
         if snapshot is not None:
             return snapshot
         async with self._lock:
-            snapshot = self._usable(freshness)  # Another request may have taken one meanwhile.
+            snapshot = self._latest_if_fresh(freshness)  # Another request may have taken one meanwhile.
             if snapshot is None:
                 snapshot = await asyncio.get_running_loop().run_in_executor(self._worker, self._take)
         return snapshot
@@ -156,7 +156,7 @@ class Snapshots:
         """Drop the computations that have not begun."""
         self._worker.shutdown(wait=False, cancel_futures=True)
 
-    def _usable(self, freshness: Freshness) -> Snapshot | None:
+    def _latest_if_fresh(self, freshness: Freshness) -> Snapshot | None:
         fresh = time.monotonic() - self._finished < max(freshness.seconds, freshness.factor * self._cost)
         return self._latest if fresh or not self.live else None
 

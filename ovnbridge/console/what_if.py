@@ -118,7 +118,7 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
             raise InputError(f"the cluster has no {policy.kind.resource.kind} {policy.key} to delete")
     keys = {policy.key for policy in policies}
     subjects = _subjects(state, keys)
-    with _applied(state, policies, delete=question.delete):
+    with _with_policies(state, policies, delete=question.delete):
         replay = Replay(state)
         warnings = list(_warnings(state, policies))
         subjects |= _subjects(state, keys)
@@ -225,7 +225,7 @@ def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Ite
 
 
 @contextlib.contextmanager
-def _applied(state: ControllerState, policies: Sequence[_Policy], *, delete: bool) -> Iterator[None]:
+def _with_policies(state: ControllerState, policies: Sequence[_Policy], *, delete: bool) -> Iterator[None]:
     before = [state.world.get(policy.kind.resource.kind, policy.key) for policy in policies]
     try:
         for policy in policies:

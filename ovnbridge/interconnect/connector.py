@@ -90,8 +90,8 @@ class Interconnector:
         log.info("connecting with other clusters", zone=config.zone, databases=config.northbound)
         async with contextlib.AsyncExitStack() as stack:
             for work in (north.run(), south.run()):
-                await stack.enter_async_context(_running(work))
-            async with _running(self._run_ovn_ic(config)):
+                await stack.enter_async_context(_in_background(work))
+            async with _in_background(self._run_ovn_ic(config)):
                 now: Configuration | None = config
                 while now is not None and _same_databases(now, config):
                     self._changed.clear()
@@ -164,7 +164,7 @@ def _same_databases(first: Configuration, second: Configuration) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def _running(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+async def _in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
     task = asyncio.create_task(work)
     try:
         yield

@@ -256,7 +256,7 @@ class OvnMonitor:
         await metrics.family("kube_ovn_logical_switch_port_binding", "A port of a switch", labels, of_switch)
         labels = ("hostname", "uuid", "name", "chassis", "logical_switch_name", "datapath", "port_binding",
                   "mac_address", "ip_address")  # fmt: skip
-        info = ((self._port(port, switch_of, bound, chassis), 1.0) for port in ports)
+        info = ((self._port_labels(port, switch_of, bound, chassis), 1.0) for port in ports)
         await metrics.family("kube_ovn_logical_switch_port_info", "Chassis and addresses of a port", labels, info)
         keys = (
             (
@@ -269,7 +269,7 @@ class OvnMonitor:
         labels = ("hostname", "uuid", "logical_switch_name", "port_name")
         await metrics.family("kube_ovn_logical_switch_port_tunnel_key", "Tunnel key of a port", labels, keys)
 
-    def _port(
+    def _port_labels(
         self, port: Row, switch_of: Mapping[str, str], bound: Mapping[str, Row], chassis: Mapping[str, str]
     ) -> tuple[str, ...]:
         binding: Mapping[str, Any] = bound.get(port["name"], {})

@@ -155,9 +155,9 @@ class SwitchMonitor:
         with_pod = ("hostname", "interfaceName", "pod_name", "pod_namespace")
         for name, key in _STATISTICS.items():
             doc = f"{key} of an interface"
-            await metrics.family(f"kube_ovn_interface_{name}", doc, with_pod, self._counted(rows, key))
+            await metrics.family(f"kube_ovn_interface_{name}", doc, with_pod, self._statistic_samples(rows, key))
 
-    def _counted(self, rows: Iterable[Row], key: str) -> Iterator[Sample]:
+    def _statistic_samples(self, rows: Iterable[Row], key: str) -> Iterator[Sample]:
         for row in rows:
             ids = row["external_ids"]
             pod = (ids.get("pod_name", ""), ids.get("pod_namespace", ""))

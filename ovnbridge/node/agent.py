@@ -174,7 +174,7 @@ class Agent:
             mtu=lambda: self.host.mtu,
             limits=options.limits,
             detect_conflicts=options.detect_conflicts,
-            waited=self._waited,
+            waited=self._count_wait,
             collect=lambda: self.collector.ask(),
             connected=self._connected,
             refusal=lambda: self._chain_problem() or "",
@@ -291,7 +291,7 @@ class Agent:
         others = install.install_standard_plugins(directory)
         log.info("cni plug-in installed", directory=str(directory), written=written, others=others)
 
-    def _waited(self, kind: str, seconds: float) -> None:
+    def _count_wait(self, kind: str, seconds: float) -> None:
         if name := _WAITS.get(kind):
             self._metrics.count(name, f"Seconds that CNI requests waited for: {kind}", self._node, by=seconds)
         if phase := _PHASES.get(kind):

@@ -102,7 +102,7 @@ class ClusterView:
             return obj if self._is_local(obj) else None
         if isinstance(obj, Subnet):
             status = SubnetStatus(
-                conditions=tuple(c for c in obj.status.conditions if c.type == "Validated"),
+                conditions=tuple(condition for condition in obj.status.conditions if condition.type == "Validated"),
                 u2o_interconnection_mac=obj.status.u2o_interconnection_mac,
                 activate_gateway=obj.status.activate_gateway,
                 nat_outgoing_policy_rules=obj.status.nat_outgoing_policy_rules,

@@ -98,7 +98,7 @@ class Host:
         """Reconcile until cancelled."""
         await self._switch.synced()
         await asyncio.gather(self._cluster.node_synced.wait(), self._cluster.subnets_synced.wait())
-        with snapshot.watching(self._concerned, self._dirty.set):
+        with snapshot.watching(self._is_relevant, self._dirty.set):
             await self._reconcile_loop()
 
     async def _reconcile_loop(self) -> None:
@@ -128,7 +128,7 @@ class Host:
         ):
             self._dirty.set()
 
-    def _concerned(self, data: bytes) -> bool:
+    def _is_relevant(self, data: bytes) -> bool:
         return snapshot.concerns_host(data, self._watched, self._machine.links)
 
     async def node_port_served(self, *, timeout: float) -> None:

@@ -147,5 +147,7 @@ def valid_link_name(name: str) -> bool:
     return (
         0 < len(name.encode()) <= _LINK_NAME_LIMIT
         and name not in (".", "..")
-        and not any(c == "/" or c == ":" or c.isspace() or c == "\0" for c in name)
+        and not any(
+            character == "/" or character == ":" or character.isspace() or character == "\0" for character in name
+        )
     )

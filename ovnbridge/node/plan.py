@@ -93,7 +93,7 @@ class NodePort(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def ips(self) -> tuple[str, ...]:
         """The addresses without prefix lengths."""
-        return tuple(a.partition("/")[0] for a in self.addresses)
+        return tuple(address.partition("/")[0] for address in self.addresses)
 
 
 def tunnel_mtu(link_mtu: int, network_type: str, encap_ip: str, *, encrypted: bool = False) -> int:
@@ -257,7 +257,7 @@ def link_local(mac: str) -> str:
 
 def validated(subnet: Subnet) -> bool:
     """Return whether the controller accepted the subnet."""
-    return any(c.type == "Validated" and c.status == "True" for c in subnet.status.conditions)
+    return any(condition.type == "Validated" and condition.status == "True" for condition in subnet.status.conditions)
 
 
 def routed_cidrs(subnets: Iterable[Subnet], *, cluster_router: str) -> list[str]:
@@ -284,7 +284,7 @@ def host_routes(cidrs: Iterable[str], port: NodePort, node: Node, *, local_ips: 
     """Return the desired routes on `ovn0`."""
     node_ips = internal_ips(node)
     local = frozenset(local_ips)
-    join = {str(ipaddress.ip_interface(a).network): ipaddress.ip_interface(a) for a in port.addresses}
+    join = {str(ipaddress.ip_interface(text).network): ipaddress.ip_interface(text) for text in port.addresses}
     gateways = {_version(gateway): gateway for gateway in port.gateways}
     routes = [
         HostRoute(

@@ -155,7 +155,7 @@ class Reporter:
             "message": message,
             "lastHeartbeatTime": now,
         }
-        known = {c.type: c.status for c in node.status.conditions or ()}
+        known = {condition.type: condition.status for condition in node.status.conditions or ()}
         if known.get("NetworkUnavailable") != status:
             condition["lastTransitionTime"] = now
         return await self._patch_node({"status": {"conditions": [condition]}}, subresource="status", kind="strategic")

@@ -171,10 +171,10 @@ async def _plan(values: argparse.Namespace) -> Result[Any]:
 async def _explain(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
         return Result(node_report.explained(await _node_rows(values), values.what, values.name), _explanation_lines)
-    return Result(await _explained(values), _explanation_lines)
+    return Result(await _explanations(values), _explanation_lines)
 
 
-async def _explained(values: argparse.Namespace) -> list[dict[str, Any]]:
+async def _explanations(values: argparse.Namespace) -> list[dict[str, Any]]:
     state, notes, settings = await loading.read_state(values)
     await dry_run(state, compile_options(settings))
     kind = find_kind(values.what)

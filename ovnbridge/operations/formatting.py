@@ -68,11 +68,11 @@ def plain(value: Any) -> Any:
     if isinstance(value, Ref):
         return f"{value.table}:{key_text(value.key)}"
     if isinstance(value, frozenset | set):
-        return sorted((plain(v) for v in value), key=str)
+        return sorted((plain(entry) for entry in value), key=str)
     if isinstance(value, Mapping):
-        return {str(k): plain(v) for k, v in sorted(value.items())}
+        return {str(name): plain(entry) for name, entry in sorted(value.items())}
     if isinstance(value, list | tuple):
-        return [plain(v) for v in value]
+        return [plain(entry) for entry in value]
     return msgspec.to_builtins(value) if isinstance(value, msgspec.Struct) else value
 
 
@@ -92,7 +92,9 @@ def change_text(state: ControllerState, change: Change) -> str:
     """Describe the change to an existing row. Returns "" for an insert or a delete."""
     if isinstance(change, Update):
         before = named(state, change.before)
-        return "; ".join(f"{name}: {_short(before.get(name))} → {_short(v)}" for name, v in change.columns.items())
+        return "; ".join(
+            f"{name}: {_short(before.get(name))} → {_short(value)}" for name, value in change.columns.items()
+        )
     if isinstance(change, Mutate):
         sides = (("add", change.add), ("remove", named(state, change.remove)))
         return f"{change.column}: {', '.join(f'{verb} {_short(values)}' for verb, values in sides if values)}"

@@ -102,7 +102,9 @@ def daemon(pod: Mapping[str, Any]) -> Daemon:
         state = container.get("state", {}).get("waiting")
         if state is not None:
             waiting.append(f"{state.get('reason', 'waiting')} {state.get('message', '')}".strip())
-    ready = any(c["type"] == "Ready" and c["status"] == "True" for c in status.get("conditions", ()))
+    ready = any(
+        condition["type"] == "Ready" and condition["status"] == "True" for condition in status.get("conditions", ())
+    )
     problem = ""
     if not ready:
         problem = "; ".join(waiting) or f"{status.get('phase', 'Pending')}, not ready"
@@ -146,12 +148,12 @@ def summary(
     facts: Facts, daemons: Sequence[Daemon], happened: Sequence[Happened], findings: Sequence[Finding]
 ) -> Status:
     """Combine the snapshot, pods, events and findings into a `Status`."""
-    wrong = (*_missing_daemons(daemons), *(d for d in daemons if d.problem))
+    wrong = (*_missing_daemons(daemons), *(entry for entry in daemons if entry.problem))
     actionable = tuple(finding for finding in findings if finding.severity != "note")
     return Status(
         well=not wrong and not actionable,
-        parts={name: _count({d.pod: not d.problem for d in daemons if d.part == part}) for part, name in PARTS.items()
-               if any(d.part == part for d in daemons)},
+        parts={name: _count({entry.pod: not entry.problem for entry in daemons if entry.part == part}) for part, name in PARTS.items()
+               if any(entry.part == part for entry in daemons)},
         nodes=_count({name: _is_ready(node) for name, node in facts.all("Node").items()}),
         chassis=_count_healthy(facts, "agent", ("ovn-controller", "ovs")),
         probes=_count_healthy(facts, "pinger", ("cluster",)),
@@ -217,11 +219,11 @@ def screen(
 
 def _missing_daemons(daemons: Iterable[Daemon]) -> Iterator[Daemon]:
     """Yield the required components that have no pod. A lab runs all of them as processes, and yields none."""
-    there = {d.part for d in daemons}
-    if os.environ.get("OVN_DB_EXTERNAL", "").lower() == "true" and there:
-        there.add("ovn-central")  # its pods are in the management cluster
-    if there:
-        yield from (Daemon(part, "", "", "no pod exists") for part in PARTS if part in _NECESSARY - there)
+    present = {entry.part for entry in daemons}
+    if os.environ.get("OVN_DB_EXTERNAL", "").lower() == "true" and present:
+        present.add("ovn-central")  # its pods are in the management cluster
+    if present:
+        yield from (Daemon(part, "", "", "no pod exists") for part in PARTS if part in _NECESSARY - present)
 
 
 def _count(good: Mapping[str, bool]) -> Count:
@@ -229,7 +231,7 @@ def _count(good: Mapping[str, bool]) -> Count:
 
 
 def _is_ready(node: Node) -> bool:
-    return any(c.type == "Ready" and c.status == "True" for c in node.status.conditions or ())
+    return any(condition.type == "Ready" and condition.status == "True" for condition in node.status.conditions or ())
 
 
 def _count_healthy(facts: Facts, role: str, subjects: Sequence[str]) -> Count:

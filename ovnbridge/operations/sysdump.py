@@ -132,18 +132,18 @@ class _Collector:
         (self._place / OBJECTS).mkdir()
         # Read objects and databases concurrently: changes between the reads would appear as drift in `plan`.
         await asyncio.gather(
-            self._part("OVN NB", self._dump_database("OVN_Northbound", self._sources.nb, NB)),
-            self._part("OVN SB", self._dump_database("OVN_Southbound", self._sources.sb, SB)),
-            self._part("Kubernetes objects", self._from_kubernetes()),
+            self._collect_part("OVN NB", self._dump_database("OVN_Northbound", self._sources.nb, NB)),
+            self._collect_part("OVN SB", self._dump_database("OVN_Southbound", self._sources.sb, SB)),
+            self._collect_part("Kubernetes objects", self._from_kubernetes()),
         )
-        await self._part("versions", self._dump_versions())
+        await self._collect_part("versions", self._dump_versions())
         for command in ("status", "doctor"):
-            await self._part(f"{command}.txt", self._output_of(command))
+            await self._collect_part(f"{command}.txt", self._output_of(command))
         if self._missing:
             self._write(MISSING, "".join(f"{line}\n" for line in self._missing).encode())
         return self._missing
 
-    async def _part(self, name: str, work: Awaitable[None]) -> None:
+    async def _collect_part(self, name: str, work: Awaitable[None]) -> None:
         try:
             await work
         except ApiError as error:
@@ -171,10 +171,10 @@ class _Collector:
         connection = await open_connection(self._values.kubeconfig)
         try:
             for kind in FEATURES.kinds:
-                await self._part(kind.resource.plural, self._dump_kind(connection, kind))
-            await self._part("events", self._dump_events(connection))
-            await self._part("flow records", self._dump_flows(connection))
-            await self._part("logs", self._dump_logs(connection))
+                await self._collect_part(kind.resource.plural, self._dump_kind(connection, kind))
+            await self._collect_part("events", self._dump_events(connection))
+            await self._collect_part("flow records", self._dump_flows(connection))
+            await self._collect_part("logs", self._dump_logs(connection))
             self._write("kubernetes-version.json", await connection.request("GET", "/version", timeout=_SECONDS))
         finally:
             await connection.close()
@@ -252,7 +252,7 @@ class _Collector:
             query = {**params, "previous": "true"} if previous else params
             self._write(file, await connection.request("GET", path, params=query, timeout=_SECONDS))
 
-        await self._part(file, read())
+        await self._collect_part(file, read())
 
     async def _dump_versions(self) -> None:
         lines = [f"ovnbridge {__version__}", f"Python {sys.version.split()[0]}"]

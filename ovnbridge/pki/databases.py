@@ -173,7 +173,7 @@ class DatabaseCertificates:
             log.warning("database CA added", advice=f"refresh every copy of the Secret {_TLS_SECRET}")
         elif wanted == content:
             return secret
-        stored = await self._secrets.put(_TLS_SECRET, wanted, secret, made=_made(secret))
+        stored = await self._secrets.put(_TLS_SECRET, wanted, secret, made=_issued_at(secret))
         await self._refresh_mounts(stored)
         return stored
 
@@ -249,9 +249,9 @@ def _timestamp() -> str:
     return datetime.fromtimestamp(time.time(), UTC).isoformat(timespec="seconds")
 
 
-def _made(secret: dict[str, Any]) -> str:
+def _issued_at(secret: dict[str, Any]) -> str:
     return str(_annotations(secret).get(_MADE) or secret["metadata"]["creationTimestamp"])
 
 
 def _age(secret: dict[str, Any]) -> timedelta:
-    return datetime.now(UTC) - datetime.fromisoformat(_made(secret))
+    return datetime.now(UTC) - datetime.fromisoformat(_issued_at(secret))

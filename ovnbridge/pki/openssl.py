@@ -103,17 +103,17 @@ def requested_name(request: bytes) -> str:
 
 def is_issued_to(certificate: Path, name: str) -> bool:
     """Return whether a certificate is readable and its subject is exactly `CN=name`. Does not raise."""
-    return _try("x509", "-in", certificate, *_PRINT_SUBJECT) == f"subject=CN={name}"
+    return _try_openssl("x509", "-in", certificate, *_PRINT_SUBJECT) == f"subject=CN={name}"
 
 
 def is_signed_by(certificate: Path, ca: Path) -> bool:
     """Return whether a certificate is valid now and signed by this CA. Does not raise."""
-    return _try("verify", "-CAfile", ca, certificate) is not None
+    return _try_openssl("verify", "-CAfile", ca, certificate) is not None
 
 
 def outlasts(certificate: Path, seconds: int) -> bool:
     """Return whether a certificate is readable and does not expire within `seconds`. Does not raise."""
-    return _try("x509", "-in", certificate, "-noout", "-checkend", str(seconds)) is not None
+    return _try_openssl("x509", "-in", certificate, "-noout", "-checkend", str(seconds)) is not None
 
 
 def validity(certificate: Path) -> tuple[float, float]:
@@ -123,7 +123,7 @@ def validity(certificate: Path) -> tuple[float, float]:
     return begin, end
 
 
-def _try(*arguments: str | Path) -> str | None:
+def _try_openssl(*arguments: str | Path) -> str | None:
     try:
         return _openssl(*arguments)
     except CertificateError:

@@ -36,7 +36,7 @@ async def make_key_pair(names: tuple[str, ...]) -> KeyPair:
 async def shared_key_pair(connection: Connection, namespace: str, secret: str, names: tuple[str, ...]) -> KeyPair:
     """Return the key pair in the Secret, creating it if necessary. Raises ApiError, CertificateError."""
     try:
-        return _stored(await connection.get(SECRET, namespace, secret))
+        return _key_pair_of(await connection.get(SECRET, namespace, secret))
     except ApiError as error:
         if error.status != 404:
             raise
@@ -56,11 +56,11 @@ async def shared_key_pair(connection: Connection, namespace: str, secret: str, n
     except ApiError as error:
         if error.status != 409:
             raise
-        return _stored(await connection.get(SECRET, namespace, secret))  # another replica was faster
+        return _key_pair_of(await connection.get(SECRET, namespace, secret))  # another replica was faster
     return made
 
 
-def _stored(secret: dict[str, Any]) -> KeyPair:
+def _key_pair_of(secret: dict[str, Any]) -> KeyPair:
     data = secret.get("data") or {}
     try:
         return KeyPair(base64.b64decode(data["tls.crt"]), base64.b64decode(data["tls.key"]))

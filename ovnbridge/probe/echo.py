@@ -73,19 +73,19 @@ async def echoes(address: str, *, count: int = 3, seconds: float = 1.0) -> Echoe
                     sock.sendto(packets.echo_request(version, identifier, sequence), (address, 0))
                 except OSError:  # no route, or an unreachable neighbour: count it as lost
                     continue
-                if await _answered(sock, event, version, None if by_kernel else identifier, sequence, seconds):
+                if await _wait_for_reply(sock, event, version, None if by_kernel else identifier, sequence, seconds):
                     times.append((asyncio.get_running_loop().time() - began) * 1000)
     return Echoes(count, tuple(times))
 
 
-async def _answered(
+async def _wait_for_reply(
     sock: socket.socket, event: asyncio.Event, version: int, identifier: int | None, sequence: int, seconds: float
 ) -> bool:
     try:
         async with asyncio.timeout(seconds):
             while True:
                 event.clear()
-                while (packet := _received(sock)) is not None:
+                while (packet := _receive(sock)) is not None:
                     if _is_answer(version, packet, identifier, sequence):
                         return True
                 await event.wait()
@@ -93,7 +93,7 @@ async def _answered(
         return False
 
 
-def _received(sock: socket.socket) -> bytes | None:
+def _receive(sock: socket.socket) -> bytes | None:
     try:
         return sock.recv(2048)
     except OSError:  # no packet is queued, or an ICMP error arrived for the request

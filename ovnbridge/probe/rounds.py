@@ -62,12 +62,12 @@ class Prober:
         """Run all probes of a plan. Returns a message for each failure."""
         api_server, internal_name, external_name, pods, nodes, external, ports = await asyncio.gather(
             self._probe("apiserver", "the API server", self._ask_api_server(), 10.0),
-            self._name("internal_dns", plan.internal_name),
-            self._name("external_dns", plan.external_name),
-            self._each(plan.pods, self._pod, spread),
-            self._each(plan.nodes, self._node, spread),
-            self._each(plan.external, self._external, spread),
-            self._each((*plan.ports, *plan.check_ports), self._port, spread),
+            self._probe_name("internal_dns", plan.internal_name),
+            self._probe_name("external_dns", plan.external_name),
+            self._probe_each(plan.pods, self._probe_pod, spread),
+            self._probe_each(plan.nodes, self._probe_node, spread),
+            self._probe_each(plan.external, self._probe_external, spread),
+            self._probe_each((*plan.ports, *plan.check_ports), self._probe_port, spread),
         )
         self.unreached = [*api_server, *pods, *nodes]
         return [*api_server, *internal_name, *external_name, *pods, *nodes, *external, *ports]
@@ -79,7 +79,9 @@ class Prober:
         except ApiError as error:
             raise OSError(str(error)) from error
 
-    async def _each(self, targets: Sequence[T], ask: Callable[[T], Awaitable[str | None]], spread: float) -> list[str]:
+    async def _probe_each(
+        self, targets: Sequence[T], ask: Callable[[T], Awaitable[str | None]], spread: float
+    ) -> list[str]:
         allowed = asyncio.Semaphore(AT_ONCE)
 
         async def ask_in_turn(target: T) -> str | None:
@@ -89,7 +91,7 @@ class Prober:
 
         return [problem for problem in await asyncio.gather(*map(ask_in_turn, targets)) if problem]
 
-    async def _name(self, metric: str, name: str) -> list[str]:
+    async def _probe_name(self, metric: str, name: str) -> list[str]:
         return await self._probe(metric, f"the name {name}", answers.name(name), 10.0) if name else []
 
     async def _probe(self, metric: str, subject: str, request: Awaitable[object], seconds: float) -> list[str]:
@@ -102,7 +104,7 @@ class Prober:
         self._metrics.observe(f"pinger_{metric}_latency_ms", f"Latency of {metric} in ms", took, labels, _LATENCY)
         return []
 
-    async def _pod(self, target: Target) -> str | None:
+    async def _probe_pod(self, target: Target) -> str | None:
         labels = {
             "src_node_name": self._here.node,
             "src_node_ip": self._here.node_ip,
@@ -113,7 +115,7 @@ class Prober:
         }
         return await self._ping("pod", f"pod {target.address} on {target.node}", target.address, labels)
 
-    async def _node(self, target: Target) -> str | None:
+    async def _probe_node(self, target: Target) -> str | None:
         labels = {
             "src_node_name": self._here.node,
             "src_node_ip": self._here.node_ip,
@@ -123,7 +125,7 @@ class Prober:
         }
         return await self._ping("node", f"node {target.node} ({target.address})", target.address, labels)
 
-    async def _external(self, address: str) -> str | None:
+    async def _probe_external(self, address: str) -> str | None:
         labels = {
             "src_node_name": self._here.node,
             "src_node_ip": self._here.node_ip,
@@ -145,7 +147,7 @@ class Prober:
             self._metrics.count(f"{name}_count_total", "Echo requests sent", labels, result.sent)
         return f"{subject} answered {len(result.times)} of {result.sent} pings" if result.lost else None
 
-    async def _port(self, port: Port) -> str | None:
+    async def _probe_port(self, port: Port) -> str | None:
         ask = answers.tcp if port.protocol == "tcp" else answers.udp
         took = await answers.timed(ask(port.address, port.port), 3.0)
         return f"{port} does not answer" if took is None else None

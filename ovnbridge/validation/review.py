@@ -113,7 +113,7 @@ def _status(submitted: dict[str, Any], problems: tuple[Denial, ...]) -> dict[str
     """Return a Status in the format of the API server's own validation, with one cause per error."""
     code = problems[0].code
     message = "; ".join(map(str, problems))[:_LONGEST]
-    causes = [{"field": p.field, "message": p.message[:_LONGEST]} for p in problems[:50]]
+    causes = [{"field": problem.field, "message": problem.message[:_LONGEST]} for problem in problems[:50]]
     kind = _kind(submitted)
     return {
         "status": "Failure",

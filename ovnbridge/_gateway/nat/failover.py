@@ -110,7 +110,7 @@ class NatFailover:
             self._settings = config.plan.failover
             self._daemon.follow(_sync_ends(config))
             self._input_changed.set()
-            await self._hold(moved=False)
+            await self._hold_addresses(moved=False)
 
     def status(self) -> ReplicaStatus:
         """Return this replica's role, and what keeps it from taking over without a loss."""
@@ -132,12 +132,12 @@ class NatFailover:
                 while True:
                     await self._roles_changed.wait()
                     self._roles_changed.clear()
-                    await self._hold(moved=True)
+                    await self._hold_addresses(moved=True)
         finally:
             self._own = self._own._replace(active=False, leaving=True)
             self._send()
             self._heartbeats.close()
-            await self._hold(moved=False)
+            await self._hold_addresses(moved=False)
 
     @property
     def _detection_seconds(self) -> float:
@@ -185,7 +185,7 @@ class NatFailover:
         state = self._own._replace(uplink=has_uplink, preferred=self._config.plan.own.preferred)
         return decide(state, heard, starting=starting)
 
-    async def _hold(self, *, moved: bool) -> None:
+    async def _hold_addresses(self, *, moved: bool) -> None:
         if self._own.active:
             await wait_for_event(self._sync.committed, _COMMIT_SECONDS)
         await self._addresses.follow(held_addresses(self._config, active=self._own.active), moved=moved)

@@ -59,12 +59,12 @@ def build(wanted: Wanted, interfaces: Interfaces) -> Ruleset:
         if rule.kind == DNAT:
             targets[rule.external, rule.protocol, rule.external_port].add(f"{rule.internal} . {rule.internal_port}")
     chains = {
-        "arriving": _arriving(wanted.classes(), interfaces),
+        "arriving": _arrival_rules(wanted.classes(), interfaces),
         "destination": _destination(targets),
         "local": _local(wanted.plan, interfaces.inner),
-        "forwarding": _forwarding(interfaces.inner, interfaces.outer),
+        "forwarding": _forward_rules(interfaces.inner, interfaces.outer),
         "source": _source(wanted, interfaces.inner, interfaces.outer),
-        "leaving": _leaving(wanted.classes(), interfaces),
+        "leaving": _departure_rules(wanted.classes(), interfaces),
     }
     return Ruleset({name: list(rules) for name, rules in chains.items()}, _elements(wanted, targets))
 
@@ -91,7 +91,7 @@ def _elements(wanted: Wanted, targets: _Targets) -> dict[str, dict[str, str]]:
     return elements
 
 
-def _arriving(classes: list[Class], interfaces: Interfaces) -> Iterator[str]:
+def _arrival_rules(classes: list[Class], interfaces: Interfaces) -> Iterator[str]:
     yield _NEIGHBOUR_DISCOVERY
     for ip in _FAMILIES:  # The lookup counts the packet.
         yield f'iifname "{interfaces.outer}" {ip} daddr @ingress_{ip}'
@@ -107,7 +107,7 @@ def _destination(targets: _Targets) -> Iterator[str]:
         yield f"meta l4proto {{ tcp, udp }} dnat {ip} addr . port to {by_port}"
     for (host, protocol, port), backends in targets.items():
         if len(backends) > 1:
-            in_turn = f"numgen inc mod {len(backends)} map {_numbered(backends)}"
+            in_turn = f"numgen inc mod {len(backends)} map {_numbered_map(backends)}"
             yield f"{_ip(host)} daddr {host} {protocol} dport {port} dnat {_ip(host)} addr . port to {in_turn}"
 
 
@@ -123,7 +123,7 @@ def _local(plan: Plan, inner: str) -> Iterator[str]:
     yield f"udp dport {SYNC_PORT} drop"
 
 
-def _forwarding(inner: str, outer: str) -> Iterator[str]:
+def _forward_rules(inner: str, outer: str) -> Iterator[str]:
     yield "ct state invalid drop"
     yield "ct state { established, related } accept"
     # Before Linux 5.5, the postrouting hook does not know the input interface.
@@ -148,7 +148,7 @@ def _source(wanted: Wanted, inner: str, outer: str) -> Iterator[str]:
             eips_by_cidr[rule.internal].add(rule.external)
     for cidr in sorted(eips_by_cidr, key=_longest_prefix_first):
         eips = eips_by_cidr[cidr]
-        by_client = f"jhash {_ip(cidr)} saddr mod {len(eips)} seed 0x1 map {_numbered(eips)}"
+        by_client = f"jhash {_ip(cidr)} saddr mod {len(eips)} seed 0x1 map {_numbered_map(eips)}"
         yield f"{_ip(cidr)} saddr {cidr} snat {_ip(cidr)} to {by_client if len(eips) > 1 else min(eips)} fully-random"
 
 
@@ -156,11 +156,11 @@ def _longest_prefix_first(cidr: str) -> tuple[int, str]:
     return -int(cidr.partition("/")[2]), cidr
 
 
-def _numbered(values: set[str]) -> str:
+def _numbered_map(values: set[str]) -> str:
     return "{ " + ", ".join(f"{number} : {value}" for number, value in enumerate(sorted(values))) + " }"
 
 
-def _leaving(classes: list[Class], interfaces: Interfaces) -> Iterator[str]:
+def _departure_rules(classes: list[Class], interfaces: Interfaces) -> Iterator[str]:
     yield f'ct mark {_FROM_VPC} oifname "{interfaces.outer}" ct status & (snat | dnat) == 0 drop'
     yield _NEIGHBOUR_DISCOVERY
     for ip in _FAMILIES:  # The lookup counts the packet.

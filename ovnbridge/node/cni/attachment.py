@@ -197,8 +197,12 @@ def connected_routes(attachment: Attachment) -> tuple[Route, ...]:
     """Return the routes for the CNI result, in order: connected, default, additional."""
     if not attachment.ovn:
         return attachment.routes
-    connected = tuple(Route(dst=str(ipaddress.ip_network(a.cidr, strict=False))) for a in attachment.addresses)
-    defaults = tuple(Route(dst="::/0" if _version(gw) == 6 else "0.0.0.0/0", gw=gw) for gw in attachment.gateways)
+    connected = tuple(
+        Route(dst=str(ipaddress.ip_network(address.cidr, strict=False))) for address in attachment.addresses
+    )
+    defaults = tuple(
+        Route(dst="::/0" if _version(gateway) == 6 else "0.0.0.0/0", gw=gateway) for gateway in attachment.gateways
+    )
     return connected + defaults + attachment.routes
 
 
@@ -251,7 +255,9 @@ def _family_match(gateway: str, addresses: Iterable[Address]) -> tuple[str, ...]
 
 def _with_gateways(addresses: tuple[Address, ...], gateways: tuple[str, ...]) -> tuple[Address, ...]:
     by_family = {_version(gateway): gateway for gateway in gateways}
-    return tuple(Address(ip=a.ip, cidr=a.cidr, gateway=by_family.get(a.version, "")) for a in addresses)
+    return tuple(
+        Address(ip=address.ip, cidr=address.cidr, gateway=by_family.get(address.version, "")) for address in addresses
+    )
 
 
 def _mac(text: str) -> str:

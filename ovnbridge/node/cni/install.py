@@ -82,7 +82,7 @@ def install_configuration(
             target.chmod(CONFIG_MODE)
         if not cilium:
             return False
-        content = _chained(target, target.read_bytes())
+        content = _with_cilium(target, target.read_bytes())
         if content == target.read_bytes():
             return False
         _write(target, content, CONFIG_MODE)
@@ -100,11 +100,11 @@ def install_configuration(
                 lost="host ports of pods",
                 remedy=f"install containernetworking-plugins into {binaries}, delete {target}, restart this agent",
             )
-    _write(target, _chained(source, content) if cilium else content, CONFIG_MODE)
+    _write(target, _with_cilium(source, content) if cilium else content, CONFIG_MODE)
     return True
 
 
-def _chained(path: Path, content: bytes) -> bytes:
+def _with_cilium(path: Path, content: bytes) -> bytes:
     try:
         return chain.with_cilium(content)
     except ValueError as error:
@@ -116,7 +116,11 @@ def _without_missing(content: bytes, binaries: Path) -> tuple[bytes, list[str]]:
     try:
         configuration = json.loads(content)
         plugins = configuration["plugins"]
-        missing = [p["type"] for p in plugins if p["type"] == "portmap" and not (binaries / p["type"]).is_file()]
+        missing = [
+            plugin["type"]
+            for plugin in plugins
+            if plugin["type"] == "portmap" and not (binaries / plugin["type"]).is_file()
+        ]
     except (ValueError, KeyError, TypeError):
         return content, []  # a custom file: the runtime reports its errors
     if not missing:

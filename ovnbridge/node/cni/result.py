@@ -127,7 +127,7 @@ def _oldest_format(result: Result, version: str, routes: list[dict[str, str]]) -
 
 
 def _routes(result: Result) -> tuple[Route, ...]:
-    return result.routes or tuple(Route(gw=a.gateway) for a in result.addresses if a.gateway)
+    return result.routes or tuple(Route(gw=address.gateway) for address in result.addresses if address.gateway)
 
 
 def _route(route: Route) -> dict[str, str]:

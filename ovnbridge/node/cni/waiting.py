@@ -19,7 +19,7 @@ class Waiting:
         self.what = ""
         self._report = tell
         self._ends = time.monotonic() + seconds
-        self._timer = asyncio.get_running_loop().call_later(after, self._late)
+        self._timer = asyncio.get_running_loop().call_later(after, self._report_delay)
 
     @property
     def left(self) -> float:
@@ -30,6 +30,6 @@ class Waiting:
         """Cancel the timer, because the ADD has ended."""
         self._timer.cancel()
 
-    def _late(self) -> None:
+    def _report_delay(self) -> None:
         if self.what:
             self._report(self.what)

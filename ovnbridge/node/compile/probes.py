@@ -94,8 +94,11 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         return
     for name, word in SETS.items():
         yield nft_set(name, f"typeof {word} daddr . tcp dport;")
-    redirect = [f"{word} daddr . tcp dport @probes{n} dnat {word} to {_LOOPBACK[n]}:{relay}" for n, word in FAMILIES]
-    reject = [f"{word} daddr . tcp dport @probes-closed{n} reject with tcp reset" for n, word in FAMILIES]
+    redirect = [
+        f"{word} daddr . tcp dport @probes{ending} dnat {word} to {_LOOPBACK[ending]}:{relay}"
+        for ending, word in FAMILIES
+    ]
+    reject = [f"{word} daddr . tcp dport @probes-closed{ending} reject with tcp reset" for ending, word in FAMILIES]
     yield chain("probes", redirect, hook="nat output -105")
     yield chain("probes-refused", reject, hook="filter output -110")
 

@@ -158,7 +158,7 @@ def _entries(row: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(filter(None, row["external_ids"].get(MAPPINGS, "").split(",")))
 
 
-def _mapped(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
+def _bridge_mappings(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
     return "", _entries(row)
 
 
@@ -240,6 +240,6 @@ FEATURE = Feature(
         Unit("router-mac", "Subnet", _router_mac),
         Unit("pod-mac", "PodPort", _pod_mac),
     ),
-    facts=(Fact("Open_vSwitch", MAPPINGS, _mapped), Fact("Interface", _PATCH_PORTS, _patch_port)),
+    facts=(Fact("Open_vSwitch", MAPPINGS, _bridge_mappings), Fact("Interface", _PATCH_PORTS, _patch_port)),
     owns={"Bridge": lambda row: NETWORK in row.columns["external_ids"], STATIC_MAC: lambda row: True},
 )

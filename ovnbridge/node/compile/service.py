@@ -185,7 +185,7 @@ class _Port:
             yield entry(f"node-ports{self._number}", element(self._protocol, node_port), f"goto {outside}")
         if balancer and spec.load_balancer_source_ranges:
             guard = f"guard.{self._name}"
-            yield chain(guard, self._guard(spec.load_balancer_source_ranges, outside))
+            yield chain(guard, self._source_range_rules(spec.load_balancer_source_ranges, outside))
             outside = guard
         yield from self._entries(balancer, outside)
 
@@ -217,7 +217,7 @@ class _Port:
         yield f"fib saddr type local {_MARK} goto {any_backend}"
         yield from self._spread(near)
 
-    def _guard(self, ranges: Iterable[str], target: str) -> Iterator[str]:
+    def _source_range_rules(self, ranges: Iterable[str], target: str) -> Iterator[str]:
         if of_family := [cidr for cidr in map(str.strip, ranges) if family(cidr) == self._number]:
             yield f"{self._word} saddr {{ {', '.join(disjoint(of_family))} }} goto {target}"
         yield "drop"

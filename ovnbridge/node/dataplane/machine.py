@@ -197,10 +197,10 @@ class Machine:
         for change in await self.compare():
             changes.setdefault((change.table, change.key), []).append(change)
         keys = sorted({*self.engine.desired.row_keys(), *changes}, key=str)
-        rows = [self._reported(key, changes.get(key, ())) for key in keys]
+        rows = [self._row_report(key, changes.get(key, ())) for key in keys]
         return {"node": self.node_name, "rows": msgspec.to_builtins(rows)}
 
-    def _reported(self, at: RowKey, changes: Iterable[Change]) -> dict[str, Any]:
+    def _row_report(self, at: RowKey, changes: Iterable[Change]) -> dict[str, Any]:
         desired = self.engine.desired
         reconciler = next(reconciler for reconciler in self.keepers if at[0] in reconciler.tables)
         wanted = desired.row(*at)

@@ -71,13 +71,19 @@ class Nftables:
             await self._make_containers(changes)
             failed: dict[RowKey, str] = {}
             for part in (rows[: len(rows) // 2], rows[len(rows) // 2 :]):
-                failed |= await self.write([c for c in changes if (c.table, c.key) in part], desired)
+                failed |= await self.write(
+                    [change for change in changes if (change.table, change.key) in part], desired
+                )
             return failed
         return {}
 
     async def _make_containers(self, changes: Sequence[Change]) -> None:
         """Create the new chains, sets and maps empty. They refer to each other, so bisection needs them to exist."""
-        lines = [_container(c.table, f"inet {TABLE} {c.key}", c.columns) for c in changes if isinstance(c, Insert)]
+        lines = [
+            _container(change.table, f"inet {TABLE} {change.key}", change.columns)
+            for change in changes
+            if isinstance(change, Insert)
+        ]
         for text in dict.fromkeys(("\n".join(lines), *lines)):
             try:
                 await self._commit(f"add table inet {TABLE}\n{text}")

@@ -68,7 +68,7 @@ class PodPorts:
                 self._world.put(TABLE, other, PodPort({k: v for k, v in existing.ids.items() if k != "iface-id"}))
         self._world.put(TABLE, name, PodPort(ids))
         self._changed()
-        await self._switch.expect(lambda: self._has(name, ids), f"port {name}")
+        await self._switch.expect(lambda: self._has_ids(name, ids), f"port {name}")
 
     async def remove(self, name: str) -> None:
         """Remove a port and Kube-OVN's QoS rows for its pod, and wait for the commit. Raises SwitchError."""
@@ -93,7 +93,7 @@ class PodPorts:
                 rows += [(table, key) for key in self._reconciler.replica.keys(table) if key[0] == owner]
         return rows
 
-    def _has(self, name: str, ids: Mapping[str, str]) -> bool:
+    def _has_ids(self, name: str, ids: Mapping[str, str]) -> bool:
         row = self._switch.interface(name)
         return row is not None and ids.items() <= row["external_ids"].items()
 

@@ -241,7 +241,7 @@ class Encryption:
                 if loaded:
                     log.info("encrypted tunnels", number=len(self._tunnels()))
             except (ToolError, OSError) as error:
-                self._failed(str(error))
+                self._report_failure(str(error))
             else:
                 backoff.reset()
                 self.problem = ""
@@ -277,7 +277,7 @@ class Encryption:
         except (ToolError, OSError) as error:
             log.warning("keys of encrypted tunnels not removed", error=error)
 
-    def _failed(self, problem: str) -> None:
+    def _report_failure(self, problem: str) -> None:
         now = time.monotonic()
         if not self.problem:
             self._since = now

@@ -190,12 +190,12 @@ async def ping(ip: str, *, interface: str, tries: int) -> bool:
                 except OSError:  # the link is down, or neighbour resolution failed
                     if sequence == tries:
                         raise
-                if await _echoed(sock, event, version, identifier):
+                if await _wait_for_echo(sock, event, version, identifier):
                     return True
     return False
 
 
-async def _echoed(sock: socket.socket, event: asyncio.Event, version: int, identifier: int) -> bool:
+async def _wait_for_echo(sock: socket.socket, event: asyncio.Event, version: int, identifier: int) -> bool:
     deadline = asyncio.get_running_loop().time() + RETRY_SECONDS
     while (left := deadline - asyncio.get_running_loop().time()) > 0:
         if not await wait_for_event(event, left):

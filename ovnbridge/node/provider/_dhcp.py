@@ -130,13 +130,13 @@ async def renew(lease: Lease) -> int:
         for _ in range(_TRIES):
             sock.sendto(request, ("255.255.255.255", _SERVER_PORT))
             try:
-                return await asyncio.wait_for(_acknowledged(sock, transaction), _REPLY_SECONDS)
+                return await asyncio.wait_for(_wait_for_ack(sock, transaction), _REPLY_SECONDS)
             except TimeoutError:
                 continue
     raise NotRenewed("no server answers")
 
 
-async def _acknowledged(sock: socket.socket, transaction: bytes) -> int:
+async def _wait_for_ack(sock: socket.socket, transaction: bytes) -> int:
     while True:
         reply = await asyncio.get_running_loop().sock_recv(sock, 1500)
         options = _options(reply[_HEADER.size :]) if reply[4:8] == transaction else {}

@@ -87,7 +87,7 @@ class Underlay:
         """Reconcile until cancelled."""
         await self._switch.synced()
         await asyncio.gather(self._cluster.node_synced.wait(), self._cluster.listed.wait())
-        with snapshot.watching(self._concerned, self._dirty.set):
+        with snapshot.watching(self._is_relevant, self._dirty.set):
             try:
                 await self._reconcile_loop()
             finally:
@@ -111,7 +111,7 @@ class Underlay:
         if self._names & (changed_names(changes, "Interface") | changed_names(changes, "Bridge")):
             self._dirty.set()
 
-    def _concerned(self, data: bytes) -> bool:
+    def _is_relevant(self, data: bytes) -> bool:
         return bool(self._links) and snapshot.concerns_host(data, self._links)
 
     async def _carriers(self) -> dict[str, bool]:

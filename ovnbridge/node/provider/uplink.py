@@ -93,7 +93,7 @@ def restore(in_use: Collection[str]) -> tuple[list[str], bool]:
     done = []
     complete = True
     with Netlink() as sock:
-        for link in _aliased(sock):
+        for link in _marked_links(sock):
             kind, _, before = link.alias.partition(":")
             if f"{kind}:" == _MADE and before not in in_use:
                 sock.apply([netlink.delete_link(link.name)])
@@ -113,7 +113,7 @@ def _has_moved_vlans() -> bool:
     return any(alias.startswith((_ON_BRIDGE, _REPLACES)) for alias in aliases if alias)
 
 
-def _aliased(sock: Netlink) -> Iterator[HostLink]:
+def _marked_links(sock: Netlink) -> Iterator[HostLink]:
     for message in sock.dump(netlink.get_links(), reply=RTM_NEWLINK):
         if (message.get_attr("IFLA_IFALIAS") or "").startswith((_NAMED, _MADE)):
             yield to_link(message)

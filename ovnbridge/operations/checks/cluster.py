@@ -50,7 +50,7 @@ def foreign_rows(facts: Facts) -> Iterator[Finding]:
 
     Pods may depend on any of them, so no message may suggest deleting them.
     """
-    planned = {(p.where, p.key) for p in facts.planned}
+    planned = {(write.where, write.key) for write in facts.planned}
     for table, rows in sorted(facts.rows.items()):
         if table == "NB_Global":
             continue
@@ -298,12 +298,12 @@ def databases(facts: Facts) -> Iterator[Finding]:
         elif not server.connected:
             message = "the server is not connected to its cluster (no leader, or it was removed)"
             yield Finding("database-disconnected", "error", where, message, _raft_status_command(server.name))
-    for name in sorted({s.name for s in facts.databases if s.clustered}):
-        members = [s for s in facts.databases if s.name == name and s.clustered and s.reached]
-        leaders = [s.remote for s in members if s.leader]
+    for name in sorted({server.name for server in facts.databases if server.clustered}):
+        members = [server for server in facts.databases if server.name == name and server.clustered and server.reached]
+        leaders = [server.remote for server in members if server.leader]
         if len(members) > 1 and len(leaders) != 1:
             message = f"{len(leaders)} of {len(members)} servers report that they are the leader"
-            servers = tuple(f"{name} {s.remote}" for s in members)
+            servers = tuple(f"{name} {server.remote}" for server in members)
             yield Finding("database-leader", "error", servers, message, _raft_status_command(name))
 
 

@@ -58,10 +58,10 @@ def lease_name(facts: Facts, pod: Pod) -> str:
 
 def double_addresses(facts: Facts) -> Iterator[Finding]:
     """Report addresses that are duplicated in a subnet: among IP objects and Vips, pod annotations, or switch ports."""
-    yield from _doubled("double-lease", _lease_holders(facts), _MOVE)
-    yield from _doubled("double-pod-address", _pod_holders(facts), _MOVE)
+    yield from _duplicate_findings("double-lease", _lease_holders(facts), _MOVE)
+    yield from _duplicate_findings("double-pod-address", _pod_holders(facts), _MOVE)
     action = "the controller derives ports from IP objects; if this persists, see double-lease"
-    yield from _doubled("double-port-address", _port_holders(facts), action)
+    yield from _duplicate_findings("double-port-address", _port_holders(facts), action)
 
 
 def _lease_holders(facts: Facts) -> _Holders:
@@ -100,7 +100,7 @@ def _port_holders(facts: Facts) -> _Holders:
     return holders
 
 
-def _doubled(check: Check, holders_by_address: _Holders, action: str) -> Iterator[Finding]:
+def _duplicate_findings(check: Check, holders_by_address: _Holders, action: str) -> Iterator[Finding]:
     for (subnet, text), holders in sorted(holders_by_address.items()):
         if len(holders) > 1:
             message = f"{text} of subnet {subnet or '?'} is held {len(holders)} times"
@@ -170,16 +170,16 @@ def addresses_that_differ(facts: Facts) -> Iterator[Finding]:
         annotated = {*hosts(pod_note(pod, "ip_address"))}
         objects = (f"Pod {key}", f"IP {name}")
         if pod_note(pod, "allocated") == "true" and annotated != leased:
-            message = f"the annotation has {_listed(annotated)}, the IP object has {_listed(leased)}"
+            message = f"the annotation has {_addresses_text(annotated)}, the IP object has {_addresses_text(leased)}"
             yield facts.remedied("address-differs", "error", objects, message, ("Pod", key))
         port = {*hosts(*_port_addresses(facts.ports().get(name, {})))}
         if port and port != leased:
-            message = f"the port has {_listed(port)}, the IP object has {_listed(leased)}"
+            message = f"the port has {_addresses_text(port)}, the IP object has {_addresses_text(leased)}"
             objects = (f"Logical_Switch_Port {name}", f"IP {name}")
             yield facts.remedied("address-differs", "error", objects, message, ("Logical_Switch_Port", name))
         running = {*hosts(*(entry.ip for entry in pod.status.pod_ips or ()))}
         if pod.status.phase == "Running" and not running <= leased:
-            message = f"the pod runs with {_listed(running)}, the IP object has {_listed(leased)}"
+            message = f"the pod runs with {_addresses_text(running)}, the IP object has {_addresses_text(leased)}"
             yield Finding("address-differs", "error", (f"Pod {key}", f"IP {name}"), message, "recreate the pod")
 
 
@@ -194,7 +194,7 @@ def prefixes_of_before(facts: Facts) -> Iterator[Finding]:
             yield Finding("old-prefix", "warning", (f"Pod {key}", f"Subnet {subnet.metadata.name}"), message, action)
 
 
-def _listed(addresses: Iterable[str]) -> str:
+def _addresses_text(addresses: Iterable[str]) -> str:
     return ",".join(sorted(addresses)) or "nothing"
 
 

@@ -18,26 +18,26 @@ _PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
 _ALL: Final = "all"
 
 
-def _qualified(text: str) -> str:
+def _parse_name(text: str) -> str:
     if not all(text.split("/")) or text.count("/") > 1:
         raise ValueError("give NAME or NAMESPACE/NAME")
     return text
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     if not (text.isdecimal() and len(text) <= 5 and 0 < int(text) < 65536):
         raise ValueError("give a number from 1 to 65535")
     return int(text)
 
 
-def _cidr(text: str) -> str:
+def _parse_cidr(text: str) -> str:
     try:
         return str(ip_network(text.replace("%", " "), strict=False))  # a record's address has no zone
     except ValueError:
         raise ValueError("give an address or a CIDR, such as 10.16.0.4 or fd00::/64") from None
 
 
-def _protocol(text: str) -> str:
+def _parse_protocol(text: str) -> str:
     if text.isdecimal() and len(text) <= 3 and int(text) < 256:
         return protocol_name(int(text))
     if text.lower() not in _PROTOCOLS:
@@ -45,14 +45,14 @@ def _protocol(text: str) -> str:
     return text.lower()
 
 
-def _family(text: str) -> int:
+def _parse_family(text: str) -> int:
     number = text.lower().removeprefix("ipv")
     if number not in ("4", "6"):
         raise ValueError("give 4 or 6")
     return int(number)
 
 
-def _time(text: str) -> datetime:
+def _parse_time(text: str) -> datetime:
     try:
         if _AGO.fullmatch(text):
             seconds = sum(int(number) * _SECONDS[unit] for number, unit in re.findall(r"(\d+)(\w)", text))
@@ -75,21 +75,24 @@ class Filter(NamedTuple):
 
 FILTERS: Final = (
     Filter("namespace", "flows with an end in this namespace"),
-    Filter("pod", "flows with this pod or workload at an end", "[NAMESPACE/]NAME", _qualified),
-    Filter("service", "flows with this Service or one of its backends at an end", "[NAMESPACE/]NAME", _qualified),
-    Filter("address", "flows with an end at this address or in this CIDR", "ADDRESS|CIDR", _cidr),
-    Filter("policy", "flows that this policy decided", "[NAMESPACE/]NAME", _qualified),
+    Filter("pod", "flows with this pod or workload at an end", "[NAMESPACE/]NAME", _parse_name),
+    Filter("service", "flows with this Service or one of its backends at an end", "[NAMESPACE/]NAME", _parse_name),
+    Filter("address", "flows with an end at this address or in this CIDR", "ADDRESS|CIDR", _parse_cidr),
+    Filter("policy", "flows that this policy decided", "[NAMESPACE/]NAME", _parse_name),
     Filter("vpc", "flows in this VPC"),
     Filter("node", "flows that this node recorded"),
     Filter("verdict", "flows with this verdict", choices=VERDICTS),
     Filter("direction", "flows that leave their source pod, or enter their destination", choices=get_args(Direction)),
-    Filter("protocol", "flows of tcp, udp, sctp, icmp or a protocol's number", parse=_protocol),
-    Filter("port", "flows to this port", parse=_port),
-    Filter("family", "flows of IPv4 or IPv6", "4|6", _family),
+    Filter("protocol", "flows of tcp, udp, sctp, icmp or a protocol's number", parse=_parse_protocol),
+    Filter("port", "flows to this port", parse=_parse_port),
+    Filter("family", "flows of IPv4 or IPv6", "4|6", _parse_family),
     Filter(
-        "since", "flows from this time on: an age such as 15m, or a time in UTC unless it has a zone", "TIME", _time
+        "since",
+        "flows from this time on: an age such as 15m, or a time in UTC unless it has a zone",
+        "TIME",
+        _parse_time,
     ),
-    Filter("until", "flows up to this time", "TIME", _time),
+    Filter("until", "flows up to this time", "TIME", _parse_time),
     Filter("traffic", "flows of this class (default: application)", choices=(*TRAFFIC, _ALL)),
 )
 

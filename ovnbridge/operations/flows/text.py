@@ -35,7 +35,7 @@ def name_of(end: Endpoint) -> str:
     return f"node/{end.workload}" if end.workload else end.address
 
 
-def _end(end: Endpoint) -> str:
+def _endpoint_text(end: Endpoint) -> str:
     place = host_port(end.address, end.port) if end.port else end.address
     frontends = [*(f"Service {name}" for name in end.services), *([f"EIP {end.eip}"] if end.eip else [])]
     if end.workload:
@@ -46,7 +46,7 @@ def _end(end: Endpoint) -> str:
 def flow_line(flow: Flow) -> str:
     """Format one flow."""
     packets = f", {flow.packets} packets" if flow.packets > 1 else ""
-    ends = f"{_end(flow.source)} → {_end(flow.destination)} {flow.protocol}"
+    ends = f"{_endpoint_text(flow.source)} → {_endpoint_text(flow.destination)} {flow.protocol}"
     where = f"{flow.direction} on {flow.node} in {flow.vpc or 'a deleted subnet'}{packets}"
     remarks = "".join(_REMARKS.get(word, "") for word in (flow.traffic, flow.handshake))
     return f"{clock(flow.time)} {flow.verdict:<10} {ends}, {where}. {flow.explanation}{remarks}"

@@ -70,7 +70,7 @@ class _NatGateway:
         flow = before.flow
         if self._outage is not None or self._port is None:
             why = self._outage.message if self._outage else "its pod has no port"
-            yield Passed(self._at(before).stopped("dropped", f"in VpcNatGateway {self.name}: {why}"))
+            yield Passed(self._through_gateway(before).stopped("dropped", f"in VpcNatGateway {self.name}: {why}"))
             return
         rules = self._destinations(flow)
         for rule in rules:
@@ -81,18 +81,22 @@ class _NatGateway:
             if (from_vpc or is_direct) and self._leads_inside(after.target):
                 after = replace(after, source=flow.target)
                 notes.append(f"the source becomes {flow.target}, so that the reply returns through the gateway")
-            yield Passed(self._at(before, after, *notes), self._side(after.target), self._port)
+            yield Passed(self._through_gateway(before, after, *notes), self._side(after.target), self._port)
         if rules:
             return
         if flow.target in self.eips and flow.protocol == "icmp":
-            yield Passed(replace(self._at(before), text=f"to VpcNatGateway {self.name}, which has the EIP"))
+            yield Passed(
+                replace(self._through_gateway(before), text=f"to VpcNatGateway {self.name}, which has the EIP")
+            )
         elif flow.target in self.eips:
             text = f"no rule of {self.eips[flow.target]} has {flow.protocol} port {flow.port}"
-            yield Passed(self._at(before).stopped("unanswered", text))
+            yield Passed(self._through_gateway(before).stopped("unanswered", text))
         elif self._leads_inside(flow.target):
-            yield Passed(self._at(before, flow, "a route of the gateway leads back into the VPC"), "vpc", self._port)
+            yield Passed(
+                self._through_gateway(before, flow, "a route of the gateway leads back into the VPC"), "vpc", self._port
+            )
         else:
-            yield self._leaving(before)
+            yield self._to_outside(before)
 
     def _destinations(self, flow: Flow) -> list[Translation]:
         """Return the floating IP of the packet's destination, or else the DNAT rules of its port."""
@@ -112,16 +116,16 @@ class _NatGateway:
         longest = max((address.network(rule.internal).prefixlen for rule in covering), default=0)
         return [rule for rule in covering if address.network(rule.internal).prefixlen == longest]
 
-    def _leaving(self, before: Path) -> Passed:
+    def _to_outside(self, before: Path) -> Passed:
         source = before.flow.source
         rules = self._sources(source)
         if not rules:
             text = f"in VpcNatGateway {self.name}: no IptablesSnatRule or IptablesFIPRule has the source {source}"
-            return Passed(self._at(before).stopped("dropped", text))
+            return Passed(self._through_gateway(before).stopped("dropped", text))
         owners = " or ".join(self._rules[rule] for rule in rules)
         hosts = " or ".join(rule.external for rule in rules)
         note = f"SNAT by {owners}: the source becomes {hosts}"
-        return Passed(self._at(before, replace(before.flow, source=rules[0].external), note), "outside")
+        return Passed(self._through_gateway(before, replace(before.flow, source=rules[0].external), note), "outside")
 
     def _leads_inside(self, host: str) -> bool:
         cidrs = (cidr for cidr in self._inside if address.contains(cidr, host))
@@ -130,7 +134,7 @@ class _NatGateway:
     def _side(self, host: str) -> Literal["vpc", "outside"]:
         return "vpc" if self._leads_inside(host) else "outside"
 
-    def _at(self, before: Path, flow: Flow | None = None, *notes: str) -> Path:
+    def _through_gateway(self, before: Path, flow: Flow | None = None, *notes: str) -> Path:
         pod = (f"pod {self._pod.key} on node {self._pod.node}",) if self._pod.node else ()
         return before.via(Place("VpcNatGateway", self.name, (*pod, *notes)), flow=flow or before.flow)
 
@@ -155,7 +159,7 @@ class Gateways:
             if port in nat.ports:
                 return None if nat.is_own(path.flow.target) else list(nat.forward(path, from_vpc=True))
         if port.name in self._egress:
-            return [self._leaving(path, *self._egress[port.name])]
+            return [self._to_outside(path, *self._egress[port.name])]
         return None
 
     def from_outside(self, path: Path) -> list[Passed] | None:
@@ -163,7 +167,7 @@ class Gateways:
         nat = next((gateway for gateway in self._nat if path.flow.target in gateway.eips), None)
         return list(nat.forward(path, from_vpc=False)) if nat is not None else None
 
-    def _leaving(self, before: Path, gateway: VpcEgressGateway, replica: Replica) -> Passed:
+    def _to_outside(self, before: Path, gateway: VpcEgressGateway, replica: Replica) -> Passed:
         flow = before.flow
         key = gateway.metadata.key
         sources = self._reader.query(egress_sources.sources, key)

@@ -47,7 +47,7 @@ def find_kind(name: str) -> str | None:
     wanted = name.lower()
     named = _SHORT.get(wanted, wanted).lower()
     resources = (kind.resource for kind in FEATURES.kinds)
-    return next((r.kind for r in resources if named in {r.kind.lower(), r.plural}), None)
+    return next((resource.kind for resource in resources if named in {resource.kind.lower(), resource.plural}), None)
 
 
 def of_southbound(table: str | None, kind: str | None) -> bool:
@@ -200,7 +200,7 @@ def explain_object(state: ControllerState, kind: str, key: str) -> dict[str, Any
 def _explain_unit(state: ControllerState, unit: UnitKey) -> dict[str, Any]:
     explanation: dict[str, Any] = {
         "unit": unit_text(unit),
-        "rows": [f"{t} {key_text(k)}" for t, k in state.engine.desired.rows_of(unit)],
+        "rows": [f"{table} {key_text(key)}" for table, key in state.engine.desired.rows_of(unit)],
     }
     objects: dict[str, None] = {}
     for item in state.engine.desired.snapshot_of(unit):

@@ -92,12 +92,12 @@ class Peers:
         elif workload in self._selectors:
             selector = self._selectors[workload]
         else:
-            selector = self._selectors[workload] = self._guessed(workload)
+            selector = self._selectors[workload] = self._guess_selector(workload)
         peer = Peer(end.namespace, without_release(selector))
         self.workloads.setdefault(peer, set()).add(workload.name)
         return peer
 
-    def _guessed(self, workload: Workload) -> Selector:
+    def _guess_selector(self, workload: Workload) -> Selector:
         selector = without_release(shared_labels(self._variants[workload]))
         if len(selector.labels) > 1:  # a single label leaves nothing to remove
             labels = ", ".join(key for key, _ in selector.labels)

@@ -50,7 +50,7 @@ class Selector(NamedTuple):
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether the selector matches a pod's labels."""
-        return labels.items() >= set(self.labels) and all(_holds(labels, *term) for term in self.expressions)
+        return labels.items() >= set(self.labels) and all(_expression_holds(labels, *term) for term in self.expressions)
 
     def spec(self) -> dict[str, Any]:
         """Return the selector as a manifest has it."""
@@ -67,7 +67,7 @@ class Selector(NamedTuple):
 Selectors: TypeAlias = Mapping[Workload, Selector]
 
 
-def _holds(labels: Mapping[str, str], key: str, operator: str, values: tuple[str, ...]) -> bool:
+def _expression_holds(labels: Mapping[str, str], key: str, operator: str, values: tuple[str, ...]) -> bool:
     present = labels.get(key) in values if operator in ("In", "NotIn") else key in labels
     return present == (operator in ("In", "Exists"))
 

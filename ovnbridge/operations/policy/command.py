@@ -241,7 +241,7 @@ async def _recent_flows(values: argparse.Namespace, state: ControllerState) -> l
     return tally.passed()
 
 
-def _allowed(state: ControllerState, connections: Sequence[Seen]) -> list[bool | None]:
+def _replayed_verdicts(state: ControllerState, connections: Sequence[Seen]) -> list[bool | None]:
     return list(map(recent.Replay(state).allows, connections)) if connections else []
 
 
@@ -258,7 +258,7 @@ def _with_cut(changed: Iterable[Changed], cut: Iterable[Seen]) -> list[Changed]:
 
 def _diff(values: argparse.Namespace, state: ControllerState, connections: Sequence[Seen] = ()) -> Result[Any]:
     before = _check_pairs_or_explain(values, state)
-    allowed_before = _allowed(state, connections)
+    allowed_before = _replayed_verdicts(state, connections)
     kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
     changes = list(_applicable(read_manifests(values.manifest), state, values.namespace or "default"))
     if not changes:
@@ -276,7 +276,7 @@ def _diff(values: argparse.Namespace, state: ControllerState, connections: Seque
     state.reactor.settle()
     after = sorted(_check_pairs(values, state).items())
     changed = [Changed(*flow, allowed) for flow, allowed in after if before.get(flow, allowed) != allowed]
-    verdicts = list(zip(connections, allowed_before, _allowed(state, connections), strict=True))
+    verdicts = list(zip(connections, allowed_before, _replayed_verdicts(state, connections), strict=True))
     if unknown := sum(seen.count for seen, was, now in verdicts if was is None or now is None):
         reasons = "workloads that are gone, of other protocols, or of very many outside addresses"
         remark(f"not checked: {unknown} recent connections of {reasons}")

@@ -69,15 +69,15 @@ class Ends:
         A Service from manifests lacks an address or EndpointSlices, so it resolves to the pods that it selects.
         """
         protocol, number = _port(port)
-        if service := self._service_targets(text, protocol, number if number is not None else _name(port), source):
+        if service := self._service_targets(text, protocol, number if number is not None else _port_name(port), source):
             return service
-        end = self._seen(canonical(text), source) if _is_address(text) else self.end(text)
+        end = self._end_in_vpc_of(canonical(text), source) if _is_address(text) else self.end(text)
         ports = self.ports(end, port)
         if not ports:
             raise InputError(f"{port}: no container of {end.name} has a {protocol} port of this name")
         return [Target(end, *ports[0])]
 
-    def _seen(self, host: str, source: End | None) -> End:
+    def _end_in_vpc_of(self, host: str, source: End | None) -> End:
         port = self._topology.holder(host, self._topology.vpc(source.switch if source is not None else ""))
         if port is None or port.kind != "pod":
             return End(host, (host,))
@@ -90,7 +90,7 @@ class Ends:
         """
         protocol, number = _port(text)
         if number is None:
-            number = self._reach.port_number(end, protocol, _name(text))
+            number = self._reach.port_number(end, protocol, _port_name(text))
         return [(protocol, number)] if number is not None else []
 
     def _key(self, text: str) -> str:
@@ -119,7 +119,11 @@ class Ends:
         for service in services:
             key = service.metadata.key
             ports = service.spec.ports or ()
-            wanted = [p for p in ports if p.protocol.lower() == protocol and port in (p.port, p.name)]
+            wanted = [
+                candidate
+                for candidate in ports
+                if candidate.protocol.lower() == protocol and port in (candidate.port, candidate.name)
+            ]
             if not wanted:
                 continue
             outside = source is not None and not source.port and not source.node
@@ -145,7 +149,7 @@ class Ends:
         if not selector:
             for family in (4, 6):
                 for address, number in self._topology.backends(service, port, family):
-                    yield Target(self._seen(address, source), protocol, number, key)
+                    yield Target(self._end_in_vpc_of(address, source), protocol, number, key)
             return
         for end in self._topology.pods.values():
             pod = self._world.get("Pod", end.name)
@@ -167,7 +171,7 @@ def _workloads(pod: str) -> tuple[str, ...]:
     return pod.rpartition("-")[0], pod.rpartition("-")[0].rpartition("-")[0]
 
 
-def _name(port: str) -> str:
+def _port_name(port: str) -> str:
     return port.lower().rpartition("/")[2]
 
 

@@ -64,16 +64,16 @@ class WantedNetwork:
         if leg.verdict != "delivered":
             yield leg
             return
-        balanced = self._balanced(leg, "Logical_Switch", entry.switch, sender) if entry.kind != "router" else [leg]
+        balanced = self._load_balance(leg, "Logical_Switch", entry.switch, sender) if entry.kind != "router" else [leg]
         for backend_leg in balanced:
             if backend_leg.flow != leg.flow and backend_leg.flow.target in entry.addresses and entry.kind == "pod":
                 yield replace(backend_leg, port=entry, because=(ITSELF,))
             elif backend_leg.verdict == "delivered":
-                yield from self._switched(backend_leg, sender, entry, hop, host, ttl)
+                yield from self._leave_switch(backend_leg, sender, entry, hop, host, ttl)
             else:
                 yield backend_leg
 
-    def _switched(
+    def _leave_switch(
         self, leg: Leg, sender: Port, entry: Port, hop: Port | RouterPort | None, host: str, ttl: int
     ) -> Iterator[Leg]:
         leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}, after load balancing", behind=True)
@@ -92,7 +92,7 @@ class WantedNetwork:
             else:
                 yield replace(leg, port=out)
 
-    def _balanced(self, leg: Leg, table: str, name: str, sender: Port) -> list[Leg]:
+    def _load_balance(self, leg: Leg, table: str, name: str, sender: Port) -> list[Leg]:
         flow = leg.flow
         vip = Backend(flow.target, flow.port)
         backends = None if flow.reply else self._topology.balanced(table, name, sender.node, flow.protocol, vip)
@@ -158,24 +158,24 @@ class WantedNetwork:
 
     def _router(self, before: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
         before = replace(before, places=(*before.places, Place("vpc", entry.router)))
-        for leg in self._balanced(before, "Logical_Router", entry.router, sender):
+        for leg in self._load_balance(before, "Logical_Router", entry.router, sender):
             if leg.verdict != "delivered":
                 yield leg
             elif not ttl:
-                yield _lost(leg, entry, "routing loop")
+                yield _dropped_by_router(leg, entry, "routing loop")
             elif not any(port.has(leg.flow.target) for port in self._ports[entry.router]):
-                yield from self._routed(leg, sender, entry, ttl - 1)
+                yield from self._route_packet(leg, sender, entry, ttl - 1)
             elif leg.flow.protocol == "icmp":
                 yield replace(leg, text=f"to the router of vpc {entry.router}")
             else:
-                yield _lost(leg, entry, "the router answers only pings at its own addresses")
+                yield _dropped_by_router(leg, entry, "the router answers only pings at its own addresses")
 
-    def _routed(self, leg: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
+    def _route_packet(self, leg: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
         topology = self._topology
         flow = leg.flow
         host = self._next_hop(entry, flow)
         if not host:
-            yield _lost(leg, entry, f"no route to {flow.target}")
+            yield _dropped_by_router(leg, entry, f"no route to {flow.target}")
             return
         packet = _packet(flow, entry.name, "")
         policies = self._policies.get(entry.router, ())
@@ -195,7 +195,7 @@ class WantedNetwork:
         elif out is not None and out.peer in topology.router_ports:
             yield from self._router(leg, sender, topology.router_ports[out.peer], ttl)
         else:
-            yield _lost(leg, entry, f"no port has the next hop {host}")
+            yield _dropped_by_router(leg, entry, f"no port has the next hop {host}")
 
     def _next_hop(self, entry: RouterPort, flow: Flow) -> str | None:
         """Return the next hop by longest prefix, or None.
@@ -234,7 +234,7 @@ def no_backend(vip: Backend, sender: Port) -> str:
     return f"the Service at {vip} has no ready endpoint for clients on node {sender.node or '(unknown)'}"
 
 
-def _lost(leg: Leg, entry: RouterPort, reason: str) -> Leg:
+def _dropped_by_router(leg: Leg, entry: RouterPort, reason: str) -> Leg:
     return replace(leg, verdict="dropped", text=f"in {entry.router}: {reason}", because=())
 
 

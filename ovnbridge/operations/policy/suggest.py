@@ -65,13 +65,13 @@ class Suggester:
             raise InputError(f"no connection of namespace {self._namespace} was recorded: use the application first")
         names = self._policy_names(peers)
         for warnings in (
-            self._unrecorded(),
-            self._guessed(peers),
-            self._too_wide(peers),
-            self._silent(),
-            self._closed(peers),
-            self._unused_cidrs(peers),
-            self._others({_DENY, *names.values()}),
+            self._unrecorded_warnings(),
+            self._guessed_warnings(peers),
+            self._too_wide_warnings(peers),
+            self._silent_warnings(),
+            self._closed_port_warnings(peers),
+            self._unused_cidr_warnings(peers),
+            self._other_policy_warnings({_DENY, *names.values()}),
         ):
             self.warnings.update(dict.fromkeys(warnings))
         allowing = [self._policy(name, subject, self._rules[subject]) for subject, name in names.items()]
@@ -103,7 +103,7 @@ class Suggester:
 
     # -- warnings
 
-    def _unrecorded(self) -> Iterator[str]:
+    def _unrecorded_warnings(self) -> Iterator[str]:
         used = {ip.spec.subnet for ip in self._reader.all(IP) if ip.spec.namespace == self._namespace}
         for subnet in filter(None, (self._reader.get(Subnet, name) for name in sorted(used))):
             sampling = sampling_of(subnet.metadata)
@@ -111,27 +111,27 @@ class Suggester:
             if is_ovn(subnet.spec.provider) and (sampling is None or sampling.mode != ALL):
                 yield f"subnet {name} does not record all connections, so rules may be missing: set {MODE}=all on it"
 
-    def _guessed(self, peers: Peers) -> Iterator[str]:
+    def _guessed_warnings(self, peers: Peers) -> Iterator[str]:
         if peers.guessed:
             yield (
                 f"no selector of {abridged(sorted(peers.guessed), 10)} is known, so the rules have the labels that "
                 "the pods share: remove each one that a release or a failover changes"
             )
 
-    def _too_wide(self, peers: Peers) -> Iterator[str]:
+    def _too_wide_warnings(self, peers: Peers) -> Iterator[str]:
         for peer, workloads in peers.workloads.items():
             selected = (pod for pod in self._pods if peer.selects(pod))
             if others := sorted({workload_of(pod)[1] for pod in selected} - workloads):
                 name = f"{peer.namespace}/{min(workloads)}"
                 yield f"the rules for {name} also apply to {abridged(others)}: give {name} a label of its own"
 
-    def _silent(self) -> Iterator[str]:
+    def _silent_warnings(self) -> Iterator[str]:
         pods = (pod for pod in self._pods if pod.metadata.namespace == self._namespace)
         unselected = (pod for pod in pods if not any(peer.selects(pod) for peer in self._rules))
         if names := sorted({workload_of(pod)[1] for pod in unselected}):
             yield f"no connection of {abridged(names, 10)} was recorded, so all of them will be dropped"
 
-    def _closed(self, peers: Peers) -> Iterator[str]:
+    def _closed_port_warnings(self, peers: Peers) -> Iterator[str]:
         for subject in self._rules:
             opened = {port for peer, port in peers.opened if peer == subject}
             for entry in peers.published(subject):
@@ -143,11 +143,11 @@ class Suggester:
                         "so all of them will be dropped"
                     )
 
-    def _unused_cidrs(self, peers: Peers) -> Iterator[str]:
+    def _unused_cidr_warnings(self, peers: Peers) -> Iterator[str]:
         if unused := [cidr for cidr in self._context.cidrs if cidr not in peers.used_cidrs]:
             yield f"no recorded address is in {abridged(unused)}, so no rule has it"
 
-    def _others(self, suggested: set[str]) -> Iterator[str]:
+    def _other_policy_warnings(self, suggested: set[str]) -> Iterator[str]:
         present = (policy.metadata for policy in self._reader.all(NetworkPolicy))
         names = {
             meta.name for meta in present if meta.namespace == self._namespace and meta.annotation(TRIAL) != "true"

@@ -178,7 +178,7 @@ def _objects(document: Any, place: str, warn: Callable[[str], None], kind: str =
             yield {"kind": kind, **document}
         else:
             warn(f"{place}: an object without kind: {document['metadata']['name']}")
-    elif document and "kind" not in document and all(isinstance(v, list | dict) for v in document.values()):
+    elif document and "kind" not in document and all(isinstance(value, list | dict) for value in document.values()):
         yield from _objects_by_plural(document, place, warn)
     else:
         warn(f"{place}: not a Kubernetes object (it has no metadata.name)")

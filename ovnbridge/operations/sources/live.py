@@ -187,8 +187,8 @@ async def _read_objects(connection: Connection, state: ControllerState, notes: N
             decoder=kind.type,
             sink=state.source,
             optional=kind.optional,
-            on_malformed=lambda r, name, ns, error: notes.problems.append(
-                Malformed(f"{r.kind} {ns}/{name}", str(error))
+            on_malformed=lambda reflector, name, ns, error: notes.problems.append(
+                Malformed(f"{reflector.kind} {ns}/{name}", str(error))
             ),
         )
         for kind in FEATURES.kinds
@@ -198,7 +198,7 @@ async def _read_objects(connection: Connection, state: ControllerState, notes: N
         async with asyncio.timeout(_READ_SECONDS):
             await asyncio.gather(*(reflector.synced.wait() for reflector in reflectors))
     except TimeoutError:
-        missing = ", ".join(r.resource.plural for r in reflectors if not r.synced.is_set())
+        missing = ", ".join(reflector.resource.plural for reflector in reflectors if not reflector.synced.is_set())
         raise InputError(f"the Kubernetes API has not listed within {_READ_SECONDS:g} s: {missing}") from None
     finally:
         for task in tasks:

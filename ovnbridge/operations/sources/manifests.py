@@ -44,16 +44,18 @@ def _group(manifest: Json, default: str = "") -> str:
 
 def pod_of(found: Json, namespace: str = "default") -> Json | None:
     """Return a pod named after a workload, which is any object with a pod template. Returns None for other objects."""
-    template = _at(found, "spec", "template") or _at(found, "spec", "jobTemplate", "spec", "template")
-    if not isinstance(_at(template, "spec"), Mapping) or "metadata" not in found:
+    template = _nested_value(found, "spec", "template") or _nested_value(
+        found, "spec", "jobTemplate", "spec", "template"
+    )
+    if not isinstance(_nested_value(template, "spec"), Mapping) or "metadata" not in found:
         return None
-    given = _at(template, "metadata")
+    given = _nested_value(template, "metadata")
     meta = {**(given if isinstance(given, Mapping) else {}), "name": found["metadata"]["name"]}
     meta["namespace"] = found["metadata"].get("namespace") or namespace
     return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": template["spec"]}
 
 
-def _at(value: Any, *path: str) -> Any:
+def _nested_value(value: Any, *path: str) -> Any:
     for name in path:
         value = value.get(name) if isinstance(value, Mapping) else None
     return value
@@ -113,7 +115,7 @@ def _add_definition(by_key: dict[tuple[str, str, str], Json], manifest: Json, wa
 
 
 def _precedence(manifest: Json) -> tuple[bool, bool]:
-    return bool(manifest["metadata"].get("uid")), bool(_at(manifest, "spec", "selector"))
+    return bool(manifest["metadata"].get("uid")), bool(_nested_value(manifest, "spec", "selector"))
 
 
 def _namespaces(by_key: Mapping[tuple[str, str, str], Json]) -> Iterator[Json]:

@@ -110,7 +110,12 @@ def read(text: str) -> list[Hop]:
         outputs = tuple(_OUTPUT.findall(body))
         # After a flood to a router's port, the switch's remaining ports follow the router's hop.
         at = next(
-            (n for n in reversed(range(len(hops))) if (hops[n].datapath, hops[n].inport) == (datapath, inport)), None
+            (
+                index
+                for index in reversed(range(len(hops)))
+                if (hops[index].datapath, hops[index].inport) == (datapath, inport)
+            ),
+            None,
         )
         if direction == "egress" and at is not None:
             hops[at] = Hop(datapath, inport, hops[at].steps + steps, hops[at].outputs + outputs)
