@@ -142,7 +142,10 @@ class Collectors:
         except OSError as error:
             self._count_failure("interface", "read", error)
             return False
-        columns = {name.strip(): rest.split() for name, _, rest in (line.partition(":") for line in lines)}
+        columns = {}
+        for line in lines:
+            name, _, rest = line.partition(":")
+            columns[name.strip()] = rest.split()
         for side, link in links._asdict().items():
             for direction, first in _DEVICE_COLUMNS.items():
                 size, packets, errors, drops = map(int, columns[link][first : first + 4])

@@ -91,7 +91,9 @@ def graph(topology: Topology, facts: Facts, findings: Sequence[Finding]) -> Grap
     ]
     known = {item.id for item in items}
     # An object may name a parent that does not exist. It stays visible, together with the finding about that.
-    items = [replace(item, parent="") if item.parent and item.parent not in known else item for item in items]
+    for index, item in enumerate(items):
+        if item.parent and item.parent not in known:
+            items[index] = replace(item, parent="")
     links = (link for link in _links(topology, facts, subnets, roots) if link.source != link.target)
     drawn = tuple(dict.fromkeys(link for link in links if link.source in known and link.target in known))
     return _with_findings(items, drawn, findings, list(_services_and_policies(facts, items)))

@@ -54,11 +54,15 @@ def overview(snapshot: Snapshot, viewer: Viewer) -> Overview:
         counts = [count for count in (usage.free_v4, usage.free_v6) if count is not None]
         free = str(min(counts)) if counts else None
         subnets.append(SubnetUse(item.name, item.summary, item.parent, usage.used, free))
+    pods = {(item.namespace, pod.name) for item in seen.items for pod in item.pods}
+    status = None
+    if not viewer.is_tenant:
+        status = msgspec.structs.replace(snapshot.status, subnets={}, findings=())
     return Overview(
         taken=snapshot.taken,
-        status=None if viewer.is_tenant else msgspec.structs.replace(snapshot.status, subnets={}, findings=()),
+        status=status,
         findings=seen.findings,
         subnets=tuple(subnets),
-        pods=len({(item.namespace, pod.name) for item in seen.items for pod in item.pods}),
+        pods=len(pods),
         limits=() if viewer.is_tenant else snapshot.limits,
     )

@@ -106,9 +106,10 @@ class SwitchMonitor:
             return ""
 
     async def _publish_daemons(self, metrics: Metrics) -> None:
-        status = [
-            ((self._node, d), float(bool(await self._ask(d, "version")))) for d in ("ovsdb-server", "ovs-vswitchd")
-        ]
+        status = []
+        for daemon in ("ovsdb-server", "ovs-vswitchd"):
+            version = await self._ask(daemon, "version")
+            status.append(((self._node, daemon), 1.0 if version else 0.0))
         await metrics.family("kube_ovn_ovs_status", "Whether the daemon answers", ("hostname", "component"), status)
         labels = ("system_id", "rundir", "hostname", "system_type", "system_version", "ovs_version", "db_version")
         rows = self._database.rows["Open_vSwitch"].values()

@@ -22,7 +22,8 @@ _KUBE_OVN_RULE: Final = re.compile(r"-j OVN-|--match-set ovn[46]0\S+ |--comment 
 def clean() -> list[str]:
     """Remove the rules and ipsets. Return a description of each removal or failure. Blocking."""
     sets = _run("ipset", "list", "-n")
-    names = [name for name in (sets.stdout if sets else "").split() if re.match(r"ovn[46]0", name)]
+    listed = sets.stdout if sets else ""
+    names = [name for name in listed.split() if re.match(r"ovn[46]0", name)]
     if sets is not None and not names:
         return []  # skip iptables-save, which is slow with many kube-proxy rules
     done: list[str] = []
@@ -60,7 +61,11 @@ def removal(saved: Iterable[str]) -> Iterator[str]:
         elif line.startswith("-A ") and not line.startswith("-A OVN-") and _KUBE_OVN_RULE.search(line):
             rules.append(f"-D{line[2:]}")
         elif line == "COMMIT" and (rules or chains):
-            yield from (table, *rules, *(f"-F {chain}" for chain in chains), *(f"-X {chain}" for chain in chains), line)
+            yield table
+            yield from rules
+            yield from (f"-F {chain}" for chain in chains)
+            yield from (f"-X {chain}" for chain in chains)
+            yield line
 
 
 def _run(*command: str, text: str = "") -> subprocess.CompletedProcess[str] | None:

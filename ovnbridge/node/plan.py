@@ -230,7 +230,8 @@ def node_port(node: Node) -> NodePort | None:
         return node.metadata.annotation(annotation(name))
 
     try:
-        networks = {n.version: n for n in (ipaddress.ip_network(c, strict=False) for c in _split(value("cidr")))}
+        cidrs = (ipaddress.ip_network(cidr, strict=False) for cidr in _split(value("cidr")))
+        networks = {network.version: network for network in cidrs}
         ips = [ipaddress.ip_address(ip) for ip in _split(value("ip_address"))]
         gateways = [ipaddress.ip_address(ip) for ip in _split(value("gateway"))]
     except ValueError:

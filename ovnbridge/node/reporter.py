@@ -44,7 +44,7 @@ class Api(Protocol):
 
 
 class _Job(NamedTuple):
-    what: str
+    description: str
     work: Callable[[], Awaitable[Any]]
 
 
@@ -65,10 +65,9 @@ class Reporter:
             try:
                 await job.work()
             except self._failures as error:
-                expected = isinstance(error, ApiError) and (
-                    error.namespace_ends or error.status == 404
-                )  # a deleted pod
-                (log.debug if expected else log.warning)("write to Kubernetes failed", what=job.what, error=error)
+                is_deleted_pod = isinstance(error, ApiError) and (error.namespace_ends or error.status == 404)
+                report = log.debug if is_deleted_pod else log.warning
+                report("write to Kubernetes failed", what=job.description, error=error)
 
     def _queue(self, description: str, work: Callable[[], Awaitable[Any]]) -> None:
         try:

@@ -150,10 +150,13 @@ def summary(
     """Combine the snapshot, pods, events and findings into a `Status`."""
     wrong = (*_missing_daemons(daemons), *(entry for entry in daemons if entry.problem))
     actionable = tuple(finding for finding in findings if finding.severity != "note")
+    parts = {}
+    for part, name in PARTS.items():
+        if ready := {entry.pod: not entry.problem for entry in daemons if entry.part == part}:
+            parts[name] = _count(ready)
     return Status(
         well=not wrong and not actionable,
-        parts={name: _count({entry.pod: not entry.problem for entry in daemons if entry.part == part}) for part, name in PARTS.items()
-               if any(entry.part == part for entry in daemons)},
+        parts=parts,
         nodes=_count({name: _is_ready(node) for name, node in facts.all("Node").items()}),
         chassis=_count_healthy(facts, "agent", ("ovn-controller", "ovs")),
         probes=_count_healthy(facts, "pinger", ("cluster",)),
@@ -188,7 +191,8 @@ def lines(status: Status) -> Iterator[str]:
     yield from (f"{'gateway':<14} {gateway.text()}" for gateway in worst_first[:_LINES])
     if not status.well:
         yield from ("", "needs attention")
-        yield from (f"  {d.part} {d.pod or 'has no pod'} on {d.node or 'no node'}: {d.problem}" for d in status.daemons)
+        for entry in status.daemons:
+            yield f"  {entry.part} {entry.pod or 'has no pod'} on {entry.node or 'no node'}: {entry.problem}"
         yield from (f"  {finding.text()}" for finding in status.findings[:_LINES])
         if len(status.findings) > _LINES:
             yield f"  … {len(status.findings) - _LINES} more: ovnbridge doctor"

@@ -116,7 +116,7 @@ async def test_raft_members(short: Path) -> None:
     cluster = ovsdb.Cluster(short)
 
     async def look() -> list[str]:
-        states = await asyncio.gather(*(doctor._server("OVN_Northbound", remote) for remote in cluster.remotes))
+        states = await asyncio.gather(*(doctor._database_state("OVN_Northbound", remote) for remote in cluster.remotes))
         return sorted(finding.check for finding in databases(Facts(databases=tuple(states))))
 
     async def until(expected: list[str]) -> None:

@@ -175,7 +175,8 @@ def _departure_rules(classes: list[Class], interfaces: Interfaces) -> Iterator[s
 def _classify(htb_class: Class, interfaces: Interfaces) -> Iterator[str]:
     """Yield the rules that put packets into a class. They see the addresses that are on the limit's interface."""
     limit = htb_class.limit
-    link_key, eip_key = ("iifname", "daddr") if limit.received else ("oifname", "saddr")
+    link_key = "iifname" if limit.received else "oifname"
+    eip_key = "daddr" if limit.received else "saddr"
     match = f'{link_key} "{interfaces.inner if limit.inner else interfaces.outer}"'
     if limit.cidr:
         match += f" {_ip(limit.cidr)} {limit.side} {limit.cidr}"

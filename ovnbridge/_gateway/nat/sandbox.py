@@ -88,12 +88,13 @@ class Sandbox:
         self._translations = translations
 
     def _configure_program(self, wanted: Wanted, names: Interfaces) -> None:
+        announced = [host for eip in wanted.bindings if eip.announced for host in eip.hosts]
         self._config = ReplicaConfig(
             plan=wanted.plan,
             inner=names.inner,
             outer=names.outer,
             addresses=tuple(sorted(wanted.addresses())),
-            announced=tuple(sorted(host for eip in wanted.bindings if eip.announced for host in eip.hosts)),
+            announced=tuple(sorted(announced)),
         )
         try:
             self.standing = send(self._config)

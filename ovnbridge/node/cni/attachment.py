@@ -262,7 +262,8 @@ def _with_gateways(addresses: tuple[Address, ...], gateways: tuple[str, ...]) ->
 
 def _mac(text: str) -> str:
     octets = text.lower().split(":")
-    if len(octets) != 6 or any(len(o) != 2 or any(c not in "0123456789abcdef" for c in o) for o in octets):
+    is_hexadecimal = all(digit in "0123456789abcdef" for digit in "".join(octets))
+    if len(octets) != 6 or any(len(octet) != 2 for octet in octets) or not is_hexadecimal:
         raise ValueError(f"invalid MAC address {text!r}")
     return ":".join(octets)
 

@@ -83,7 +83,7 @@ def _node(reader: Reader, _: str) -> Iterator[Item]:
     node = this_node(reader)
     if node is not None:
         leaves = node.metadata.deleting or any(taint.key == _LEAVES for taint in node.spec.taints or ())
-        yield health_port(_HEALTH_PORT, "", int(not leaves))
+        yield health_port(_HEALTH_PORT, "", 0 if leaves else 1)
 
 
 def _from_non_pods(cidrs: Iterable[str]) -> Iterator[str]:

@@ -98,7 +98,8 @@ def _flows(reader: Reader, service: Service, path: _Path, vip: str) -> Iterator[
             macs[host] = mac
     if not macs:
         return
-    ip, field = ("ip", "nw") if version == 4 else ("ipv6", "ipv6")
+    ip = "ip" if version == 4 else "ipv6"
+    field = "nw" if version == 4 else "ipv6"
     # Every node has these flows. Only the node whose MAC address the speaker announces receives the frames.
     arrives = f"in_port={path.uplink},{path.vlan},dl_dst={path.mac},{ip},{field}_dst={vip}"
     yield f"table=0,priority=100,{arrives},actions=ct(zone={_ZONE},nat,table=1)"

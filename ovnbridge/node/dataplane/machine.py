@@ -148,9 +148,8 @@ class Machine:
         await self._settle()
         for table in ("Mirror", "Flow_Sample_Collector_Set"):  # from before a restart
             self.switch.touch([(table, key) for key in self.switch.replica.keys(table)])
-        self.switch.touch(
-            [("Port", k) for k in self.switch.replica.keys("Port") if str(k).startswith(NEXT_HOP_INTERFACE)]
-        )
+        ports = self.switch.replica.keys("Port")
+        self.switch.touch([("Port", name) for name in ports if str(name).startswith(NEXT_HOP_INTERFACE)])
         with (
             socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
             snapshot.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),

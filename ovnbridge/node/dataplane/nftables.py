@@ -58,7 +58,11 @@ class Nftables:
         """Return the elements of a set in nft's JSON format, including counters. Raises OSError."""
         _, output, _ = await self._run(["-j", "list", "set", "inet", TABLE, name])
         listed = msgspec.json.decode(output)["nftables"] if output else ()
-        return [element for entry in listed if "set" in entry for element in entry["set"].get("elem", ())]
+        elements = []
+        for entry in listed:
+            if "set" in entry:
+                elements += entry["set"].get("elem", ())
+        return elements
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
         """Apply the changes atomically, bisecting them if nft rejects the batch. Return the error of each bad row."""

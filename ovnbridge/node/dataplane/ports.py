@@ -65,7 +65,8 @@ class PodPorts:
         for other in list(self._world.keys(TABLE)):
             existing = self._world.get(TABLE, other)
             if other != name and existing is not None and existing.ids.get("iface-id") == ids["iface-id"]:
-                self._world.put(TABLE, other, PodPort({k: v for k, v in existing.ids.items() if k != "iface-id"}))
+                remaining = {key: value for key, value in existing.ids.items() if key != "iface-id"}
+                self._world.put(TABLE, other, PodPort(remaining))
         self._world.put(TABLE, name, PodPort(ids))
         self._changed()
         await self._switch.expect(lambda: self._has_ids(name, ids), f"port {name}")

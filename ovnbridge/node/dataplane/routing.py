@@ -63,8 +63,8 @@ def _read(wanted: Mapping[Any, Mapping[str, Any]], wanted_links: Iterable[Any]) 
                     continue
                 if table != MAIN_TABLE or names.get(message.get_attr("RTA_OIF")) == NODE_INTERFACE:
                     rows[ROUTE, (table, prefix)] = columns
-                elif (row := wanted.get((table, prefix))) is not None and row["source"] == columns["source"]:
-                    elsewhere[ROUTE, (table, prefix)] = dict(row)
+                elif (table, prefix) in wanted and wanted[table, prefix]["source"] == columns["source"]:
+                    elsewhere[ROUTE, (table, prefix)] = dict(wanted[table, prefix])
             for message in sock.dump(netlink.get_rules(family), reply=RTM_NEWRULE):
                 mark = message.get_attr("FRA_FWMARK") or 0
                 if mark or message.get_attr("FRA_SRC"):

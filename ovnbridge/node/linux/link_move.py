@@ -104,7 +104,8 @@ def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Co
         addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
         floating = _floating(addresses, interface, bridge, joined=joined, node_addresses=own)
         wanted = {_prefix(payload): (RTM_NEWADDR, _address(payload, 0, bridge, copy=True)) for payload in floating}
-        have = {_prefix(p): (RTM_NEWADDR, p) for p in addresses if _index(p) == bridge and _is_copy(p)}
+        copies = (payload for payload in addresses if _index(payload) == bridge and _is_copy(payload))
+        have = {_prefix(payload): (RTM_NEWADDR, payload) for payload in copies}
         _remove(sock, [thing for prefix, thing in have.items() if prefix not in wanted])
         added = [thing for prefix, thing in wanted.items() if prefix not in have]
         _create(sock, added)
@@ -136,7 +137,8 @@ def carried(bridge: int, interface: int, *, joined: bool = False, own: Collectio
 def leased(link: int) -> list[str]:
     """Return the link's addresses that have a lifetime (DHCP, SLAAC). `move` makes them permanent."""
     with Netlink() as sock:
-        payloads = [p for p in _dump(sock, netlink.get_addresses(), RTM_NEWADDR) if _is_movable(p, link)]
+        addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
+        payloads = [payload for payload in addresses if _is_movable(payload, link)]
     return [str(_prefix(payload).ip) for payload in payloads if not payload[2] & _PERMANENT]
 
 
@@ -212,7 +214,14 @@ def _route_subnets(sock: Netlink, bridge: int, subnets: Collection[_Network]) ->
 
 
 def _subnet_route(subnet: _Network, link: int) -> bytes:
-    family, scope, metric = (_INET6, 0, 1) if subnet.version == 6 else (2, _LINK_SCOPE, 0)
+    if subnet.version == 6:
+        family = _INET6
+        scope = 0
+        metric = 1
+    else:
+        family = 2
+        scope = _LINK_SCOPE
+        metric = 0
     header = struct.pack("=8BI", family, subnet.prefixlen, 0, 0, _MAIN_TABLE, _COPY_PROTOCOL, scope, _UNICAST, 0)
     attributes = [
         (_RTA_DST, subnet.network_address.packed),

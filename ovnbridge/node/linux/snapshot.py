@@ -60,9 +60,10 @@ def read() -> HostState:
     """Take a snapshot of the host's addresses and links. Blocking."""
     names = dict(socket.if_nameindex())
     with Netlink() as sock:
+        messages = sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda payload: payload[3] != _SCOPE_LINK)
         addresses = tuple(
             HostAddress(link=names[message["index"]], address=netlink.address_of(message))
-            for message in sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda p: p[3] != _SCOPE_LINK)
+            for message in messages
             if message["index"] in names
         )
         wanted = {entry.link for entry in addresses} | ({NODE_INTERFACE} & set(names.values()))

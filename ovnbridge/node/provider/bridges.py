@@ -199,8 +199,10 @@ class Underlay:
     def _bridges(self) -> dict[str, ProviderBridge]:
         """Return the managed bridges by network. Bridges from before a restart are adopted from their rows."""
         world = self._machine.world
-        known = {network: bridge for network in world.keys(_TABLE) if (bridge := world.get(_TABLE, network))}
-        kept = read_bridges(self._switch.rows) | known
+        kept = dict(read_bridges(self._switch.rows))
+        for network in world.keys(_TABLE):
+            if bridge := world.get(_TABLE, network):
+                kept[network] = bridge
         world.replace(_TABLE, kept)
         return kept
 

@@ -105,7 +105,10 @@ class SharedRates:
 
     async def _measure(self) -> None:
         before, counted = self._counted
-        now, counters = await self._kernel.run(tc.counters) if self._shares else (0.0, {})
+        now = 0.0
+        counters: dict[str, tuple[int, int]] = {}
+        if self._shares:
+            now, counters = await self._kernel.run(tc.counters)
         self._counted = now, counters
         members = self._members()
         for name in members.keys() & counters.keys() & counted.keys():

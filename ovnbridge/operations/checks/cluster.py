@@ -194,7 +194,9 @@ def subnets_nearly_full(facts: Facts) -> Iterator[Finding]:
     """Report subnets that use at least 90 % of the addresses of a family."""
     for name, usage in sorted(facts.usage.items()):
         subnet = facts.all("Subnet").get(name)
-        v4, v6 = address.split(subnet.spec.cidr_block) if subnet is not None else ("", "")
+        if subnet is None:
+            continue
+        v4, v6 = address.split(subnet.spec.cidr_block)
         for family, cidr, left in (("IPv4", v4, usage.v4_available), ("IPv6", v6, usage.v6_available)):
             whole = usage.using + left
             if cidr and whole and usage.using >= _FULL * whole:
@@ -278,10 +280,11 @@ _COMPLETION: Final = {
 
 def _objects_using(facts: Facts, kind: str, key: str) -> list[str]:
     if kind == "Subnet":
-        leases = (f"IP {n}" for n, ip in facts.all("IP").items() if isinstance(ip, IP) and ip.spec.subnet == key)
-        return sorted((*leases, *(f"Vip {n}" for n, vip in facts.all("Vip").items() if vip_subnet(vip) == key)))
+        leases = [f"IP {name}" for name, ip in facts.all("IP").items() if isinstance(ip, IP) and ip.spec.subnet == key]
+        vips = [f"Vip {name}" for name, vip in facts.all("Vip").items() if vip_subnet(vip) == key]
+        return sorted(leases + vips)
     if kind == "Vpc":
-        return sorted(f"Subnet {n}" for n, subnet in facts.all("Subnet").items() if subnet.spec.vpc == key)
+        return sorted(f"Subnet {name}" for name, subnet in facts.all("Subnet").items() if subnet.spec.vpc == key)
     if kind == "IP":
         holder = facts.all("IP")[key].spec
         pod = f"{holder.namespace}/{holder.pod_name}"

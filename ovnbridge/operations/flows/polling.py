@@ -123,7 +123,8 @@ class ClusterFlows:
 
     async def close(self) -> None:
         """End the requests in flight."""
-        tasks = [task for task in (self._polling, *(node.asking for node in self._nodes.values())) if task is not None]
+        running = (self._polling, *(node.asking for node in self._nodes.values()))
+        tasks = [task for task in running if task is not None]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

@@ -37,7 +37,9 @@ def name_of(end: Endpoint) -> str:
 
 def _endpoint_text(end: Endpoint) -> str:
     place = host_port(end.address, end.port) if end.port else end.address
-    frontends = [*(f"Service {name}" for name in end.services), *([f"EIP {end.eip}"] if end.eip else [])]
+    frontends = [f"Service {name}" for name in end.services]
+    if end.eip:
+        frontends.append(f"EIP {end.eip}")
     if end.workload:
         return f"{name_of(end)} ({', '.join((place, *frontends))})"
     return f"{', '.join(frontends)} ({place})" if frontends else place

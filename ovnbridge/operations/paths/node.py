@@ -156,6 +156,7 @@ class Kernel:
         return flow.source
 
     def _join_address(self, flow: Flow) -> str:
+        """Return the node's address on the join subnet in the packet's family. It is empty if the node has none."""
         addresses = self._port.addresses if self._port is not None else ()
         return next((host for host in addresses if address.host_family(host) == flow.version), "")
 

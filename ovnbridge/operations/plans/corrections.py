@@ -84,7 +84,8 @@ def _correction_kinds(before: Any, body: Mapping[str, Any], path: str = "") -> l
         if value == old or (path == ".metadata" and name == "uid") or (not path and name in ("apiVersion", "kind")):
             continue
         if path == ".status" and name == "conditions" and _have_same_states(old, value):
-            kinds.append(UNSUPPORTED if any(condition.get("type") == CONDITION for condition in value) else CONDITIONS)
+            has_unsupported = any(condition.get("type") == CONDITION for condition in value)
+            kinds.append(UNSUPPORTED if has_unsupported else CONDITIONS)
         elif isinstance(value, Mapping) and isinstance(old, Mapping):
             kinds += _correction_kinds(old, value, f"{path}.{name}")
         else:
@@ -98,7 +99,8 @@ def _have_same_states(old: Any, new: Any) -> bool:
 
 def _states(conditions: Any) -> Any:
     """Return the type and status of each condition, except `Error` and the condition for unsupported settings."""
-    return sorted((c.get("type"), c.get("status")) for c in conditions if c.get("type") not in ("Error", CONDITION))
+    compared = (condition for condition in conditions if condition.get("type") not in ("Error", CONDITION))
+    return sorted((condition.get("type"), condition.get("status")) for condition in compared)
 
 
 def _states_without_new_successes(conditions: Any, old: Any) -> Any:

@@ -69,7 +69,8 @@ class Ends:
         A Service from manifests lacks an address or EndpointSlices, so it resolves to the pods that it selects.
         """
         protocol, number = _port(port)
-        if service := self._service_targets(text, protocol, number if number is not None else _port_name(port), source):
+        wanted = number if number is not None else _port_name(port)
+        if service := self._service_targets(text, protocol, wanted, source):
             return service
         end = self._end_in_vpc_of(canonical(text), source) if _is_address(text) else self.end(text)
         ports = self.ports(end, port)

@@ -39,9 +39,9 @@ def test_a_recorded_takeover(tmp_path: Path, capsys: pytest.CaptureFixture[str])
     ("before", "body", "found"),
     [
         ({"status": {"vlans": ["b", "a"]}}, {"status": {"vlans": ["a", "b"]}}, ["the order of a list"]),
-        ({"status": {"vlans": ["b"]}}, {"status": {"vlans": ["a", "b"]}}, [""]),
+        ({"status": {"vlans": ["b"]}}, {"status": {"vlans": ["a", "b"]}}, [None]),
         ({"metadata": {"annotations": {"x": "q,p"}}}, {"metadata": {"annotations": {"x": "p,q"}}}, [corrections.ORDER]),
-        ({"metadata": {"annotations": {"x": "q"}}}, {"metadata": {"annotations": {"x": None}}}, [""]),
+        ({"metadata": {"annotations": {"x": "q"}}}, {"metadata": {"annotations": {"x": None}}}, [None]),
         (
             {"status": {"conditions": [{"type": "Ready", "status": "True", "reason": "A"}]}},
             {"status": {"conditions": [{"type": "Ready", "status": "True", "reason": "B"}]}},
@@ -50,9 +50,9 @@ def test_a_recorded_takeover(tmp_path: Path, capsys: pytest.CaptureFixture[str])
         (
             {"status": {"conditions": [{"type": "Ready", "status": "True"}]}},
             {"status": {"conditions": [{"type": "Ready", "status": "False"}]}},
-            [""],
+            [None],
         ),
     ],
 )
-def test_what_a_patch_corrects(before: Any, body: Any, found: list[str]) -> None:
-    assert corrections._corrected(before, body) == found
+def test_what_a_patch_corrects(before: Any, body: Any, found: list[str | None]) -> None:
+    assert corrections._correction_kinds(before, body) == found
