@@ -11,7 +11,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, active_gateways
 from ovnbridge.model import address
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.names import abridged, node_port_name
@@ -100,7 +100,15 @@ class Kernel:
             )
         note = f"{name}: one of {backend_names(self._topology, backends, self._topology.default_vpc)}"
         for backend in backends:
-            yield self._route(replace(path, flow=flow.to(backend)), origin, (note,), masquerade=not keeps_source)
+            masquerade = not keeps_source or self._has_gateway_elsewhere(backend.address)
+            yield self._route(replace(path, flow=flow.to(backend)), origin, (note,), masquerade=masquerade)
+
+    def _has_gateway_elsewhere(self, host: str) -> bool:
+        """Return whether a pod's replies to an outside client would leave through another node."""
+        subnet = self._subnet(host)
+        if subnet is None or subnet.gateway_type != CENTRALIZED:
+            return False
+        return self._topology.reader.query(active_gateways, subnet.name) != (self._name,)
 
     # -- routes
 
