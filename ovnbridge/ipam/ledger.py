@@ -34,7 +34,7 @@ from ovnbridge.ipam.values import (
 )
 from ovnbridge.model.address import IPV4, IPV6, derived_mac, host_family, number_of, split, text_of
 
-_Valid: TypeAlias = tuple[Subnet, SubnetFacts]
+_ValidSubnet: TypeAlias = tuple[Subnet, SubnetFacts]
 _REASON_ORDER: Final = (CONFLICT, NO_ADDRESS, NO_SUBNET, INVALID_FAMILY, OUT_OF_RANGE)
 """Reasons for a failed allocation, the most informative first."""
 _MOST_MESSAGES: Final = 3
@@ -62,8 +62,8 @@ class Ledger:
         old = self._pools.pop(name, None)
         if facts is not None:
             self._pools[name] = facts
-        for subnet in {f.subnet for f in (old, facts) if f is not None}:
-            pools = {n: f for n, f in self._subnet(subnet).named.items() if n != name}
+        for subnet in {config.subnet for config in (old, facts) if config is not None}:
+            pools = {other: config for other, config in self._subnet(subnet).named.items() if other != name}
             if facts is not None and facts.subnet == subnet:
                 pools[name] = facts
             self._subnet(subnet).set_named(dict(sorted(pools.items())))
@@ -75,8 +75,8 @@ class Ledger:
 
     def pools_of(self, subnet: str) -> Iterator[str]:
         """Iterate over the names of a subnet's IPPools."""
-        found = self._subnets.get(subnet)
-        return iter(found.named if found is not None else ())
+        state = self._subnets.get(subnet)
+        return iter(state.named if state is not None else ())
 
     def restore(self, owner: str, lease: Lease) -> str | None:
         """Record an existing lease. Return the owner that already holds one of its addresses, or None.
@@ -102,12 +102,12 @@ class Ledger:
         return self._subnet(lease.subnet).occupy(owner, lease)
 
     def _subnet(self, name: str) -> Subnet:
-        found = self._subnets.get(name)
-        if found is None:
-            found = self._subnets[name] = Subnet()
-        return found
+        subnet = self._subnets.get(name)
+        if subnet is None:
+            subnet = self._subnets[name] = Subnet()
+        return subnet
 
-    def _valid(self, name: str) -> _Valid | None:
+    def _valid(self, name: str) -> _ValidSubnet | None:
         subnet = self._subnets.get(name)
         return (subnet, subnet.facts) if subnet is not None and subnet.facts is not None else None
 
@@ -127,26 +127,26 @@ class Ledger:
 
     def fits(self, lease: Lease, request: AddressRequest) -> bool:
         """Return whether an existing lease still satisfies a request."""
-        found = self._valid(lease.subnet)
-        cidr_block = found[1].cidr_block if found is not None else None
+        valid = self._valid(lease.subnet)
+        cidr_block = valid[1].cidr_block if valid is not None else None
         return answers(lease, request, cidr_block, self._pools.get(request.pool))
 
     def allocate(self, owner: str, request: AddressRequest) -> Decision:
         """Allocate addresses for `owner`. If the result is a `Refusal`, the ledger is unchanged."""
-        held = self._leases.get(owner)
-        if held is not None and self.fits(held, request):
-            return held
+        current = self._leases.get(owner)
+        if current is not None and self.fits(current, request):
+            return current
         errors: list[Refusal] = []
         for name, pool in self._places(request):
-            found = self._valid(name)
-            if found is None:
+            valid = self._valid(name)
+            if valid is None:
                 errors.append(Refusal(NO_SUBNET, f"subnet {name} does not exist or is not valid"))
                 continue
-            if found[1].closing and request.mode in (Mode.TAKE, Mode.GRANT):
+            if valid[1].closing and request.mode in (Mode.TAKE, Mode.GRANT):
                 errors.append(Refusal(NO_SUBNET, f"subnet {name} is being deleted and allocates no new address"))
                 continue
             for group in request.addresses or ("",):
-                decision = self._try(found, owner, request, group, pool)
+                decision = self._try(valid, owner, request, group, pool)
                 if isinstance(decision, Lease):
                     self.release(owner)
                     self._record(owner, decision)
@@ -161,31 +161,31 @@ class Ledger:
         An address that another owner held first does not fit. A different MAC address alone is a reason only in mode
         CHANGE. Return None if nothing needs to change. If the result is a `Refusal`, the ledger is unchanged.
         """
-        held = self._leases.get(owner)
-        found = self._valid(held.subnet) if held is not None else None
-        if held is None or found is None or held.subnet not in request.subnets:
+        current = self._leases.get(owner)
+        valid = self._valid(current.subnet) if current is not None else None
+        if current is None or valid is None or current.subnet not in request.subnets:
             return None
         if request.mode not in (Mode.AMEND, Mode.CHANGE):
             return None
-        subnet, config = found
+        subnet, config = valid
         kept = {
             version: text
-            for version, text in zip(_FAMILIES, (held.v4, held.v6))
+            for version, text in zip(_FAMILIES, (current.v4, current.v6))
             if text and version in subnet.versions and subnet.pool(version).inside(number_of(text))
             if subnet.pool(version).using.get(number_of(text)) == owner and request.family in ("", _FAMILIES[version])
         }
         changes = request.mode is Mode.CHANGE
         strict = msgspec.structs.replace(request, mode=Mode.TAKE, mac=request.mac if changes else "")
-        if (changes or len(kept) == len(subnet.versions)) and answers(held, strict, config.cidr_block):
+        if (changes or len(kept) == len(subnet.versions)) and answers(current, strict, config.cidr_block):
             return None
-        request = msgspec.structs.replace(request, mac=request.mac or held.mac)
+        request = msgspec.structs.replace(request, mac=request.mac or current.mac)
         candidates = request.addresses or ("",)
         if changes:  # The owner stays on its entry of a list of addresses.
-            candidates = tuple(group for group in candidates if _matches(group, held)) or candidates
+            candidates = tuple(group for group in candidates if _matches(group, current)) or candidates
         for group in candidates:
             static = dict(zip(_FAMILIES, split(group)))
             wanted = ",".join(filter(None, (static[version] or kept.get(version, "") for version in _FAMILIES)))
-            decision = self._try(found, owner, request, wanted, "")
+            decision = self._try(valid, owner, request, wanted, "")
             if isinstance(decision, Lease):
                 self.release(owner)
                 self._record(owner, decision)
@@ -194,8 +194,8 @@ class Ledger:
 
     def owners_in(self, subnet: str) -> Iterator[str]:
         """Iterate over the owners of a subnet's leases."""
-        found = self._subnets.get(subnet)
-        return iter(found.leases if found is not None else ())
+        state = self._subnets.get(subnet)
+        return iter(state.leases if state is not None else ())
 
     def _places(self, request: AddressRequest) -> Iterator[tuple[str, str]]:
         """Yield the (subnet, IPPool) candidates in order. A static address may be in any pool."""
@@ -214,8 +214,8 @@ class Ledger:
         asked = f"ippool {request.pool}" if request.pool else f"any of the ippools {', '.join(request.pools)}"
         return Refusal(NO_ADDRESS, f"subnet {', '.join(request.subnets)} has no addresses of {asked}")
 
-    def _try(self, found: _Valid, owner: str, request: AddressRequest, group: str, named: str) -> Decision:
-        subnet, config = found
+    def _try(self, valid: _ValidSubnet, owner: str, request: AddressRequest, group: str, pool_name: str) -> Decision:
+        subnet, config = valid
         versions = [v for v in subnet.versions if request.family in ("", _FAMILIES[v])]
         if subnet.versions and not versions:
             mismatch = f"does not match subnet {config.name} protocol {_FAMILIES[subnet.versions[0]]}"
@@ -230,44 +230,46 @@ class Ledger:
         for version in versions:
             text = static[version]
             if text:
-                answer = self._static(found, owner, version, text, request)
+                answer = self._static(valid, owner, version, text, request)
             else:
-                answer = self._next(found, version, request, named)
+                answer = self._next(valid, version, request, pool_name)
             if isinstance(answer, Refusal):
                 return answer
             chosen[version] = answer
-        mac = self._mac(found, owner, request)
+        mac = self._mac(valid, owner, request)
         if isinstance(mac, Refusal):
             return mac
         return Lease(config.name, chosen.get(4, ""), chosen.get(6, ""), mac)
 
-    def _next(self, found: _Valid, version: int, request: AddressRequest, named: str) -> str | Refusal:
-        subnet, config = found
-        value = subnet.pool(version).next(_numbers(request.skip, version), named)
+    def _next(self, valid: _ValidSubnet, version: int, request: AddressRequest, pool_name: str) -> str | Refusal:
+        subnet, config = valid
+        value = subnet.pool(version).next(_numbers(request.skip, version), pool_name)
         if value is None:
-            where = f"ippool {named} of subnet {config.name}" if named else f"subnet {config.name}"
+            where = f"ippool {pool_name} of subnet {config.name}" if pool_name else f"subnet {config.name}"
             return Refusal(NO_ADDRESS, f"no available IPv{version} address in {where}")
         return text_of(value, version)
 
-    def _static(self, found: _Valid, owner: str, version: int, text: str, request: AddressRequest) -> str | Refusal:
-        subnet, config = found
+    def _static(
+        self, valid: _ValidSubnet, owner: str, version: int, text: str, request: AddressRequest
+    ) -> str | Refusal:
+        subnet, config = valid
         pool, value = subnet.pool(version), number_of(text)
         if not pool.inside(value):
             return Refusal(OUT_OF_RANGE, f"address {text} is not in subnet {config.name} {config.cidr_block}")
         if value == pool.gateway:
             return Refusal(CONFLICT, f"address {text} is the gateway of subnet {config.name}")
-        holder = _other(pool.using.all(value), owner, request)
+        holder = _conflicting_holder(pool.using.all(value), owner, request)
         if holder:
             return Refusal(CONFLICT, f"address {text} in subnet {config.name} is already used by {holder}")
         return text_of(value, version)
 
-    def _mac(self, found: _Valid, owner: str, request: AddressRequest) -> str | Refusal:
-        subnet, config = found
+    def _mac(self, valid: _ValidSubnet, owner: str, request: AddressRequest) -> str | Refusal:
+        subnet, config = valid
         if not request.want_mac:
             return ""
         if request.mac:
             mac = request.mac.lower()
-            holder = _other(subnet.macs.all(mac), owner, request)
+            holder = _conflicting_holder(subnet.macs.all(mac), owner, request)
             if holder:
                 return Refusal(CONFLICT, f"MAC {mac} in subnet {config.name} is already used by {holder}")
             return mac
@@ -282,14 +284,14 @@ class Ledger:
 
     def usage(self, name: str) -> SubnetUsage | None:
         """Return the counts and ranges for a subnet's status, or None if the subnet is unknown."""
-        found = self._valid(name)
-        return found[0].usage() if found is not None else None
+        valid = self._valid(name)
+        return valid[0].usage() if valid is not None else None
 
     def texts(self, name: str) -> dict[int, tuple[str, str, str, str]]:
         """Return a subnet's free, reserved, available and used ranges as text, by IP version."""
-        found = self._subnets.get(name)
+        subnet = self._subnets.get(name)
         texts: dict[int, tuple[str, str, str, str]] = {}
-        for version, pool in ((v, found.pool(v)) for v in found.versions) if found is not None else ():
+        for version, pool in ((v, subnet.pool(v)) for v in subnet.versions) if subnet is not None else ():
             ranges = (pool.free(), pool.reserved.ranges(), pool.available()[1], pool.used().ranges())
             free, reserved, available, used = map(pool.text, ranges)
             texts[version] = (free, reserved, available, used)
@@ -298,8 +300,8 @@ class Ledger:
     def pool_usage(self, name: str) -> PoolUsage | None:
         """Return the counts and ranges for an IPPool's status, or None if its subnet is unknown."""
         config = self._pools.get(name)
-        found = self._valid(config.subnet) if config is not None else None
-        return found[0].pool_usage(name) if found is not None else None
+        valid = self._valid(config.subnet) if config is not None else None
+        return valid[0].pool_usage(name) if valid is not None else None
 
 
 def _most_informative(errors: list[Refusal]) -> Refusal:
@@ -313,7 +315,7 @@ def _most_informative(errors: list[Refusal]) -> Refusal:
     return Refusal(reason, "; ".join([*messages][:_MOST_MESSAGES]) + (f"; and {more} more" if more > 0 else ""))
 
 
-def _other(holders: tuple[str, ...], owner: str, request: AddressRequest) -> str:
+def _conflicting_holder(holders: tuple[str, ...], owner: str, request: AddressRequest) -> str:
     """Return a holder that conflicts with the owner's request, or ""."""
     return next((holder for holder in holders if holder not in (owner, request.shares)), "")
 

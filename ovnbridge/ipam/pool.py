@@ -111,13 +111,13 @@ class FamilyPool:
         self._members = members
         rest, walks = self._range.copy(), {}
         for name, wanted in members.items():
-            mine = rest & wanted
-            rest = rest - mine
-            walks[name] = self._walk(name, mine)
+            exclusive = rest & wanted
+            rest = rest - exclusive
+            walks[name] = self._walk(name, exclusive)
         walks[""] = self._walk("", rest)
         self._walks = walks
         spans = sorted((low, high, name) for name, walk in walks.items() if name for low, high in walk.members.ranges())
-        self._named = ([s[0] for s in spans], [s[1] for s in spans], [s[2] for s in spans])
+        self._named = ([span[0] for span in spans], [span[1] for span in spans], [span[2] for span in spans])
 
     def _walk(self, name: str, members: RangeSet) -> _Walk:
         known = self._walks.get(name)
@@ -179,8 +179,8 @@ class FamilyPool:
     def available(self, pool: str | None = None) -> tuple[int, Iterator[tuple[int, int]]]:
         """Return the number and the ranges of the allocatable addresses, in one pool or in all."""
         walks = self._walks.values() if pool is None else filter(None, [self._walks.get(pool)])
-        sets = [found for walk in walks for found in (walk.free, walk.released)]
-        return sum(found.count() for found in sets), union(*sets)
+        sets = [addresses for walk in walks for addresses in (walk.free, walk.released)]
+        return sum(addresses.count() for addresses in sets), union(*sets)
 
     def text(self, ranges: Iterable[tuple[int, int]]) -> str:
         """Format ranges as `a-b,c`. A list longer than `MOST_RANGES` is truncated with an ellipsis."""

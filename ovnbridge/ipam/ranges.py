@@ -160,7 +160,7 @@ _FEW: Final = 8
 
 def union(*sets: RangeSet) -> Iterator[tuple[int, int]]:
     """Yield the merged ranges of several sets in ascending order."""
-    spans = merge(*(found.ranges() for found in sets))
+    spans = merge(*(members.ranges() for members in sets))
     low, high = next(spans, (0, -1))
     for first, last in spans:
         if first > high + 1:

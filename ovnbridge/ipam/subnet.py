@@ -65,7 +65,7 @@ class Subnet:
         for version, pool in self._families.items():
             pool.set_named(
                 {
-                    name: RangeSet((low, high) for v, low, high in config.ranges if v == version)
+                    name: RangeSet((low, high) for family, low, high in config.ranges if family == version)
                     for name, config in named.items()
                 }
             )

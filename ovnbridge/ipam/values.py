@@ -103,7 +103,7 @@ class PoolFacts(msgspec.Struct, frozen=True, gc=False):
     def holds(self, text: str) -> bool:
         """Return whether an address is in the pool."""
         version, value = host_family(text), number_of(text)
-        return any(v == version and low <= value <= high for v, low, high in self.ranges)
+        return any(family == version and low <= value <= high for family, low, high in self.ranges)
 
 
 Decision: TypeAlias = Lease | Refusal
@@ -166,7 +166,7 @@ def answers(lease: Lease, request: AddressRequest, cidr_block: str | None, pool:
 
 def _matches(group: str, lease: Lease) -> bool:
     """Return whether each address of a static request equals the lease's address of that family."""
-    return all(not text or _same(text, held) for text, held in zip(split(group), (lease.v4, lease.v6)))
+    return all(not text or _same(text, leased) for text, leased in zip(split(group), (lease.v4, lease.v6)))
 
 
 def _same(text: str, other: str) -> bool:

@@ -71,13 +71,13 @@ def _fixed_fields(eip: Eip, lease: Lease) -> Iterator[tuple[str, str, str]]:
 
 def edit_fault(eip: Eip, lease: Lease, *more: tuple[str, str, str]) -> Fault | None:
     """Return the first field that was edited after the allocation. `more` has further names and both values."""
-    for field, given, held in (*_fixed_fields(eip, lease), *more):
-        if given and given != held:
+    for field, given, leased in (*_fixed_fields(eip, lease), *more):
+        if given and given != leased:
             advice = f"restore the field, or create another {type(eip).__name__} and edit the rules"
-            return Fault(f"spec.{field}", f"{field} cannot change from {held or 'nothing'} to {given}: {advice}")
+            return Fault(f"spec.{field}", f"{field} cannot change from {leased or 'nothing'} to {given}: {advice}")
     return None
 
 
 def defaults(eip: Eip, lease: Lease, *more: tuple[str, str, str]) -> dict[str, str]:
     """Return the values that Kube-OVN writes to empty fields. With them, a backup restores the same addresses."""
-    return {field: held for field, given, held in (*_fixed_fields(eip, lease), *more) if held and not given}
+    return {field: leased for field, given, leased in (*_fixed_fields(eip, lease), *more) if leased and not given}

@@ -24,12 +24,12 @@ def port_slot(protocol: str, port: int | str) -> str:
     return f"{protocol.lower() or 'tcp'} port {str(port).lstrip('0')}"
 
 
-def refusal(me: User, slot: str, what: str, rivals: Iterable[User]) -> str:
-    """Return why `me` cannot have a slot of the address `what`, or "". The rivals are the users that come first."""
+def refusal(user: User, slot: str, address_name: str, rivals: Iterable[User]) -> str:
+    """Return why `user` cannot have a slot of the address `address_name`, or "". The rivals are the users that come first."""
     for rival in rivals:
-        if str(rival) == str(me) or (me.shares and rival.shares):
+        if str(rival) == str(user) or (user.shares and rival.shares):
             continue
         if slot == FLOATING:
-            return f"{rival} uses {what} as its floating IP: use another address"
-        return f"{rival} uses {slot} of {what}: use another port or address"
+            return f"{rival} uses {address_name} as its floating IP: use another address"
+        return f"{rival} uses {slot} of {address_name}: use another port or address"
     return ""

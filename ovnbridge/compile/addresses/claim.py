@@ -78,11 +78,11 @@ def claimed(
     if wish.pool and reader.query(closing_pool, wish.pool):
         error = f"ippool {wish.pool} is being deleted: use another pool"
         return Claimed(None, (_event(about, error),), error)
-    answer = reader.get(Refusal, owner)
-    if answer is None:
+    refusal = reader.get(Refusal, owner)
+    if refusal is None:
         return Claimed(None, (claim,))
-    error = ": ".join(filter(None, (part, answer.reason, answer.message)))
-    if answer.reason == NO_SUBNET and wish.subnets and all(_not_created_yet(reader, name) for name in wish.subnets):
+    error = ": ".join(filter(None, (part, refusal.reason, refusal.message)))
+    if refusal.reason == NO_SUBNET and wish.subnets and all(_not_created_yet(reader, name) for name in wish.subnets):
         return Claimed(None, (claim,), error)
     return Claimed(None, (claim, _event(about, error)), error)
 

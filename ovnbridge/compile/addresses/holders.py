@@ -14,14 +14,14 @@ from ovnbridge.model.crd.address import IP, Vip
 from ovnbridge.model.crd.ovn_nat import OvnEip
 
 
-def _texts(*addresses: str) -> Iterator[str]:
+def _canonical_hosts(*addresses: str) -> Iterator[str]:
     for text in addresses:
         if address.host_family(text) is not None:
             yield address.canonical(text)
 
 
 def _by_lease(ip: IP) -> Iterable[str]:
-    return () if ip.metadata.deleting else [f"{ip.spec.subnet} {a}" for a in _texts(*_of(ip))]
+    return () if ip.metadata.deleting else [f"{ip.spec.subnet} {a}" for a in _canonical_hosts(*_of(ip))]
 
 
 def _of(ip: IP) -> tuple[str, ...]:
@@ -29,13 +29,13 @@ def _of(ip: IP) -> tuple[str, ...]:
 
 
 def _by_vip(vip: Vip) -> Iterable[str]:
-    held = {*_texts(vip.spec.v4_ip, vip.spec.v6_ip, vip.status.v4_ip, vip.status.v6_ip)}
+    held = {*_canonical_hosts(vip.spec.v4_ip, vip.spec.v6_ip, vip.status.v4_ip, vip.status.v6_ip)}
     return () if vip.metadata.deleting else [f"{vip.spec.subnet} {a}" for a in sorted(held)]
 
 
 def _by_eip(eip: OvnEip) -> Iterable[str]:
     lease = eip_lease(eip) if not eip.metadata.deleting else None
-    return [f"{lease.subnet} {a}" for a in _texts(lease.v4, lease.v6)] if lease is not None else ()
+    return [f"{lease.subnet} {a}" for a in _canonical_hosts(lease.v4, lease.v6)] if lease is not None else ()
 
 
 INDEXES = (

@@ -36,7 +36,7 @@ _Span = tuple[int, int, int]
 """IP version, first address and last address."""
 
 
-def _own_ranges(entries: Iterable[tuple[str, _Span]], cidr_block: str) -> tuple[_Span, ...]:
+def _merged_ranges(entries: Iterable[tuple[str, _Span]], cidr_block: str) -> tuple[_Span, ...]:
     """Return the pool's ranges, merged and sorted. Raise ValueError if one is outside the subnet."""
     sets: dict[int, RangeSet] = {4: RangeSet(), 6: RangeSet()}
     spans: dict[int, tuple[int, int]] = {
@@ -50,7 +50,7 @@ def _own_ranges(entries: Iterable[tuple[str, _Span]], cidr_block: str) -> tuple[
     return tuple((version, low, high) for version, found in sets.items() for low, high in found.ranges())
 
 
-def _entry(item: str) -> _Span:
+def _parse_entry(item: str) -> _Span:
     if "/" in item:
         net = address.network(item)
         return net.version, int(net.network_address), int(net.broadcast_address)
@@ -64,54 +64,54 @@ def _entry(item: str) -> _Span:
     return version, first, last
 
 
-def _parsed(reader: Reader, name: str) -> PoolFacts | Fault | None:
+def _parsed_pool(reader: Reader, name: str) -> PoolFacts | Fault | None:
     """Return the parsed pool or its validation error, without regard to other pools. Memoised query."""
     pool = reader.get(IPPool, name)
     if pool is None:
         return None
     view = reader.query(subnet_view, pool.spec.subnet)
     try:  # Report syntax errors before errors that depend on the subnet.
-        entries = [(item, _entry(item.strip())) for item in pool.spec.ips]
+        entries = [(item, _parse_entry(item.strip())) for item in pool.spec.ips]
         if view is None:
             named = pool.spec.subnet
             waits = bool(named) and reader.query(described, named) is None
             return Fault("spec.subnet", f"subnet {named!r} does not exist or is not valid", waits)
         if not view.cidr_block:
             return Fault("spec.subnet", f"subnet {view.name} manages no addresses")
-        return PoolFacts(name, view.name, _own_ranges(entries, view.cidr_block))
+        return PoolFacts(name, view.name, _merged_ranges(entries, view.cidr_block))
     except ValueError as error:
         return Fault("spec.ips", str(error))
 
 
-def _checked(reader: Reader, name: str) -> PoolFacts | Fault | None:
+def _checked_pool(reader: Reader, name: str) -> PoolFacts | Fault | None:
     """Return the effective pool or its validation error. If pools overlap, the oldest one wins. Memoised query."""
-    mine = reader.query(_parsed, name)
-    if not isinstance(mine, PoolFacts):
-        return mine
-    for other in reader.query(_pools_by_age, mine.subnet):
+    parsed = reader.query(_parsed_pool, name)
+    if not isinstance(parsed, PoolFacts):
+        return parsed
+    for other in reader.query(_pools_by_age, parsed.subnet):
         if other == name:
-            return mine
-        theirs = reader.query(_checked, other)
-        if isinstance(theirs, PoolFacts) and _intersect(mine, theirs):
+            return parsed
+        older = reader.query(_checked_pool, other)
+        if isinstance(older, PoolFacts) and _overlap(parsed, older):
             return Fault("spec.ips", f"addresses are also in ippool {other}")
-    return mine
+    return parsed
 
 
 def _pools_by_age(reader: Reader, subnet: str) -> tuple[str, ...]:
     """Return the names of a subnet's pools, oldest first. Memoised query."""
     pools = ((name, reader.get(IPPool, name)) for name in reader.by(IPPOOLS_BY_SUBNET, subnet))
-    found = [(pool.metadata.creation_timestamp, name) for name, pool in pools if pool is not None]
-    return tuple(name for _, name in sorted(found))
+    by_age = [(pool.metadata.creation_timestamp, name) for name, pool in pools if pool is not None]
+    return tuple(name for _, name in sorted(by_age))
 
 
-def _intersect(one: PoolFacts, other: PoolFacts) -> bool:
+def _overlap(one: PoolFacts, other: PoolFacts) -> bool:
     theirs = {version: RangeSet((lo, hi) for v, lo, hi in other.ranges if v == version) for version in (4, 6)}
     return any(theirs[version] & RangeSet([(low, high)]) for version, low, high in one.ranges)
 
 
 def pool_facts(reader: Reader, name: str) -> PoolFacts | None:
     """Return a pool's ranges, or None if it is missing or invalid. Memoised query."""
-    checked = reader.query(_checked, name)
+    checked = reader.query(_checked_pool, name)
     return checked if isinstance(checked, PoolFacts) else None
 
 
@@ -132,7 +132,7 @@ def closing_pool(reader: Reader, name: str) -> bool:
     return pool is not None and pool.metadata.deleting
 
 
-def _leaving(reader: Reader, name: str) -> bool:
+def _can_be_removed(reader: Reader, name: str) -> bool:
     """Return whether a pool is being deleted and none of its addresses is in use. Memoised query."""
     return reader.query(closing_pool, name) and not reader.query(_users, name)
 
@@ -157,10 +157,10 @@ def _holders(reader: Reader, subnet: str, spans: Sequence[_Span]) -> Iterator[st
 
 
 def _ippool(reader: Reader, name: str) -> Iterator[Item]:
-    pool, checked = reader.get(IPPool, name), reader.query(_checked, name)
+    pool, checked = reader.get(IPPool, name), reader.query(_checked_pool, name)
     if pool is None or checked is None:
         return
-    if reader.query(_leaving, name):
+    if reader.query(_can_be_removed, name):
         yield Finalizer("IPPool", name, FINALIZER, present=False)
         return
     yield Finalizer("IPPool", name, FINALIZER)
@@ -188,11 +188,11 @@ def _cidrs(config: PoolFacts) -> Iterator[str]:
 
 def _status(reader: Reader, name: str) -> Iterator[Item]:
     pool = reader.get(IPPool, name)
-    if pool is None or reader.query(_leaving, name):
+    if pool is None or reader.query(_can_be_removed, name):
         return
     if pool.metadata.deleting:
         yield deletion.waits("IPPool", name, deletion.in_use(f"ippool {name}", "ip", reader.query(_users, name)))
-    checked = reader.query(_checked, name)
+    checked = reader.query(_checked_pool, name)
     if isinstance(checked, Fault):
         failed = tuple(
             Condition(type=t, status=s, reason="UpdateIPAMFailed", message=checked.message)
@@ -228,7 +228,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     subnet = subject.spec.subnet
     if request.operation == DELETE:
         try:
-            spans = [_entry(text.strip()) for text in subject.spec.ips]
+            spans = [_parse_entry(text.strip()) for text in subject.spec.ips]
         except ValueError:
             return  # An invalid pool is deleted immediately.
         if used := list(_holders(reader, subnet, spans)):

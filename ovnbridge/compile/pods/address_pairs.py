@@ -42,13 +42,13 @@ def extra_addresses(
     if not (pairs or given):
         return (), ""
     namespace = pod.metadata.namespace
-    found = dict.fromkeys(allowed_pairs(reader, pairs, namespace, view.name) if pairs else ())
-    texts = tuple(dict.fromkeys(address.canonical(text) for text in given if address.host_family(text)))
-    problem = extra_address_problem(reader, namespace, view, texts) if texts else ""
-    return (*found, *(text for text in texts if text not in found and not problem)), problem
+    of_vips = dict.fromkeys(allowed_pairs(reader, pairs, namespace, view.name) if pairs else ())
+    hosts = tuple(dict.fromkeys(address.canonical(text) for text in given if address.host_family(text)))
+    problem = extra_address_problem(reader, namespace, view, hosts) if hosts else ""
+    return (*of_vips, *(text for text in hosts if text not in of_vips and not problem)), problem
 
 
-def _policies(reader: Reader, name: str) -> Iterator[Item]:
+def _egress_policies(reader: Reader, name: str) -> Iterator[Item]:
     keys = reader.by("pod-further", name)
     view = reader.query(subnet_view, name) if keys else None
     if view is None or view.gateway_type != DISTRIBUTED or not has_gateways(view, options(reader)):
@@ -64,7 +64,7 @@ def _policies(reader: Reader, name: str) -> Iterator[Item]:
         gateway = address.shortest(pod.metadata.annotation(annotation("north_gateway")))
         chosen = address.host_family(gateway) and not reader.query(restricted, pod.metadata.namespace)
         ways = (gateway,) if chosen else address.split(node.join)
-        for text in _used(reader, pod, view):
+        for text in _addresses_in_subnet(reader, pod, view):
             for hop in filter(None, ways):
                 if address.host_family(hop) == address.host_family(text):
                     hops.setdefault(text, {})[hop] = None
@@ -73,11 +73,11 @@ def _policies(reader: Reader, name: str) -> Iterator[Item]:
         yield router_policy(view.vpc, priorities.ADDRESS_PAIR_EGRESS, match, "reroute", towards, {"subnet": name})
 
 
-def _used(reader: Reader, pod: Pod, view: SubnetView) -> Iterator[str]:
+def _addresses_in_subnet(reader: Reader, pod: Pod, view: SubnetView) -> Iterator[str]:
     """Yield the additional addresses of a pod's ports in a subnet."""
-    own, _ = holder(reader, pod)
+    holder_name, _ = holder(reader, pod)
     for provider in _providers(pod):
-        lease = lease_of(reader, port_name(own, pod.metadata.namespace, provider))
+        lease = lease_of(reader, port_name(holder_name, pod.metadata.namespace, provider))
         if lease is not None and lease.spec.subnet == view.name and holds(reader, pod, lease):
             yield from extra_addresses(
                 reader, pod, requested_annotations(pod.metadata.all_annotations(), provider), view
@@ -102,7 +102,7 @@ def _by_subnet(pod: Pod) -> tuple[str, ...]:
 
 FEATURE = Feature(
     name="address-pairs",
-    units=(Unit("address-pairs", "Subnet", _policies),),
+    units=(Unit("address-pairs", "Subnet", _egress_policies),),
     indexes=(Index("pod-further", "Pod", _by_subnet),),
     owns={"Logical_Router_Policy": marked_with("subnet")},
 )

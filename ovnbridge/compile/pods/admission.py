@@ -37,21 +37,21 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         return
     if reader.get(Vip, annotations.get(annotation("vip"), "")) is not None:
         return  # The pod takes the Vip's address instead.
-    views = _candidates(reader, new)
-    yield from _family(
+    views = _candidate_subnets(reader, new)
+    yield from _check_family(
         views, f"{request.annotations}[{annotation('ip_family')}]", annotations.get(annotation("ip_family"), "")
     )
     wanted = annotations.get(annotation("ip_address"), "")
     if wanted:
         field = f"{request.annotations}[{annotation('ip_address')}]"
-        yield from _group(reader, request, views, field, wanted)
+        yield from _check_addresses(reader, request, views, field, wanted)
     pool = annotations.get(annotation("ip_pool"), "").strip()
     if pool:
         field = f"{request.annotations}[{annotation('ip_pool')}]"
-        yield from _pool(reader, request, views, field, pool)
+        yield from _check_pool(reader, request, views, field, pool)
 
 
-def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial]:
+def _check_family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial]:
     """Warn if no subnet has the requested address family. A subnet can become dual-stack later."""
     if (
         views
@@ -64,7 +64,7 @@ def _family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial
         )
 
 
-def _candidates(reader: Reader, new: Pod) -> list[SubnetView]:
+def _candidate_subnets(reader: Reader, new: Pod) -> list[SubnetView]:
     """Return the valid subnets that the pod can get an address from, with its workload's IP object or without it."""
     namespace, (own, pod_type) = new.metadata.namespace, _holder.holder(reader, new)
     owner, pool = port_name(own, namespace), new.metadata.annotation(annotation("ip_pool")).strip()
@@ -76,25 +76,29 @@ def _candidates(reader: Reader, new: Pod) -> list[SubnetView]:
     return [view for name in names if (view := reader.query(subnet_view, name)) is not None and view.cidr_block]
 
 
-def _group(reader: Reader, request: Request, views: list[SubnetView], field: str, text: str) -> Iterator[Denial]:
+def _check_addresses(
+    reader: Reader, request: Request, views: list[SubnetView], field: str, text: str
+) -> Iterator[Denial]:
     """Check one address, or one per family. All of them must be available in the same subnet."""
     parts = [part.strip().partition("/")[0] for part in text.split(",")]
     if None in map(address.host_family, parts):
         return  # The pod's unit reports this.
     if text != text.lower():
         yield Denial(field, f"{text} must be in lower case")
-    found: list[Denial] = []
+    problems: list[Denial] = []
     for view in views:
-        here = list(_places(reader, request, view, field, parts))
-        if not here:
+        in_subnet = list(_check_in_subnet(reader, request, view, field, parts))
+        if not in_subnet:
             return
-        found += here
+        problems += in_subnet
     # If the address is in one subnet, omit that it is outside the others.
-    inside = [problem for problem in found if problem.code == CONFLICT or isinstance(problem, Caution)]
-    yield from inside or found
+    inside = [problem for problem in problems if problem.code == CONFLICT or isinstance(problem, Caution)]
+    yield from inside or problems
 
 
-def _places(reader: Reader, request: Request, view: SubnetView, field: str, parts: list[str]) -> Iterator[Denial]:
+def _check_in_subnet(
+    reader: Reader, request: Request, view: SubnetView, field: str, parts: list[str]
+) -> Iterator[Denial]:
     for part in parts:
         problem = place_problem(view.cidr_block, view.gateway, part)
         if problem:
@@ -103,9 +107,9 @@ def _places(reader: Reader, request: Request, view: SubnetView, field: str, part
             yield finding(field, f"{problem} of subnet {view.name}")
             continue
         leases = _leases_with(reader, view.name, part)
-        own = {f"ip {lease.metadata.name}" for lease in leases if _is_own(reader, request, lease)}
-        ending = {f"ip {lease.metadata.name}" for lease in leases if _is_ending(reader, lease)} - own
-        if other := holder(reader, view.name, part, own=own | ending):
+        of_workload = {f"ip {lease.metadata.name}" for lease in leases if _is_own(reader, request, lease)}
+        ending = {f"ip {lease.metadata.name}" for lease in leases if _is_ending(reader, lease)} - of_workload
+        if other := holder(reader, view.name, part, own=of_workload | ending):
             yield Denial(field, f"{part} of subnet {view.name} is held by {other}", CONFLICT)
         elif ending:
             yield Caution(
@@ -134,13 +138,13 @@ def _is_ending(reader: Reader, lease: IP) -> bool:
     return reader.get(Pod, f"{lease.spec.namespace}/{lease.spec.pod_name}") is not None  # The pod has finished.
 
 
-def _pool(reader: Reader, request: Request, views: list[SubnetView], field: str, text: str) -> Iterator[Denial]:
+def _check_pool(reader: Reader, request: Request, views: list[SubnetView], field: str, text: str) -> Iterator[Denial]:
     """Check `ip_pool`. In a list, a pod needs one free entry and a workload needs all."""
     if not is_list(text):
         if reader.get(IPPool, text) is None:
             yield Caution(field, f"ippool {text} does not exist: the pod stays pending until it does")
         return
-    problems = [list(_group(reader, request, views, field, entry)) for entry in groups(text)]
+    problems = [list(_check_addresses(reader, request, views, field, entry)) for entry in groups(text)]
     number = _holder.ordinal(request.value) if isinstance(request.value, Pod) else None
     if number is not None:
         problems = problems[number : number + 1]  # A StatefulSet's pod gets the entry of its ordinal.

@@ -67,8 +67,8 @@ def _mac_in(reader: Reader, machine: str, net: Net) -> str:
     leaves the pod.
     """
     interface = _interface_in(reader.get(VirtualMachineInstance, machine), net)
-    plugin = interface.binding is not None and interface.binding.name != "passt"
-    return interface.mac_address.lower().replace("-", ":") if plugin or interface.bridge is not None else ""
+    has_plugin = interface.binding is not None and interface.binding.name != "passt"
+    return interface.mac_address.lower().replace("-", ":") if has_plugin or interface.bridge is not None else ""
 
 
 def _warnings(reader: Reader, key: str) -> Iterator[Item]:
@@ -80,8 +80,8 @@ def _warnings(reader: Reader, key: str) -> Iterator[Item]:
             message = "the target pod of a migration cannot get the machine's address"
             yield _warning(key, "AddressNotKept", f"{message}: start the controller with --keep-vm-ip=true")
         return
-    placed = reader.query(placement, key)
-    launcher = reader.get(Pod, placed[0].key) if placed else None
+    placed_launchers = reader.query(placement, key)
+    launcher = reader.get(Pod, placed_launchers[0].key) if placed_launchers else None
     if launcher is None:
         return
     for net in pod_nets(reader, launcher)[0]:

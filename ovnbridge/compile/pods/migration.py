@@ -64,13 +64,13 @@ def placement(reader: Reader, machine: str) -> tuple[Launcher, ...]:
             pod.metadata.key,
             pod.spec.node_name,
             frozenset(net.provider for net in pod_nets(reader, pod)[0]),
-            _incoming(pod, pods[0], state),
+            _is_incoming(pod, pods[0], state),
         )
         for pod in pods
     )
 
 
-def _incoming(pod: Pod, current: Pod, state: MigrationState) -> bool:
+def _is_incoming(pod: Pod, current: Pod, state: MigrationState) -> bool:
     """Return whether the guest may still move from `current` to `pod`."""
     meta = pod.metadata
     if not created_as_target(pod) or meta.deleting or pod.spec.node_name in ("", current.spec.node_name):
@@ -81,14 +81,14 @@ def _incoming(pod: Pod, current: Pod, state: MigrationState) -> bool:
     return meta.creation_timestamp >= current.metadata.creation_timestamp
 
 
-def _attached(reader: Reader, machine: str, provider: str) -> list[Launcher]:
+def _launchers_with_network(reader: Reader, machine: str, provider: str) -> list[Launcher]:
     """Return the launchers that have a network. KubeVirt adds and removes networks by migrating the machine."""
     return [launcher for launcher in reader.query(placement, machine) if provider in launcher.providers]
 
 
 def serves(reader: Reader, machine: str, provider: str, pod: str) -> bool:
     """Return whether this launcher's unit compiles the machine's port in a network."""
-    attached = _attached(reader, machine, provider)
+    attached = _launchers_with_network(reader, machine, provider)
     return bool(attached) and attached[0].key == pod
 
 
@@ -102,7 +102,7 @@ def port_options(reader: Reader, machine: str, provider: str, port: str) -> dict
 
     During a migration, OVN delivers packets to both nodes. It blocks the target until qemu sends RARP from there.
     """
-    first, *others = _attached(reader, machine, provider)
+    first, *others = _launchers_with_network(reader, machine, provider)
     current = reader.query(chassis_of, first.node) if first.node else ""
     if not current or not options(reader).enable_live_migration_optimize:
         return {}
@@ -129,7 +129,9 @@ def _node_of_address(reader: Reader, owner: str) -> Iterator[Item]:
     lease = lease_of(reader, owner) if reader.get(STICKY, owner) == VIRTUAL_MACHINE else None
     if lease is None or lease.metadata.deleting:
         return
-    attached = _attached(reader, f"{lease.spec.namespace}/{lease.spec.pod_name}", provider_of(owner, lease))
+    attached = _launchers_with_network(
+        reader, f"{lease.spec.namespace}/{lease.spec.pod_name}", provider_of(owner, lease)
+    )
     if attached and attached[0].node not in ("", lease.spec.node_name):
         yield Spec("IP", owner, {"nodeName": attached[0].node})
         yield Labels("IP", owner, {LABEL_NODE_NAME: label_value(attached[0].node)})

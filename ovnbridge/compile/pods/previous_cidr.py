@@ -28,8 +28,8 @@ def borders(reader: Reader, subnet: str) -> frozenset[str]:
     view = reader.query(subnet_view, subnet)
     if view is None:
         return frozenset()
-    found = frozenset[str]().union(*map(of, reader.by("pod-cidr", subnet)))
-    return frozenset(text for text in found if address.contains(view.cidr_block, text)) - of(view.cidr_block)
+    boundaries = frozenset[str]().union(*map(of, reader.by("pod-cidr", subnet)))
+    return frozenset(text for text in boundaries if address.contains(view.cidr_block, text)) - of(view.cidr_block)
 
 
 @lru_cache(maxsize=1024)
@@ -56,14 +56,14 @@ def _cidrs(pod: Pod) -> list[tuple[str, str]]:
         providers = allocated_providers(annotations)
     else:  # Fast path for a pod with one network.
         providers = (OVN_PROVIDER,) if annotations.get(NODE_ALLOCATED) == "true" else ()
-    found: list[tuple[str, str]] = []
+    pairs: list[tuple[str, str]] = []
     for provider in providers:
         subnet = annotations.get(annotation("logical_switch", provider), "")
         for suffix in ("cidr", CONNECTED_CIDR):
             cidr_block = annotations.get(annotation(suffix, provider), "")
             if subnet and cidr_block:
-                found.append((subnet, cidr_block))
-    return found
+                pairs.append((subnet, cidr_block))
+    return pairs
 
 
 INDEXES = (Catalogue("pod-cidr", "Pod", _cidrs),)

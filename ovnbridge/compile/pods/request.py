@@ -105,7 +105,7 @@ def _address_faults(given: str, cidr: str, mac: str) -> list[Fault]:
     for part in given.split(",") if given else ():
         if part and address.family(part.strip()) is None:
             faults.append(annotation_fault(_ADDRESS, f"{part!r} in annotation {_ADDRESS} is not an IP address"))
-        elif part and cidr and not _inside(cidr, part.strip()):
+        elif part and cidr and not _is_in_cidr(cidr, part.strip()):
             faults.append(annotation_fault(_ADDRESS, f"{part} in annotation {_ADDRESS} is not in cidr {cidr}"))
     faults += _duplicate_family(given, _ADDRESS)
     if mac and not address.valid_mac(mac):
@@ -118,14 +118,16 @@ def _pool_faults(text: str, cidr: str) -> list[Fault]:
     if not text or not is_list(text):
         return []
     name = annotation("ip_pool")
-    error = [part for group in text.split(";") for part in group.split(",") if not address.host_family(part.strip())]
-    if error:
-        message = f"{', '.join(map(repr, error))} in annotation {name} is not an IP address"
+    malformed = [
+        part for group in text.split(";") for part in group.split(",") if not address.host_family(part.strip())
+    ]
+    if malformed:
+        message = f"{', '.join(map(repr, malformed))} in annotation {name} is not an IP address"
         return [annotation_fault(name, message)]
     doubled = [fault for group in groups(text) for fault in _duplicate_family(group, name)]
     if doubled:
         return doubled
-    outside = [g for g in groups(text) if cidr and not any(_inside(cidr, part) for part in g.split(","))]
+    outside = [g for g in groups(text) if cidr and not any(_is_in_cidr(cidr, part) for part in g.split(","))]
     return [annotation_fault(name, f"{group} in annotation {name} is not in cidr {cidr}") for group in outside]
 
 
@@ -139,7 +141,7 @@ def _duplicate_family(group: str, name: str) -> list[Fault]:
     return [annotation_fault(name, f"{group} in annotation {name} has more than one address of the same family")]
 
 
-def _inside(cidr: str, text: str) -> bool:
+def _is_in_cidr(cidr: str, text: str) -> bool:
     try:
         return address.contains(cidr, text.partition("/")[0])
     except ValueError:
@@ -170,19 +172,19 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
     pod, net, lease = what.pod, what.net, what.lease
     of_machine = what.pod_type == VIRTUAL_MACHINE
     if lease is not None and (what.runs or (of_machine and created_as_target(pod))):
-        return _held(what, lease)
+        return _keep_request(what, lease)
     vip = what.wishes.get("vip", "") if net.primary else ""
     if vip:
         return _from_vip(reader, what, vip)
     pool = what.wishes.get("ip_pool", "").strip()
-    named = "" if not pool or is_list(pool) else pool
-    if named and not what.runs and reader.query(pool_facts, named) is None:
-        return f"ippool {named} does not exist or is not valid"
-    subnets = _subnets(reader, what, named)
+    pool_name = "" if not pool or is_list(pool) else pool
+    if pool_name and not what.runs and reader.query(pool_facts, pool_name) is None:
+        return f"ippool {pool_name} does not exist or is not valid"
+    subnets = _subnets(reader, what, pool_name)
     if not subnets:
         unbound = f"provider {net.subnet_provider} is not bound to any subnet: set spec.provider of a Subnet to it"
         return None if net.primary else f"NoSubnet: {unbound}"
-    static = _static(what, pool if not named else "")
+    static = _static_addresses(what, pool if not pool_name else "")
     if isinstance(static, str):
         return static
     mac = _static_value(what, "mac_address", net.mac)
@@ -201,7 +203,7 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
         # Omitted once allocated, so that node changes do not recompile the pod.
         skip=skipped(reader, subnets) if lease is None else frozenset(),
         mode=Mode.RUN if what.runs else Mode.TAKE,
-        pool=named,
+        pool=pool_name,
         pools=() if pool or not net.primary else reader.query(namespace_pools, pod.metadata.namespace),
         pod=what.own,
         namespace=pod.metadata.namespace,
@@ -221,30 +223,30 @@ def _changes_in_place(reader: Reader, lease: IP, request: AddressRequest) -> boo
     view = reader.query(subnet_view, lease.spec.subnet)
     if view is None or not lease.spec.pod_type or reserved(lease):
         return False
-    held, pool = lease_value(lease), reader.query(pool_facts, request.pool) if request.pool else None
-    if answers(held, request, view.cidr_block, pool):
+    current, pool = lease_value(lease), reader.query(pool_facts, request.pool) if request.pool else None
+    if answers(current, request, view.cidr_block, pool):
         return False
     rest = msgspec.structs.replace(request, mac="")
     hosts = [host for group in request.addresses for host in group.split(",")]
-    if request.pod_type == VIRTUAL_MACHINE and all(_inside(view.cidr_block, host) for host in hosts):
+    if request.pod_type == VIRTUAL_MACHINE and all(_is_in_cidr(view.cidr_block, host) for host in hosts):
         rest = msgspec.structs.replace(rest, addresses=())
-    return answers(held, rest, view.cidr_block, pool)
+    return answers(current, rest, view.cidr_block, pool)
 
 
-def _held(what: Asked, lease: IP) -> AddressRequest:
+def _keep_request(network: Asked, lease: IP) -> AddressRequest:
     """Return the request that keeps a running pod's current addresses."""
-    spec, pod = lease.spec, what.pod
+    spec, pod = lease.spec, network.pod
     addresses = address.join(spec.v4_ip_address, spec.v6_ip_address)
     return AddressRequest(
         subnets=(spec.subnet,),
         addresses=(addresses,) if addresses else (),
         mac=spec.mac_address,
-        want_mac=what.net.is_ovn,
+        want_mac=network.net.is_ovn,
         mode=Mode.KEEP,
-        pod=what.own,
+        pod=network.own,
         namespace=pod.metadata.namespace,
         node=pod.spec.node_name,
-        pod_type=what.pod_type,
+        pod_type=network.pod_type,
     )
 
 
@@ -256,11 +258,11 @@ def skipped(reader: Reader, subnets: Iterable[str]) -> frozenset[str]:
     """
     views = [reader.query(subnet_view, name) for name in subnets]
     router = options(reader).cluster_router
-    found = frozenset[str]().union(*(reader.query(borders, view.name) for view in views if view is not None))
+    boundaries = frozenset[str]().union(*(reader.query(borders, view.name) for view in views if view is not None))
     if any(view is not None and view.vpc == router and not view.vlan for view in views):
         nodes = reader.query(node_addresses)
-        return nodes | found if found else nodes
-    return found
+        return nodes | boundaries if boundaries else nodes
+    return boundaries
 
 
 def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
@@ -269,43 +271,43 @@ def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
         return f"{mac!r} is not a MAC address"
     for name in subnets if mac else ():
         view = reader.query(subnet_view, name)
-        found = reader.get(ROUTER_MAC, router_port_name(view.vpc, name)) if view is not None else None
-        if found and found.lower() == mac.lower():
+        router_mac = reader.get(ROUTER_MAC, router_port_name(view.vpc, name)) if view is not None else None
+        if router_mac and router_mac.lower() == mac.lower():
             return f"AddressConflict: MAC {mac} belongs to the gateway"
     return ""
 
 
-def _subnets(reader: Reader, what: Asked, named: str) -> tuple[str, ...]:
+def _subnets(reader: Reader, network: Asked, pool_name: str) -> tuple[str, ...]:
     """Return the candidate subnets in order of preference."""
-    net, lease, annotations = what.net, what.lease, what.pod.metadata.all_annotations()
-    given = annotations.get(annotation("logical_switch", net.provider), "") if net.is_ovn or not what.runs else ""
-    if lease is not None and not given and _stays(reader, what, lease):
+    net, lease, annotations = network.net, network.lease, network.pod.metadata.all_annotations()
+    given = annotations.get(annotation("logical_switch", net.provider), "") if net.is_ovn or not network.runs else ""
+    if lease is not None and not given and _stays_in_subnet(reader, network, lease):
         return (lease.spec.subnet,)
     if given:
         return (given,)
-    config = reader.query(pool_facts, named) if named else None
+    config = reader.query(pool_facts, pool_name) if pool_name else None
     if config is not None:
         return (config.subnet,)
     if not net.primary:
         subnet = attached_subnet(reader, net)
         return (subnet,) if subnet else ()
-    return reader.query(namespace_subnets, what.pod.metadata.namespace)
+    return reader.query(namespace_subnets, network.pod.metadata.namespace)
 
 
-def _stays(reader: Reader, what: Asked, lease: IP) -> bool:
+def _stays_in_subnet(reader: Reader, network: Asked, lease: IP) -> bool:
     """Return whether a new pod that names no subnet stays in that of its workload's IP object."""
     if not lease.spec.pod_type:
         return True
-    if not reader.query(keeps_address, what.owner):
+    if not reader.query(keeps_address, network.owner):
         return False
-    if what.pod_type != VIRTUAL_MACHINE or reserved(lease):
+    if network.pod_type != VIRTUAL_MACHINE or reserved(lease):
         return True
-    return _still_fits(reader, what.owner, lease, what.pod.metadata.all_annotations())
+    return _still_fits(reader, network.owner, lease, network.pod.metadata.all_annotations())
 
 
-def _static_value(what: Asked, suffix: str, requested: str) -> str:
+def _static_value(network: Asked, suffix: str, requested: str) -> str:
     """Return a static IP or MAC address from the interface's annotation, the networks annotation or the provider's."""
-    annotations, net = what.pod.metadata.all_annotations(), what.net
+    annotations, net = network.pod.metadata.all_annotations(), network.net
     by_interface = annotation(f"{suffix}.{net.interface}", net.attachment) if net.interface else ""
     return annotations.get(by_interface, "") or requested or annotations.get(annotation(suffix, net.provider), "")
 
@@ -316,9 +318,9 @@ def foreign_mac(what: Asked) -> str:
     return mac if address.valid_mac(mac) else ""
 
 
-def _static(what: Asked, pool: str) -> tuple[str, ...] | str:
+def _static_addresses(network: Asked, pool: str) -> tuple[str, ...] | str:
     """Return the static addresses to try in order, or an error message."""
-    requested = _static_value(what, "ip_address", what.net.ips)
+    requested = _static_value(network, "ip_address", network.net.ips)
     parts = [text for part in requested.split(",") if (text := part.strip().partition("/")[0])]
     if not all(map(address.host_family, parts)):
         return f"{requested!r} is not an IP address"
@@ -327,32 +329,32 @@ def _static(what: Asked, pool: str) -> tuple[str, ...] | str:
     if not pool:
         return ()
     entries = groups(pool)
-    number = ordinal(what.pod)
+    number = ordinal(network.pod)
     if number is None:
         return entries
     if number >= len(entries):
-        return f"annotation {annotation('ip_pool', what.net.provider)} has no address for ordinal {number}"
+        return f"annotation {annotation('ip_pool', network.net.provider)} has no address for ordinal {number}"
     return (entries[number],)
 
 
-def _from_vip(reader: Reader, what: Asked, name: str) -> AddressRequest | str:
+def _from_vip(reader: Reader, network: Asked, name: str) -> AddressRequest | str:
     """Return the request for a Vip's addresses, or an error message until the Vip is assigned to this pod."""
     vip = vip_of(reader, name)
     lease = vip_lease(vip) if vip is not None else None
     if vip is None or lease is None:
         return f"vip {name} does not exist or has no address"
     user = vip.metadata.label(LABEL_IP_RESERVED)
-    if user != what.owner:
+    if user != network.owner:
         return f"vip {name} is used by {user}" if user else f"vip {name} is being taken over"
     return AddressRequest(
         subnets=(lease.subnet,),
         addresses=(address.join(lease.v4, lease.v6),),
         mac=lease.mac,
         shares=vip_owner(name),
-        pod=what.own,
-        namespace=what.pod.metadata.namespace,
-        node=what.pod.spec.node_name,
-        pod_type=what.pod_type,
+        pod=network.own,
+        namespace=network.pod.metadata.namespace,
+        node=network.pod.spec.node_name,
+        pod_type=network.pod_type,
     )
 
 

@@ -73,13 +73,13 @@ def _reservation(reader: Reader, owner: str) -> Iterator[Item]:
         namespace=spec.namespace,
         pod_type=spec.pod_type,
     )
-    held = claimed(reader, ("IP", owner), owner, request)
-    yield from held.items
-    if held.lease is not None:
-        yield from _filled(ip, held.lease)
+    claim = claimed(reader, ("IP", owner), owner, request)
+    yield from claim.items
+    if claim.lease is not None:
+        yield from _record_lease(ip, claim.lease)
 
 
-def _filled(ip: IP, lease: Lease) -> Iterator[Item]:
+def _record_lease(ip: IP, lease: Lease) -> Iterator[Item]:
     """Write the allocated addresses to the IP object, and label it as reserved unless the user set that label."""
     owner = ip.metadata.name
     mark = ip.metadata.label(LABEL_IP_RESERVED) or "true"
@@ -87,21 +87,21 @@ def _filled(ip: IP, lease: Lease) -> Iterator[Item]:
     if len(lease.subnet) <= LONGEST_LABEL:
         labels[lease.subnet] = ""
     yield Labels("IP", owner, labels)
-    yield Spec("IP", owner, {name: value for name, value in _fields(lease).items() if value})
+    yield Spec("IP", owner, {name: value for name, value in _spec_fields(lease).items() if value})
 
 
-def _amended(reader: Reader, owner: str) -> Iterator[Item]:
+def _record_amendment(reader: Reader, owner: str) -> Iterator[Item]:
     """Update an IP object in place with the addresses that were reallocated after its subnet or request changed."""
     ip = ip_object(reader, owner)
     granted: Lease | None = reader.get(GRANT, owner)
     if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is not None:
         return
     if granted is not None:
-        yield Spec("IP", owner, _fields(granted))
+        yield Spec("IP", owner, _spec_fields(granted))
         yield Annotations("IP", owner, {_AMENDED: _lease_text(granted)})
 
 
-def _fields(lease: Lease) -> dict[str, str]:
+def _spec_fields(lease: Lease) -> dict[str, str]:
     """Return the spec fields of an IP object for a lease."""
     return {
         "ipAddress": address.join(lease.v4, lease.v6),
@@ -111,7 +111,7 @@ def _fields(lease: Lease) -> dict[str, str]:
     }
 
 
-def _edited(reader: Reader, owner: str) -> Iterator[Item]:
+def _revert_edit(reader: Reader, owner: str) -> Iterator[Item]:
     """Revert an edit of an IP object's immutable fields, and emit a warning."""
     ip = ip_object(reader, owner)
     before: IPSpec | None = reader.get(EDITED, owner)
@@ -153,16 +153,16 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     if spec.mac_address and not address.valid_mac(spec.mac_address):
         yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
     view = reader.query(subnet_view, spec.subnet)
-    own = {f"ip {request.key}"}
+    own_holders = {f"ip {request.key}"}
     pod = reader.get(Pod, f"{spec.namespace}/{spec.pod_name}")
     if pod is not None:
-        own.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # The pod takes over this Vip's address.
+        own_holders.add(f"vip {pod.metadata.annotation(annotation('vip'))}")  # The pod takes over this Vip's address.
     for field, host in (("spec.v4IpAddress", spec.v4_ip_address), ("spec.v6IpAddress", spec.v6_ip_address)):
         former = {f"ip {name}" for name in _former_names(reader, new, host)}
         for holder in sorted(former):
             advice = "delete that IP object before you start the workload under its new name"
             yield Caution(field, f"{host} of subnet {spec.subnet} is held by {holder}: {advice}")
-        yield from holders.check_address(reader, spec.subnet, view, field, host, own | former)
+        yield from holders.check_address(reader, spec.subnet, view, field, host, own_holders | former)
 
 
 def _former_names(reader: Reader, new: IP, host: str) -> list[str]:
@@ -185,8 +185,8 @@ FEATURE = Feature(
     kinds=(Kind(IP_RESOURCE, IP),),
     units=(
         Unit("ip-reservation", RESERVATION, _reservation),
-        Unit("ip-edited", EDITED, _edited),
-        Unit("ip-amended", GRANT, _amended),
+        Unit("ip-edited", EDITED, _revert_edit),
+        Unit("ip-amended", GRANT, _record_amendment),
     ),
     checks=(Check("IP", _check, holders.INDEXES),),
 )

@@ -45,8 +45,8 @@ def ordinal(pod: Pod) -> int | None:
     """Return the ordinal of a StatefulSet pod, or None for other pods."""
     for owner in pod.metadata.owner_references or ():
         if owner.kind == STATEFUL_SET and owner.api_version.startswith("apps/"):
-            found = ORDINAL.fullmatch(pod.metadata.name)
-            return int(found[2]) if found else None
+            match = ORDINAL.fullmatch(pod.metadata.name)
+            return int(match[2]) if match else None
     return None
 
 
@@ -60,8 +60,8 @@ def holder(reader: Reader, pod: Pod) -> tuple[str, str]:
 
 def launchers(reader: Reader, machine: str) -> list[Pod]:
     """Return the live pods of a virtual machine. A migrating one has two."""
-    found = (reader.get(Pod, key) for key in reader.by("pod-vm", machine))
-    return [pod for pod in found if pod is not None and alive(pod)]
+    pods = (reader.get(Pod, key) for key in reader.by("pod-vm", machine))
+    return [pod for pod in pods if pod is not None and alive(pod)]
 
 
 def provider_of(owner: str, lease: IP) -> str:

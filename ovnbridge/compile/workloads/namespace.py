@@ -34,7 +34,7 @@ def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     labels = namespace.metadata.all_labels()
     for subnet in reader.by(SUBNETS_WITH_SELECTORS, ""):
         selecting = reader.get(Subnet, subnet)
-        if selecting is not None and any(matches(s, labels) for s in selecting.spec.namespace_selectors):
+        if selecting is not None and any(matches(selector, labels) for selector in selecting.spec.namespace_selectors):
             bound[subnet] = None
     vpc = reader.query(vpc_of_namespace, name)
     preferred = reader.query(preferred_subnet, vpc)

@@ -72,7 +72,7 @@ class Element(msgspec.Struct, frozen=True):
     mac: str = ""
 
 
-class _Json(msgspec.Struct, frozen=True):
+class _JsonElement(msgspec.Struct, frozen=True):
     name: str
     namespace: str = ""
     interface: str = ""
@@ -87,12 +87,18 @@ def elements(text: str, namespace: str, name: str = NETWORKS) -> tuple[Element, 
         return ()
     if text.startswith(("[", "{")):
         try:
-            found = msgspec.json.decode(text, type=tuple[_Json, ...] if text.startswith("[") else _Json)
+            found = msgspec.json.decode(text, type=tuple[_JsonElement, ...] if text.startswith("[") else _JsonElement)
         except (msgspec.DecodeError, RecursionError) as error:
             raise ValueError(f"annotation {name} cannot be parsed: {error}") from error
         many = found if isinstance(found, tuple) else (found,)
         return tuple(
-            Element(e.name, e.namespace or namespace, e.interface, ",".join(_bare(ip) for ip in e.ips or ()), e.mac)
+            Element(
+                e.name,
+                e.namespace or namespace,
+                e.interface,
+                ",".join(_without_prefix_length(ip) for ip in e.ips or ()),
+                e.mac,
+            )
             for e in many
         )
     result = []
@@ -105,7 +111,7 @@ def elements(text: str, namespace: str, name: str = NETWORKS) -> tuple[Element, 
     return tuple(result)
 
 
-def _bare(text: str) -> str:
+def _without_prefix_length(text: str) -> str:
     return text.strip().partition("/")[0]
 
 
@@ -114,14 +120,14 @@ def attachment_kind(reader: Reader, key: str) -> bool | str | None:
 
     Return True for an OVN network, False for an IPAM-only network, None for an unrelated one, or an error message.
     """
-    found = reader.get(NetworkAttachmentDefinition, key)
-    if found is None:
+    definition = reader.get(NetworkAttachmentDefinition, key)
+    if definition is None:
         known = not unknown(reader, "NetworkAttachmentDefinition")
         return f"NetworkAttachmentDefinition {key} {'does not exist' if known else 'cannot be looked up'}"
-    if not found.spec.config.strip():
+    if not definition.spec.config.strip():
         return None
     try:
-        config = msgspec.json.decode(found.spec.config)
+        config = msgspec.json.decode(definition.spec.config)
     except (msgspec.DecodeError, RecursionError) as error:
         return f"NetworkAttachmentDefinition {key} has an unreadable config: {error}"
     if not isinstance(config, Mapping):
@@ -132,10 +138,10 @@ def attachment_kind(reader: Reader, key: str) -> bool | str | None:
         provider = str(plugin.get("provider") or "")
         if plugin.get("type") == KUBE_OVN and (provider in ("", OVN_PROVIDER) or provider.endswith(f".{OVN_PROVIDER}")):
             return True
-    return False if any(_managed(plugin) for plugin in plugins) else None
+    return False if any(_uses_our_ipam(plugin) for plugin in plugins) else None
 
 
-def _managed(plugin: Mapping[str, Any]) -> bool:
+def _uses_our_ipam(plugin: Mapping[str, Any]) -> bool:
     ipam = plugin.get("ipam")
     return isinstance(ipam, Mapping) and ipam.get("type") == KUBE_OVN
 
@@ -300,7 +306,11 @@ def _allocated_net(provider: str) -> Net | None:
 
 def allocated_providers(notes: Mapping[str, str]) -> tuple[str, ...]:
     """Return the providers whose `allocated` annotation is true."""
-    return tuple(p for p in annotated_providers("allocated", notes) if notes[annotation("allocated", p)] == "true")
+    return tuple(
+        provider
+        for provider in annotated_providers("allocated", notes)
+        if notes[annotation("allocated", provider)] == "true"
+    )
 
 
 @lru_cache(maxsize=1024)
@@ -320,8 +330,10 @@ def detached(notes: Mapping[str, str], nets: Iterable[Net]) -> dict[str, None]:
     if annotated_providers("allocated", notes) in ((), (OVN_PROVIDER,)):  # Fast path for a pod with one network.
         return {}
     present = {OVN_PROVIDER, *(net.provider for net in nets)}
-    gone = [p for p in allocated_providers(notes) if p not in present]
-    prefixes = tuple(prefix for p in gone for prefix in (annotation("", p), _own_annotation("", p)))
+    gone = [provider for provider in allocated_providers(notes) if provider not in present]
+    prefixes = tuple(
+        prefix for provider in gone for prefix in (annotation("", provider), _own_annotation("", provider))
+    )
     return {key: None for key in notes if key.startswith(prefixes)}
 
 

@@ -47,24 +47,24 @@ def keeps_address(reader: Reader, owner: str) -> bool:
     if lease is None:
         return False
     if lease.spec.pod_type == STATEFUL_SET:
-        return _set_keeps(reader, owner, lease)
+        return _stateful_set_keeps(reader, owner, lease)
     if lease.spec.pod_type == VIRTUAL_MACHINE:
         return options(reader).keep_vm_ip and _vm_keeps(reader, owner, lease)
     return False
 
 
-def _set_keeps(reader: Reader, owner: str, lease: IP) -> bool:
+def _stateful_set_keeps(reader: Reader, owner: str, lease: IP) -> bool:
     spec = lease.spec
-    found = ORDINAL.fullmatch(spec.pod_name)
+    match = ORDINAL.fullmatch(spec.pod_name)
     if unknown(reader, STATEFUL_SET):
         return True
-    owning = reader.get(StatefulSet, f"{spec.namespace}/{found[1]}") if found else None
-    if found is None or owning is None or owning.metadata.deleting:
+    stateful_set = reader.get(StatefulSet, f"{spec.namespace}/{match[1]}") if match else None
+    if match is None or stateful_set is None or stateful_set.metadata.deleting:
         return False
-    start = owning.spec.ordinals.start if owning.spec.ordinals is not None else 0
-    if int(found[2]) >= start + owning.spec.replicas:
+    start = stateful_set.spec.ordinals.start if stateful_set.spec.ordinals is not None else 0
+    if int(match[2]) >= start + stateful_set.spec.replicas:
         return False
-    return _still_fits(reader, owner, lease, owning.spec.template.metadata.all_annotations())
+    return _still_fits(reader, owner, lease, stateful_set.spec.template.metadata.all_annotations())
 
 
 def _still_fits(reader: Reader, owner: str, lease: IP, annotations: Mapping[str, str]) -> bool:
@@ -74,7 +74,7 @@ def _still_fits(reader: Reader, owner: str, lease: IP, annotations: Mapping[str,
     if wanted:
         if wanted != spec.subnet:
             return False
-    elif provider == OVN_PROVIDER and not _allowed(reader, lease, annotations):
+    elif provider == OVN_PROVIDER and not _subnet_is_available(reader, lease, annotations):
         return False
     view = reader.query(subnet_view, spec.subnet)
     if view is None or not view.cidr_block:
@@ -82,10 +82,10 @@ def _still_fits(reader: Reader, owner: str, lease: IP, annotations: Mapping[str,
     return all(address.contains(view.cidr_block, text) for text in (spec.v4_ip_address, spec.v6_ip_address) if text)
 
 
-def _allowed(reader: Reader, lease: IP, annotations: Mapping[str, str]) -> bool:
+def _subnet_is_available(reader: Reader, lease: IP, annotations: Mapping[str, str]) -> bool:
     """Return whether the subnet is still available to the pods, through their namespace or their annotations."""
     spec = lease.spec
-    if spec.pod_type == VIRTUAL_MACHINE and _pinned(lease, annotations):
+    if spec.pod_type == VIRTUAL_MACHINE and _requests_own_address(lease, annotations):
         return True
     named = annotations.get(annotation("ip_pool"), "")
     pool = reader.query(pool_facts, named) if named and address.host_family(named) is None else None
@@ -94,12 +94,12 @@ def _allowed(reader: Reader, lease: IP, annotations: Mapping[str, str]) -> bool:
     return spec.subnet in reader.query(namespace_subnets, spec.namespace)
 
 
-def _pinned(lease: IP, annotations: Mapping[str, str]) -> bool:
+def _requests_own_address(lease: IP, annotations: Mapping[str, str]) -> bool:
     """Return whether annotations request a Vip or an address of the IP object. No other subnet could serve them."""
     static = f"{annotations.get(annotation('ip_address'), '')},{annotations.get(annotation('ip_pool'), '')}"
     hosts = {address.shortest(part.strip().partition("/")[0]) for part in static.replace(";", ",").split(",")}
-    held = {address.shortest(host) for host in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if host}
-    return bool(annotations.get(annotation("vip")) or hosts & held)
+    leased = {address.shortest(host) for host in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if host}
+    return bool(annotations.get(annotation("vip")) or hosts & leased)
 
 
 def _vm_keeps(reader: Reader, owner: str, lease: IP) -> bool:
@@ -117,15 +117,15 @@ def _vm_keeps(reader: Reader, owner: str, lease: IP) -> bool:
     instance = reader.get(VirtualMachineInstance, key)
     if instance is None or instance.metadata.deleting:
         return False
-    return not any(o.kind == VIRTUAL_MACHINE for o in instance.metadata.owner_references or ())
+    return not any(reference.kind == VIRTUAL_MACHINE for reference in instance.metadata.owner_references or ())
 
 
-def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
+def _kept_address(reader: Reader, owner: str) -> Iterator[Item]:
     lease = lease_of(reader, owner)
     if lease is None or lease.metadata.deleting or not reader.query(keeps_address, owner):
         return
     spec, pods = lease.spec, users(reader, lease)
-    if pods and not any(_attached(reader, pod, provider_of(owner, lease)) for pod in pods):
+    if pods and not any(_is_attached(reader, pod, provider_of(owner, lease)) for pod in pods):
         return  # The network was detached from the pod, so release its address.
     yield Claim(
         owner,
@@ -147,7 +147,7 @@ def _sticky(reader: Reader, owner: str) -> Iterator[Item]:
         yield switch_port(owner, view.name, columns, ids, initial=("addresses", "external_ids"))
 
 
-def _attached(reader: Reader, pod: Pod, provider: str) -> bool:
+def _is_attached(reader: Reader, pod: Pod, provider: str) -> bool:
     """Return whether a pod is attached to a network. Assume so if its network annotations have errors."""
     nets, problems = pod_nets(reader, pod)
     return bool(problems) or any(net.provider == provider for net in nets)
@@ -160,7 +160,7 @@ FEATURE = Feature(
         Kind(VIRTUAL_MACHINES, VirtualMachine, optional=True),
         Kind(INSTANCES, VirtualMachineInstance, optional=True),
     ),
-    units=(Unit("sticky", STICKY, _sticky),),
+    units=(Unit("sticky", STICKY, _kept_address),),
     indexes=INDEXES,
 )
 
@@ -168,5 +168,5 @@ FEATURE = Feature(
 # No longer used here, and kept for other packages.
 def serving_pod(reader: Reader, machine: str) -> str:
     """Return the key of a virtual machine's oldest live pod, or "". A migrating VM has two pods. Memoised query."""
-    found = [(pod.metadata.creation_timestamp, pod.metadata.key) for pod in launchers(reader, machine)]
-    return min(found)[1] if found else ""
+    by_age = [(pod.metadata.creation_timestamp, pod.metadata.key) for pod in launchers(reader, machine)]
+    return min(by_age)[1] if by_age else ""

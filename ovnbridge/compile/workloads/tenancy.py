@@ -54,8 +54,8 @@ def granted(reader: Reader, namespace: str) -> Grants:
     """Return what an administrator has granted to a namespace. Memoised query."""
     if options(reader).tenancy != STRICT:
         return EVERYTHING
-    found = reader.get(Namespace, namespace)
-    return grants_of(found) if found is not None else NOTHING
+    resource = reader.get(Namespace, namespace)
+    return grants_of(resource) if resource is not None else NOTHING
 
 
 def restricted(reader: Reader, namespace: str) -> bool:
@@ -72,21 +72,21 @@ def choice_faults(
     """
     if not reader.query(restricted, namespace):
         return []
-    return [annotation_fault(*error) for error in _problems(reader, namespace, net, notes, wishes) if error[1]]
+    return [annotation_fault(*error) for error in _choice_problems(reader, namespace, net, notes, wishes) if error[1]]
 
 
-def _problems(
+def _choice_problems(
     reader: Reader, namespace: str, net: Net, annotations: Mapping[str, str], requested: Mapping[str, str]
 ) -> Iterator[tuple[str, str]]:
     """Yield pairs of an annotation name and its error message, which is "" if the annotation is permitted."""
     name = annotation("logical_switch", net.provider)
     given = annotations.get(name, "")
     # An administrator who bound a subnet to an attachment has granted it to the attachment's namespace.
-    own = net.attachment.rpartition(".")[2] == namespace
+    is_own_attachment = net.attachment.rpartition(".")[2] == namespace
     attached = "" if net.primary else attached_subnet(reader, net)
-    if given and not (own and given == attached):
+    if given and not (is_own_attachment and given == attached):
         yield name, reader.query(subnet_problem, namespace, given)
-    elif attached and not own:
+    elif attached and not is_own_attachment:
         yield NETWORKS, reader.query(subnet_problem, namespace, attached)
     if not requested:
         return
@@ -102,8 +102,8 @@ def denied_annotations(reader: Reader, namespace: str, net: Net, wishes: Mapping
     """Return the annotations that would change the port of a running pod and are not permitted, by suffix."""
     if not wishes or not reader.query(restricted, namespace):
         return {}
-    found = _port_problems(reader, namespace, net, wishes)
-    return {suffix: annotation_fault(annotation(suffix, net.provider), problem) for suffix, problem in found}
+    problems = _port_problems(reader, namespace, net, wishes)
+    return {suffix: annotation_fault(annotation(suffix, net.provider), problem) for suffix, problem in problems}
 
 
 def _port_problems(reader: Reader, namespace: str, net: Net, requested: Mapping[str, str]) -> Iterator[tuple[str, str]]:
@@ -130,7 +130,7 @@ def denied_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]
     """
     found = ((name, reader.get(SecurityGroup, name)) for name in listed(names))
     return tuple(
-        name for name, group in found if group and not _allows(group.metadata.annotation(NAMESPACES), namespace)
+        name for name, group in found if group and not _lists_name(group.metadata.annotation(NAMESPACES), namespace)
     )
 
 
@@ -205,8 +205,8 @@ def is_excluded(view: SubnetView, host: str) -> bool:
 
 def has_alone(reader: Reader, namespace: str, subnet: str) -> bool:
     """Return whether a subnet is bound to this namespace and to no other."""
-    found = reader.query(described, subnet)
-    return found is not None and found.spec.namespaces == (namespace,) and not found.spec.namespace_selectors
+    resource = reader.query(described, subnet)
+    return resource is not None and resource.spec.namespaces == (namespace,) and not resource.spec.namespace_selectors
 
 
 def namespace_vpcs(reader: Reader, namespace: str) -> tuple[str, ...]:
@@ -219,16 +219,16 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
     """Return why a namespace may not use a subnet, or "". Memoised query."""
     if name == options(reader).node_switch:
         return f"subnet {name} is reserved for nodes"
-    found = reader.get(Subnet, name)
-    own = reader.query(namespace_subnets, namespace)
-    if found is None or name in own or _allows(found.metadata.annotation(NAMESPACES), namespace):
+    subnet = reader.get(Subnet, name)
+    own_subnets = reader.query(namespace_subnets, namespace)
+    if subnet is None or name in own_subnets or _lists_name(subnet.metadata.annotation(NAMESPACES), namespace):
         return ""
     if namespace == options(reader).namespace and reader.any(VPC_DNS_BY_SUBNET, name):
         return ""  # An administrator chose the subnet for the pods of a VpcDns.
-    space = reader.get(Namespace, namespace)
-    if space is not None and _allows(space.metadata.annotation(SUBNETS), name):
+    namespace_object = reader.get(Namespace, namespace)
+    if namespace_object is not None and _lists_name(namespace_object.metadata.annotation(SUBNETS), name):
         return ""
-    spec, view = found.spec, reader.query(subnet_view, name)
+    spec, view = subnet.spec, reader.query(subnet_view, name)
     bound = spec.namespaces or spec.namespace_selectors or spec.private
     denied = f"namespace {namespace} may not use subnet {name}"
     advice = f"an administrator can list it in annotation {NAMESPACES}"
@@ -258,7 +258,7 @@ def _vip_problem(reader: Reader, namespace: str, name: str) -> str:
 
 def vip_entitled(vip: Vip, namespace: str) -> bool:
     """Return whether the pods of a namespace may use a Vip."""
-    return vip.spec.namespace == namespace or _allows(vip.metadata.annotation(NAMESPACES), namespace)
+    return vip.spec.namespace == namespace or _lists_name(vip.metadata.annotation(NAMESPACES), namespace)
 
 
 def extra_address_problem(reader: Reader, namespace: str, view: SubnetView, texts: Iterable[str]) -> str:
@@ -284,7 +284,7 @@ def has_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
     return any(v is not None and vip_subnet(v) == subnet and vip_entitled(v, namespace) for v in found)
 
 
-def _allows(text: str, name: str) -> bool:
+def _lists_name(text: str, name: str) -> bool:
     return name in listed(text) or text.strip() == "*"
 
 

@@ -66,13 +66,13 @@ def vip_of(reader: Reader, name: str) -> Vip | None:
 
 def allowed_pairs(reader: Reader, names: str, namespace: str, subnet: str) -> tuple[str, ...]:
     """Return the addresses of the Vips in a pod's `aaps` annotation that are in the pod's namespace and subnet."""
-    found: dict[str, None] = {}
+    hosts: dict[str, None] = {}
     for name in listed(names):
         vip = vip_of(reader, name)
         if vip is None or vip.spec.namespace != namespace or vip_subnet(vip) != subnet:
             continue
-        found.update(dict.fromkeys(text for text in (vip.status.v4_ip, vip.status.v6_ip) if text))
-    return tuple(found)
+        hosts.update(dict.fromkeys(text for text in (vip.status.v4_ip, vip.status.v6_ip) if text))
+    return tuple(hosts)
 
 
 def _vip(reader: Reader, name: str) -> Iterator[Item]:
@@ -80,7 +80,7 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
     if vip is None:
         return
     lease = vip_lease(vip)
-    user = _user(reader, name, vip)
+    user = _taking_ip_object(reader, name, vip)
     if vip.metadata.deleting:
         if not user:  # A pod that only names it in `aaps` loses the address pair.
             yield Finalizer("Vip", name, FINALIZER, present=False)
@@ -90,22 +90,24 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
     subnet = vip_subnet(vip)
     if lease is None and _awaits_router(reader, vip, subnet):
         return
-    fault = _fault(reader, vip, subnet, lease)
+    fault = _spec_fault(reader, vip, subnet, lease)
     owner = vip_owner(name)
-    held = Claimed(reader.get(GRANT, owner), (), fault.message if fault is not None else "")
+    claim = Claimed(reader.get(GRANT, owner), (), fault.message if fault is not None else "")
     if fault is not None:
         yield warning("Vip", name, REFUSED, fault)
     if lease is not None or fault is None:
-        held = claimed(reader, ("Vip", name), owner, _request(reader, name, vip, subnet, lease), recorded=lease)
-        yield from held.items
-    if lease is None and held.refusal:
-        failed = Condition(type="Ready", status="False", reason=REFUSED, message=presentable(held.refusal))
+        claim = claimed(
+            reader, ("Vip", name), owner, _address_request(reader, name, vip, subnet, lease), recorded=lease
+        )
+        yield from claim.items
+    if lease is None and claim.refusal:
+        failed = Condition(type="Ready", status="False", reason=REFUSED, message=presentable(claim.refusal))
         yield Status("Vip", name, VipStatus(conditions=(failed,), type=vip.spec.type), after_commit=False)
-    granted = held.lease
+    granted = claim.lease
     if granted is None:
         return
     granted = msgspec.structs.replace(granted, mac=_router_mac(reader, vip, granted.subnet) or granted.mac)
-    yield from _written(reader, name, vip, granted, user)
+    yield from _record_lease(reader, name, vip, granted, user)
     if lease is None:
         return
     view = reader.query(subnet_view, lease.subnet)
@@ -115,7 +117,7 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
         yield from _port(reader, name, vip, lease, view)
 
 
-def _fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault | None:
+def _spec_fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault | None:
     """Return the first validation error of a Vip, or None."""
     spec = vip.spec
     if lease is not None:
@@ -152,14 +154,14 @@ def _fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault 
     return None
 
 
-def _request(reader: Reader, name: str, vip: Vip, subnet: str, lease: Lease | None) -> AddressRequest:
+def _address_request(reader: Reader, name: str, vip: Vip, subnet: str, lease: Lease | None) -> AddressRequest:
     static = address.join(vip.spec.v4_ip, vip.spec.v6_ip)
-    router = bool(_router_mac(reader, vip, subnet))
+    uses_router_mac = bool(_router_mac(reader, vip, subnet))
     return AddressRequest(
         subnets=(subnet,),
         addresses=(static,) if static and lease is None else (),
-        mac="" if router or lease is not None else vip.spec.mac_address,
-        want_mac=not router,
+        mac="" if uses_router_mac or lease is not None else vip.spec.mac_address,
+        want_mac=not uses_router_mac,
         mode=Mode.GRANT if lease is None else Mode.KEEP,
         pod=name,
         namespace=vip.spec.namespace,
@@ -186,15 +188,18 @@ def _awaits_router(reader: Reader, vip: Vip, subnet: str) -> bool:
     return vip.spec.type == SWITCH_LB and view is not None and view.u2o and not view.u2o_mac
 
 
-def _user(reader: Reader, name: str, vip: Vip) -> str:
+def _taking_ip_object(reader: Reader, name: str, vip: Vip) -> str:
     """Return the name of the IP object that takes over the Vip's address (pod annotation `vip`), or "".
 
     The current holder keeps the address, even while a StatefulSet pod is being recreated. Otherwise the oldest
     requesting pod gets it.
     """
     present = vip.metadata.label(LABEL_IP_RESERVED)
-    held = lease_of(reader, present) if present else None
-    if held is not None and (held.spec.v4_ip_address, held.spec.v6_ip_address) == (vip.status.v4_ip, vip.status.v6_ip):
+    present_lease = lease_of(reader, present) if present else None
+    if present_lease is not None and (present_lease.spec.v4_ip_address, present_lease.spec.v6_ip_address) == (
+        vip.status.v4_ip,
+        vip.status.v6_ip,
+    ):
         return present
     users: dict[str, tuple[str, str]] = {}
     for key in reader.by("pod-vip", name):
@@ -202,8 +207,8 @@ def _user(reader: Reader, name: str, vip: Vip) -> str:
         if pod is not None and alive(pod) and not pod.spec.host_network and _may_take(reader, pod, vip):
             if not any(net.primary for net in pod_nets(reader, pod)[0]):
                 continue  # Only the network of provider `ovn` can take a Vip's address.
-            own, _ = holder(reader, pod)
-            users[port_name(own, pod.metadata.namespace)] = (pod.metadata.creation_timestamp, key)
+            holder_name, _ = holder(reader, pod)
+            users[port_name(holder_name, pod.metadata.namespace)] = (pod.metadata.creation_timestamp, key)
     if present in users or not users:
         return present if present in users else ""
     return "" if vip.metadata.deleting else min(users, key=lambda owner: users[owner])
@@ -214,11 +219,11 @@ def _may_take(reader: Reader, pod: Pod, vip: Vip) -> bool:
     if not vip_entitled(vip, pod.metadata.namespace) and reader.query(restricted, pod.metadata.namespace):
         return False
     runs = pod.metadata.annotation(annotation("allocated")) == "true"
-    held = address.shortest(pod.metadata.annotation(annotation("ip_address")))
-    return not runs or held == address.join(vip.status.v4_ip, vip.status.v6_ip)
+    annotated = address.shortest(pod.metadata.annotation(annotation("ip_address")))
+    return not runs or annotated == address.join(vip.status.v4_ip, vip.status.v6_ip)
 
 
-def _written(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) -> Iterator[Item]:
+def _record_lease(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) -> Iterator[Item]:
     """Write the allocated address to the Vip. The status is written last, and is the record of the allocation."""
     values = {"v4ip": lease.v4, "v6ip": lease.v6, "macAddress": lease.mac}
     given = {"v4ip": vip.spec.v4_ip, "v6ip": vip.spec.v6_ip, "macAddress": vip.spec.mac_address}
@@ -227,8 +232,8 @@ def _written(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) -> It
         yield Spec("Vip", name, missing)
     yield Labels("Vip", name, {LABEL_SUBNET: label_value(lease.subnet), LABEL_IP_RESERVED: user})
     # Leave an allocated status without a selector unchanged: Kube-OVN may have written it that way.
-    silent = vip_lease(vip) is not None and not vip.status.selector
-    selector = () if silent else vip.spec.selector
+    omits_selector = vip_lease(vip) is not None and not vip.status.selector
+    selector = () if omits_selector else vip.spec.selector
     status = VipStatus(
         conditions=with_condition(reader, vip, ()),
         type=vip.spec.type,
@@ -279,13 +284,13 @@ def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -
         yield switch_port(port, view.name, columns)
     elif port:
         virtual = {"virtual-ip": address.join(lease.v4, lease.v6)}
-        parents = ",".join(_parents(reader, name, vip, lease.subnet))
+        parents = ",".join(_virtual_parents(reader, name, vip, lease.subnet))
         if parents:
             virtual["virtual-parents"] = parents
         yield switch_port(port, view.name, {"type": "virtual", "options": virtual})
 
 
-def _parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:
+def _virtual_parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:
     """Yield the virtual parents: ports of the pods in the Vip's namespace that match its selector and list it in
     `aaps`.
     """
@@ -297,15 +302,15 @@ def _parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:
         labels = pod.metadata.all_labels()
         if any(labels.get(label) != value for label, value in wanted.items()):
             continue
-        own, _ = holder(reader, pod)
-        yield from _ports(reader, pod, own, subnet)
+        holder_name, _ = holder(reader, pod)
+        yield from _ports_in_subnet(reader, pod, holder_name, subnet)
 
 
-def _ports(reader: Reader, pod: Pod, own: str, subnet: str) -> Iterator[str]:
+def _ports_in_subnet(reader: Reader, pod: Pod, holder_name: str, subnet: str) -> Iterator[str]:
     """Yield the names of a pod's allocated ports in a subnet."""
     namespace = pod.metadata.namespace
     for provider in sorted(allocated_providers(pod.metadata.all_annotations())):
-        lease = own_lease(reader, port := port_name(own, namespace, provider), namespace, own)
+        lease = own_lease(reader, port := port_name(holder_name, namespace, provider), namespace, holder_name)
         if lease is not None and lease.spec.subnet == subnet and holds(reader, pod, lease):
             yield port
 
