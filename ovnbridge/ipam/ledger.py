@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -34,11 +34,17 @@ from ovnbridge.ipam.values import (
 )
 from ovnbridge.model.address import IPV4, IPV6, derived_mac, host_family, number_of, split, text_of
 
-_ValidSubnet: TypeAlias = tuple[Subnet, SubnetFacts]
 _REASON_ORDER: Final = (CONFLICT, NO_ADDRESS, NO_SUBNET, INVALID_FAMILY, OUT_OF_RANGE)
 """Reasons for a failed allocation, the most informative first."""
 _MOST_MESSAGES: Final = 3
 _FAMILIES: Final = {4: IPV4, 6: IPV6}
+
+
+class _ValidSubnet(NamedTuple):
+    """A subnet that exists and is valid, with its configuration."""
+
+    subnet: Subnet
+    config: SubnetFacts
 
 
 class Ledger:
@@ -109,7 +115,9 @@ class Ledger:
 
     def _valid(self, name: str) -> _ValidSubnet | None:
         subnet = self._subnets.get(name)
-        return (subnet, subnet.facts) if subnet is not None and subnet.facts is not None else None
+        if subnet is None or subnet.facts is None:
+            return None
+        return _ValidSubnet(subnet, subnet.facts)
 
     def _tidy(self, name: str) -> None:
         if self._subnets[name].forgotten():
@@ -128,7 +136,7 @@ class Ledger:
     def fits(self, lease: Lease, request: AddressRequest) -> bool:
         """Return whether an existing lease still satisfies a request."""
         valid = self._valid(lease.subnet)
-        cidr_block = valid[1].cidr_block if valid is not None else None
+        cidr_block = valid.config.cidr_block if valid is not None else None
         return answers(lease, request, cidr_block, self._pools.get(request.pool))
 
     def allocate(self, owner: str, request: AddressRequest) -> Decision:
@@ -137,22 +145,22 @@ class Ledger:
         if current is not None and self.fits(current, request):
             return current
         errors: list[Refusal] = []
-        for name, pool in self._places(request):
+        for name, pool in self._candidates(request):
             valid = self._valid(name)
             if valid is None:
                 errors.append(Refusal(NO_SUBNET, f"subnet {name} does not exist or is not valid"))
                 continue
-            if valid[1].closing and request.mode in (Mode.TAKE, Mode.GRANT):
+            if valid.config.closing and request.mode in (Mode.TAKE, Mode.GRANT):
                 errors.append(Refusal(NO_SUBNET, f"subnet {name} is being deleted and allocates no new address"))
                 continue
             for group in request.addresses or ("",):
-                decision = self._try(valid, owner, request, group, pool)
+                decision = self._choose_lease(valid, owner, request, group, pool)
                 if isinstance(decision, Lease):
                     self.release(owner)
                     self._record(owner, decision)
                     return decision
                 errors.append(decision)
-        error = _most_informative(errors) if errors else self._nothing(request)
+        error = _most_informative(errors) if errors else self._no_candidate(request)
         return msgspec.structs.replace(error, subnets=request.subnets)
 
     def amend(self, owner: str, request: AddressRequest) -> Decision | None:
@@ -168,12 +176,7 @@ class Ledger:
         if request.mode not in (Mode.AMEND, Mode.CHANGE):
             return None
         subnet, config = valid
-        kept = {
-            version: text
-            for version, text in zip(_FAMILIES, (current.v4, current.v6))
-            if text and version in subnet.versions and subnet.pool(version).inside(number_of(text))
-            if subnet.pool(version).using.get(number_of(text)) == owner and request.family in ("", _FAMILIES[version])
-        }
+        kept = _fitting_addresses(subnet, owner, current, request.family)
         changes = request.mode is Mode.CHANGE
         strict = msgspec.structs.replace(request, mode=Mode.TAKE, mac=request.mac if changes else "")
         if (changes or len(kept) == len(subnet.versions)) and answers(current, strict, config.cidr_block):
@@ -185,7 +188,7 @@ class Ledger:
         for group in candidates:
             static = dict(zip(_FAMILIES, split(group)))
             wanted = ",".join(filter(None, (static[version] or kept.get(version, "") for version in _FAMILIES)))
-            decision = self._try(valid, owner, request, wanted, "")
+            decision = self._choose_lease(valid, owner, request, wanted, "")
             if isinstance(decision, Lease):
                 self.release(owner)
                 self._record(owner, decision)
@@ -197,26 +200,30 @@ class Ledger:
         state = self._subnets.get(subnet)
         return iter(state.leases if state is not None else ())
 
-    def _places(self, request: AddressRequest) -> Iterator[tuple[str, str]]:
+    def _candidates(self, request: AddressRequest) -> Iterator[tuple[str, str]]:
         """Yield the (subnet, IPPool) candidates in order. A static address may be in any pool."""
         if request.addresses or not (request.pool or request.pools):
             yield from ((name, "") for name in request.subnets)
             return
-        for name in (request.pool,) if request.pool else request.pools:
+        pools = (request.pool,) if request.pool else request.pools
+        for name in pools:
             config = self._pools.get(name)
             if config is not None and config.subnet in request.subnets:
                 yield config.subnet, name
 
-    def _nothing(self, request: AddressRequest) -> Refusal:
+    def _no_candidate(self, request: AddressRequest) -> Refusal:
         """Return the error for a request that has no candidate subnet or pool."""
         if not request.subnets:
             return Refusal(NO_SUBNET, "no subnet to allocate from")
         asked = f"ippool {request.pool}" if request.pool else f"any of the ippools {', '.join(request.pools)}"
         return Refusal(NO_ADDRESS, f"subnet {', '.join(request.subnets)} has no addresses of {asked}")
 
-    def _try(self, valid: _ValidSubnet, owner: str, request: AddressRequest, group: str, pool_name: str) -> Decision:
+    def _choose_lease(
+        self, valid: _ValidSubnet, owner: str, request: AddressRequest, group: str, pool_name: str
+    ) -> Decision:
+        """Return the lease for one static entry, or for the next free addresses if `group` is "". Record nothing."""
         subnet, config = valid
-        versions = [v for v in subnet.versions if request.family in ("", _FAMILIES[v])]
+        versions = [version for version in subnet.versions if request.family in ("", _FAMILIES[version])]
         if subnet.versions and not versions:
             mismatch = f"does not match subnet {config.name} protocol {_FAMILIES[subnet.versions[0]]}"
             return Refusal(INVALID_FAMILY, f"requested ip family {request.family} {mismatch}")
@@ -230,9 +237,9 @@ class Ledger:
         for version in versions:
             text = static[version]
             if text:
-                answer = self._static(valid, owner, version, text, request)
+                answer = self._static_address(valid, owner, version, text, request)
             else:
-                answer = self._next(valid, version, request, pool_name)
+                answer = self._next_address(valid, version, request, pool_name)
             if isinstance(answer, Refusal):
                 return answer
             chosen[version] = answer
@@ -241,7 +248,9 @@ class Ledger:
             return mac
         return Lease(config.name, chosen.get(4, ""), chosen.get(6, ""), mac)
 
-    def _next(self, valid: _ValidSubnet, version: int, request: AddressRequest, pool_name: str) -> str | Refusal:
+    def _next_address(
+        self, valid: _ValidSubnet, version: int, request: AddressRequest, pool_name: str
+    ) -> str | Refusal:
         subnet, config = valid
         value = subnet.pool(version).next(_numbers(request.skip, version), pool_name)
         if value is None:
@@ -249,7 +258,7 @@ class Ledger:
             return Refusal(NO_ADDRESS, f"no available IPv{version} address in {where}")
         return text_of(value, version)
 
-    def _static(
+    def _static_address(
         self, valid: _ValidSubnet, owner: str, version: int, text: str, request: AddressRequest
     ) -> str | Refusal:
         subnet, config = valid
@@ -285,14 +294,18 @@ class Ledger:
     def usage(self, name: str) -> SubnetUsage | None:
         """Return the counts and ranges for a subnet's status, or None if the subnet is unknown."""
         valid = self._valid(name)
-        return valid[0].usage() if valid is not None else None
+        return valid.subnet.usage() if valid is not None else None
 
     def texts(self, name: str) -> dict[int, tuple[str, str, str, str]]:
         """Return a subnet's free, reserved, available and used ranges as text, by IP version."""
         subnet = self._subnets.get(name)
+        if subnet is None:
+            return {}
         texts: dict[int, tuple[str, str, str, str]] = {}
-        for version, pool in ((v, subnet.pool(v)) for v in subnet.versions) if subnet is not None else ():
-            ranges = (pool.free(), pool.reserved.ranges(), pool.available()[1], pool.used().ranges())
+        for version in subnet.versions:
+            pool = subnet.pool(version)
+            _, available_ranges = pool.available()
+            ranges = (pool.free(), pool.reserved.ranges(), available_ranges, pool.used().ranges())
             free, reserved, available, used = map(pool.text, ranges)
             texts[version] = (free, reserved, available, used)
         return texts
@@ -301,7 +314,20 @@ class Ledger:
         """Return the counts and ranges for an IPPool's status, or None if its subnet is unknown."""
         config = self._pools.get(name)
         valid = self._valid(config.subnet) if config is not None else None
-        return valid[0].pool_usage(name) if valid is not None else None
+        return valid.subnet.pool_usage(name) if valid is not None else None
+
+
+def _fitting_addresses(subnet: Subnet, owner: str, lease: Lease, family: str) -> dict[int, str]:
+    """Return the addresses of a lease that its owner can keep, by IP version."""
+    kept = {}
+    for version, text in zip(_FAMILIES, (lease.v4, lease.v6)):
+        if not text or version not in subnet.versions:
+            continue
+        pool = subnet.pool(version)
+        value = number_of(text)
+        if pool.inside(value) and pool.using.get(value) == owner and family in ("", _FAMILIES[version]):
+            kept[version] = text
+    return kept
 
 
 def _most_informative(errors: list[Refusal]) -> Refusal:
@@ -311,13 +337,15 @@ def _most_informative(errors: list[Refusal]) -> Refusal:
     """
     reason = min((error.reason for error in errors), key=_REASON_ORDER.index)
     messages = dict.fromkeys(error.message for error in errors if error.reason == reason)
-    more = len(messages) - _MOST_MESSAGES
-    return Refusal(reason, "; ".join([*messages][:_MOST_MESSAGES]) + (f"; and {more} more" if more > 0 else ""))
+    message = "; ".join(list(messages)[:_MOST_MESSAGES])
+    if len(messages) > _MOST_MESSAGES:
+        message += f"; and {len(messages) - _MOST_MESSAGES} more"
+    return Refusal(reason, message)
 
 
-def _conflicting_holder(holders: tuple[str, ...], owner: str, request: AddressRequest) -> str:
-    """Return a holder that conflicts with the owner's request, or ""."""
-    return next((holder for holder in holders if holder not in (owner, request.shares)), "")
+def _conflicting_holder(holders: tuple[str, ...], owner: str, request: AddressRequest) -> str | None:
+    """Return a holder that conflicts with the owner's request."""
+    return next((holder for holder in holders if holder not in (owner, request.shares)), None)
 
 
 @lru_cache(maxsize=64)

@@ -116,8 +116,14 @@ class FamilyPool:
             walks[name] = self._walk(name, exclusive)
         walks[""] = self._walk("", rest)
         self._walks = walks
-        spans = sorted((low, high, name) for name, walk in walks.items() if name for low, high in walk.members.ranges())
-        self._named = ([span[0] for span in spans], [span[1] for span in spans], [span[2] for span in spans])
+        spans = []
+        for name, walk in walks.items():
+            if name:
+                spans += [(low, high, name) for low, high in walk.members.ranges()]
+        spans.sort()
+        lows = [low for low, _, _ in spans]
+        highs = [high for _, high, _ in spans]
+        self._named = (lows, highs, [name for _, _, name in spans])
 
     def _walk(self, name: str, members: RangeSet) -> _Walk:
         known = self._walks.get(name)
@@ -179,7 +185,9 @@ class FamilyPool:
     def available(self, pool: str | None = None) -> tuple[int, Iterator[tuple[int, int]]]:
         """Return the number and the ranges of the allocatable addresses, in one pool or in all."""
         walks = self._walks.values() if pool is None else filter(None, [self._walks.get(pool)])
-        sets = [addresses for walk in walks for addresses in (walk.free, walk.released)]
+        sets: list[RangeSet] = []
+        for walk in walks:
+            sets += (walk.free, walk.released)
         return sum(addresses.count() for addresses in sets), union(*sets)
 
     def text(self, ranges: Iterable[tuple[int, int]]) -> str:

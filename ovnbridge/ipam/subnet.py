@@ -63,12 +63,10 @@ class Subnet:
         """Set the subnet's IPPools."""
         self.named = named
         for version, pool in self._families.items():
-            pool.set_named(
-                {
-                    name: RangeSet((low, high) for family, low, high in config.ranges if family == version)
-                    for name, config in named.items()
-                }
-            )
+            members = {}
+            for name, config in named.items():
+                members[name] = RangeSet((low, high) for family, low, high in config.ranges if family == version)
+            pool.set_named(members)
 
     # -- Leases
 

@@ -27,10 +27,14 @@ def spec_fault(reader: Reader, eip: Eip, subnet: str) -> Fault | None:
     if spec.mac_address and not address.valid_mac(spec.mac_address):
         return Fault("spec.macAddress", f"macAddress {spec.mac_address!r} is not a MAC address: correct or remove it")
     for field, text, version in zip(_address_fields(eip), (spec.v4_ip, spec.v6_ip), (4, 6), strict=True):
-        if text and address.host_family(text) != version:
+        if not text:
+            continue
+        if address.host_family(text) != version:
             return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address: correct or remove it")
-        if text and view and view.cidr_block and (wrong := holders.place_problem(view.cidr_block, view.gateway, text)):
-            return Fault(f"spec.{field}", f"{wrong} of subnet {subnet}: request another address, or none")
+        if view is None or not view.cidr_block:
+            continue
+        if problem := holders.place_problem(view.cidr_block, view.gateway, text):
+            return Fault(f"spec.{field}", f"{problem} of subnet {subnet}: request another address, or none")
     return None
 
 
@@ -80,4 +84,5 @@ def edit_fault(eip: Eip, lease: Lease, *more: tuple[str, str, str]) -> Fault | N
 
 def defaults(eip: Eip, lease: Lease, *more: tuple[str, str, str]) -> dict[str, str]:
     """Return the values that Kube-OVN writes to empty fields. With them, a backup restores the same addresses."""
-    return {field: leased for field, given, leased in (*_fixed_fields(eip, lease), *more) if leased and not given}
+    fields = (*_fixed_fields(eip, lease), *more)
+    return {field: leased for field, given, leased in fields if leased and not given}

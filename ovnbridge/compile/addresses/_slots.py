@@ -24,12 +24,12 @@ def port_slot(protocol: str, port: int | str) -> str:
     return f"{protocol.lower() or 'tcp'} port {str(port).lstrip('0')}"
 
 
-def refusal(user: User, slot: str, address_name: str, rivals: Iterable[User]) -> str:
-    """Return why `user` cannot have a slot of the address `address_name`, or "". The rivals are the users that come first."""
+def refusal(user: User, slot: str, address_name: str, rivals: Iterable[User]) -> str | None:
+    """Return why a user cannot have a slot of an address. The rivals are the users that come first."""
     for rival in rivals:
         if str(rival) == str(user) or (user.shares and rival.shares):
             continue
         if slot == FLOATING:
             return f"{rival} uses {address_name} as its floating IP: use another address"
         return f"{rival} uses {slot} of {address_name}: use another port or address"
-    return ""
+    return None

@@ -6,10 +6,10 @@ a LoadBalancer Service, calls it like this:
     owner = f"lb.{name}.{namespace}"  # the name of the IP object
     request = AddressRequest(subnets=("public",), pool=pool, addresses=(static,) if static else (), pod=owner,
                              namespace=namespace)
-    held = claimed(reader, ("Service", key), owner, request)
-    yield from held.items
-    if held.lease is not None:
-        yield …  # held.lease.v4, held.lease.v6
+    claim = claimed(reader, ("Service", key), owner, request)
+    yield from claim.items
+    if claim.lease is not None:
+        yield …  # claim.lease.v4, claim.lease.v6
 
 The object keeps the address for as long as its unit yields the claim. `pod=owner` marks the address as not a pod's.
 `pool` selects an IPPool, and `addresses` lists static candidates (`v4`, `v6` or `v4,v6`). If the request changes, the
@@ -89,7 +89,8 @@ def claimed(
 
 def _not_created_yet(reader: Reader, subnet: str) -> bool:
     """Return whether the controller has yet to create this default subnet. This is expected at the first start."""
-    return subnet in (options(reader).default_ls, options(reader).node_switch) and reader.get(Subnet, subnet) is None
+    opts = options(reader)
+    return subnet in (opts.default_ls, opts.node_switch) and reader.get(Subnet, subnet) is None
 
 
 def _event(about: tuple[str, str], error: str) -> Event:
@@ -108,4 +109,5 @@ def _matching_lease(reader: Reader, owner: str, request: AddressRequest) -> Leas
         return None  # The claim has this mode only until the IP object has the requested values.
     view = reader.query(subnet_view, lease.subnet)
     pool = reader.query(pool_facts, request.pool) if request.pool else None
-    return lease if answers(lease, request, view.cidr_block if view is not None else None, pool) else None
+    cidr_block = view.cidr_block if view is not None else None
+    return lease if answers(lease, request, cidr_block, pool) else None

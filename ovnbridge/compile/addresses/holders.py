@@ -21,21 +21,24 @@ def _canonical_hosts(*addresses: str) -> Iterator[str]:
 
 
 def _by_lease(ip: IP) -> Iterable[str]:
-    return () if ip.metadata.deleting else [f"{ip.spec.subnet} {a}" for a in _canonical_hosts(*_of(ip))]
-
-
-def _of(ip: IP) -> tuple[str, ...]:
-    return ip.spec.v4_ip_address, ip.spec.v6_ip_address
+    if ip.metadata.deleting:
+        return ()
+    hosts = _canonical_hosts(ip.spec.v4_ip_address, ip.spec.v6_ip_address)
+    return [f"{ip.spec.subnet} {host}" for host in hosts]
 
 
 def _by_vip(vip: Vip) -> Iterable[str]:
-    held = {*_canonical_hosts(vip.spec.v4_ip, vip.spec.v6_ip, vip.status.v4_ip, vip.status.v6_ip)}
-    return () if vip.metadata.deleting else [f"{vip.spec.subnet} {a}" for a in sorted(held)]
+    if vip.metadata.deleting:
+        return ()
+    hosts = set(_canonical_hosts(vip.spec.v4_ip, vip.spec.v6_ip, vip.status.v4_ip, vip.status.v6_ip))
+    return [f"{vip.spec.subnet} {host}" for host in sorted(hosts)]
 
 
 def _by_eip(eip: OvnEip) -> Iterable[str]:
-    lease = eip_lease(eip) if not eip.metadata.deleting else None
-    return [f"{lease.subnet} {a}" for a in _canonical_hosts(lease.v4, lease.v6)] if lease is not None else ()
+    lease = eip_lease(eip)
+    if lease is None or eip.metadata.deleting:
+        return ()
+    return [f"{lease.subnet} {host}" for host in _canonical_hosts(lease.v4, lease.v6)]
 
 
 INDEXES = (

@@ -47,7 +47,10 @@ def _merged_ranges(entries: Iterable[tuple[str, _Span]], cidr_block: str) -> tup
         if not (first <= low and high <= last):
             raise ValueError(f"{item} is not in the subnet's cidrBlock {cidr_block}")
         sets[version].add_range(low, high)
-    return tuple((version, low, high) for version, found in sets.items() for low, high in found.ranges())
+    merged: list[_Span] = []
+    for version, members in sets.items():
+        merged += [(version, low, high) for low, high in members.ranges()]
+    return tuple(merged)
 
 
 def _parse_entry(item: str) -> _Span:
@@ -104,9 +107,12 @@ def _pools_by_age(reader: Reader, subnet: str) -> tuple[str, ...]:
     return tuple(name for _, name in sorted(by_age))
 
 
-def _overlap(one: PoolFacts, other: PoolFacts) -> bool:
-    theirs = {version: RangeSet((lo, hi) for v, lo, hi in other.ranges if v == version) for version in (4, 6)}
-    return any(theirs[version] & RangeSet([(low, high)]) for version, low, high in one.ranges)
+def _overlap(first: PoolFacts, second: PoolFacts) -> bool:
+    return any(_addresses_of(first, version) & _addresses_of(second, version) for version in (4, 6))
+
+
+def _addresses_of(pool: PoolFacts, version: int) -> RangeSet:
+    return RangeSet((low, high) for family, low, high in pool.ranges if family == version)
 
 
 def pool_facts(reader: Reader, name: str) -> PoolFacts | None:
@@ -144,16 +150,26 @@ def _users(reader: Reader, name: str) -> tuple[str, ...]:
 
 
 def _holders(reader: Reader, subnet: str, spans: Sequence[_Span]) -> Iterator[str]:
-    def inside(lease: Lease) -> bool:
-        hosts = ((address.host_family(text), text) for text in (lease.v4, lease.v6) if address.host_family(text))
-        return any(v == own and lo <= address.number_of(text) <= hi for own, text in hosts for v, lo, hi in spans)
-
     for name in reader.by(IPS_BY_SUBNET, subnet):
-        if (ip := lease_of(reader, name)) is not None and inside(lease_value(ip)):
+        ip = lease_of(reader, name)
+        if ip is not None and _has_address_in(lease_value(ip), spans):
             yield name
     for name in reader.by(VIPS_BY_SUBNET, subnet):
-        if (vip := reader.get(Vip, name)) is not None and (lease := vip_lease(vip)) is not None and inside(lease):
+        vip = reader.get(Vip, name)
+        lease = vip_lease(vip) if vip is not None else None
+        if lease is not None and _has_address_in(lease, spans):
             yield vip_owner(name)
+
+
+def _has_address_in(lease: Lease, spans: Sequence[_Span]) -> bool:
+    for host in (lease.v4, lease.v6):
+        version = address.host_family(host)
+        if version is None:
+            continue
+        number = address.number_of(host)
+        if any(family == version and low <= number <= high for family, low, high in spans):
+            return True
+    return False
 
 
 def _ippool(reader: Reader, name: str) -> Iterator[Item]:
@@ -194,9 +210,9 @@ def _status(reader: Reader, name: str) -> Iterator[Item]:
         yield deletion.waits("IPPool", name, deletion.in_use(f"ippool {name}", "ip", reader.query(_users, name)))
     checked = reader.query(_checked_pool, name)
     if isinstance(checked, Fault):
-        failed = tuple(
-            Condition(type=t, status=s, reason="UpdateIPAMFailed", message=checked.message)
-            for t, s in (("Ready", "False"), ("Error", "True"))
+        failed = (
+            Condition(type="Ready", status="False", reason="UpdateIPAMFailed", message=checked.message),
+            Condition(type="Error", status="True", reason="UpdateIPAMFailed", message=checked.message),
         )
         yield Status("IPPool", name, msgspec.structs.replace(pool.status, conditions=failed))
         return

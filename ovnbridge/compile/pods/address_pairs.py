@@ -44,8 +44,11 @@ def extra_addresses(
     namespace = pod.metadata.namespace
     of_vips = dict.fromkeys(allowed_pairs(reader, pairs, namespace, view.name) if pairs else ())
     hosts = tuple(dict.fromkeys(address.canonical(text) for text in given if address.host_family(text)))
-    problem = extra_address_problem(reader, namespace, view, hosts) if hosts else ""
-    return (*of_vips, *(text for text in hosts if text not in of_vips and not problem)), problem
+    if not hosts:
+        return tuple(of_vips), ""
+    if problem := extra_address_problem(reader, namespace, view, hosts):
+        return tuple(of_vips), problem
+    return tuple(dict.fromkeys((*of_vips, *hosts))), ""
 
 
 def _egress_policies(reader: Reader, name: str) -> Iterator[Item]:
@@ -55,22 +58,32 @@ def _egress_policies(reader: Reader, name: str) -> Iterator[Item]:
         return
     if reader.get(Vpc, view.vpc) is None:
         return
-    hops: dict[str, dict[str, None]] = {}
+    hops_by_source: dict[str, dict[str, None]] = {}
     for key in keys:
         pod = reader.get(Pod, key)
-        node = reader.query(node_view, pod.spec.node_name) if pod is not None and alive(pod) else None
-        if pod is None or node is None:
+        if pod is None or not alive(pod):
             continue
-        gateway = address.shortest(pod.metadata.annotation(annotation("north_gateway")))
-        chosen = address.host_family(gateway) and not reader.query(restricted, pod.metadata.namespace)
-        ways = (gateway,) if chosen else address.split(node.join)
-        for text in _addresses_in_subnet(reader, pod, view):
-            for hop in filter(None, ways):
-                if address.host_family(hop) == address.host_family(text):
-                    hops.setdefault(text, {})[hop] = None
-    for text, towards in sorted(hops.items()):
-        match = f"ip{address.host_family(text)}.src == {text}"
-        yield router_policy(view.vpc, priorities.ADDRESS_PAIR_EGRESS, match, "reroute", towards, {"subnet": name})
+        next_hops = _next_hops(reader, pod)
+        if next_hops is None:
+            continue
+        for source in _addresses_in_subnet(reader, pod, view):
+            for hop in filter(None, next_hops):
+                if address.host_family(hop) == address.host_family(source):
+                    hops_by_source.setdefault(source, {})[hop] = None
+    for source, hops in sorted(hops_by_source.items()):
+        match = f"ip{address.host_family(source)}.src == {source}"
+        yield router_policy(view.vpc, priorities.ADDRESS_PAIR_EGRESS, match, "reroute", hops, {"subnet": name})
+
+
+def _next_hops(reader: Reader, pod: Pod) -> tuple[str, ...] | None:
+    """Return a pod's permitted `north_gateway`, or else its node's join addresses. Return None without a node."""
+    node = reader.query(node_view, pod.spec.node_name)
+    if node is None:
+        return None
+    gateway = address.shortest(pod.metadata.annotation(annotation("north_gateway")))
+    if address.host_family(gateway) and not reader.query(restricted, pod.metadata.namespace):
+        return (gateway,)
+    return address.split(node.join)
 
 
 def _addresses_in_subnet(reader: Reader, pod: Pod, view: SubnetView) -> Iterator[str]:
@@ -79,17 +92,16 @@ def _addresses_in_subnet(reader: Reader, pod: Pod, view: SubnetView) -> Iterator
     for provider in _providers(pod):
         lease = lease_of(reader, port_name(holder_name, pod.metadata.namespace, provider))
         if lease is not None and lease.spec.subnet == view.name and holds(reader, pod, lease):
-            yield from extra_addresses(
-                reader, pod, requested_annotations(pod.metadata.all_annotations(), provider), view
-            )[0]
+            requested = requested_annotations(pod.metadata.all_annotations(), provider)
+            hosts, _ = extra_addresses(reader, pod, requested, view)
+            yield from hosts
 
 
 def _providers(pod: Pod) -> tuple[str, ...]:
     """Return the providers whose ports may have additional addresses. `aaps` applies to all of a pod's networks."""
     annotations = pod.metadata.all_annotations()
-    return annotated_providers("logical_switch" if annotations.get(_PAIRS) else "port_vips", annotations) or (
-        OVN_PROVIDER,
-    )
+    suffix = "logical_switch" if annotations.get(_PAIRS) else "port_vips"
+    return annotated_providers(suffix, annotations) or (OVN_PROVIDER,)
 
 
 def _by_subnet(pod: Pod) -> tuple[str, ...]:

@@ -33,14 +33,16 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     annotations = new.metadata.all_annotations()
     if any(name in annotations for name in _LIVE_MIGRATION) or created_as_target(new):
         return  # The pod gets the machine's addresses, whatever it requests.
-    if not any(net.primary for net in pod_nets(reader, new)[0]):
+    nets, _ = pod_nets(reader, new)
+    if not any(net.primary for net in nets):
         return
     if reader.get(Vip, annotations.get(annotation("vip"), "")) is not None:
         return  # The pod takes the Vip's address instead.
     views = _candidate_subnets(reader, new)
-    yield from _check_family(
-        views, f"{request.annotations}[{annotation('ip_family')}]", annotations.get(annotation("ip_family"), "")
-    )
+    family = annotations.get(annotation("ip_family"), "")
+    if family:
+        field = f"{request.annotations}[{annotation('ip_family')}]"
+        yield from _check_family(views, field, family)
     wanted = annotations.get(annotation("ip_address"), "")
     if wanted:
         field = f"{request.annotations}[{annotation('ip_address')}]"
@@ -53,27 +55,28 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
 
 def _check_family(views: list[SubnetView], field: str, family: str) -> Iterator[Denial]:
     """Warn if no subnet has the requested address family. A subnet can become dual-stack later."""
-    if (
-        views
-        and family
-        and not any(f"ipv{net.version}" == family for v in views for net in address.networks(v.cidr_block))
-    ):
-        names = ", ".join(view.name for view in views)
-        yield Caution(
-            field, f"no {family} addresses in subnet {names}: the pod stays pending until the subnet has some"
-        )
+    if not views:
+        return
+    for view in views:
+        if any(f"ipv{net.version}" == family for net in address.networks(view.cidr_block)):
+            return
+    names = ", ".join(view.name for view in views)
+    yield Caution(field, f"no {family} addresses in subnet {names}: the pod stays pending until the subnet has some")
 
 
 def _candidate_subnets(reader: Reader, new: Pod) -> list[SubnetView]:
     """Return the valid subnets that the pod can get an address from, with its workload's IP object or without it."""
-    namespace, (own, pod_type) = new.metadata.namespace, _holder.holder(reader, new)
-    owner, pool = port_name(own, namespace), new.metadata.annotation(annotation("ip_pool")).strip()
-    what = Asked(new, Net(OVN_PROVIDER), {}, own, pod_type, owner, own_lease(reader, owner, namespace, own), runs=False)
-    named = "" if is_list(pool) else pool
-    names = dict.fromkeys(
-        (*_subnets(reader, what, named), *_subnets(reader, msgspec.structs.replace(what, lease=None), named))
-    )
-    return [view for name in names if (view := reader.query(subnet_view, name)) is not None and view.cidr_block]
+    namespace = new.metadata.namespace
+    holder_name, pod_type = _holder.holder(reader, new)
+    owner = port_name(holder_name, namespace)
+    lease = own_lease(reader, owner, namespace, holder_name)
+    with_lease = Asked(new, Net(OVN_PROVIDER), {}, holder_name, pod_type, owner, lease, runs=False)
+    without_lease = msgspec.structs.replace(with_lease, lease=None)
+    pool = new.metadata.annotation(annotation("ip_pool")).strip()
+    pool_name = "" if is_list(pool) else pool
+    names = dict.fromkeys(_subnets(reader, with_lease, pool_name) + _subnets(reader, without_lease, pool_name))
+    views = (reader.query(subnet_view, name) for name in names)
+    return [view for view in views if view is not None and view.cidr_block]
 
 
 def _check_addresses(
@@ -103,7 +106,8 @@ def _check_in_subnet(
         problem = place_problem(view.cidr_block, view.gateway, part)
         if problem:
             # The pod stays pending with an event, and starts if the subnet gets another gateway.
-            finding = Caution if address.canonical(part) in map(address.canonical, view.gateway.split(",")) else Denial
+            is_gateway = address.canonical(part) in map(address.canonical, view.gateway.split(","))
+            finding = Caution if is_gateway else Denial
             yield finding(field, f"{problem} of subnet {view.name}")
             continue
         leases = _leases_with(reader, view.name, part)
@@ -150,9 +154,11 @@ def _check_pool(reader: Reader, request: Request, views: list[SubnetView], field
         problems = problems[number : number + 1]  # A StatefulSet's pod gets the entry of its ordinal.
     if not request.template and not all(problems):
         return
-    waiting = [found for found in problems if found and all(isinstance(problem, Caution) for problem in found)]
-    for found in waiting if waiting and not request.template else problems:
-        yield from found
+    waiting = [entry for entry in problems if entry and all(isinstance(problem, Caution) for problem in entry)]
+    if waiting and not request.template:
+        problems = waiting
+    for entry_problems in problems:
+        yield from entry_problems
 
 
 CHECK = Check("Pod", _check, INDEXES)

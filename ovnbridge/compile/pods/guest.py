@@ -25,9 +25,8 @@ def _interface_in(instance: VirtualMachineInstance | None, net: Net) -> GuestInt
     if instance is None:
         return GuestInterface()
     namespace = instance.metadata.namespace
-    networks = [
-        network for network in instance.spec.networks or () if _attachment(network, namespace) == net.attachment
-    ]
+    declared = instance.spec.networks or ()
+    networks = [network for network in declared if _attachment(network, namespace) == net.attachment]
     if len(networks) > 1:
         networks = [network for network in networks if _pod_interface(network) == net.interface]
     names = {network.name for network in networks}
@@ -68,7 +67,9 @@ def _mac_in(reader: Reader, machine: str, net: Net) -> str:
     """
     interface = _interface_in(reader.get(VirtualMachineInstance, machine), net)
     has_plugin = interface.binding is not None and interface.binding.name != "passt"
-    return interface.mac_address.lower().replace("-", ":") if has_plugin or interface.bridge is not None else ""
+    if not has_plugin and interface.bridge is None:
+        return ""
+    return interface.mac_address.lower().replace("-", ":")
 
 
 def _warnings(reader: Reader, key: str) -> Iterator[Item]:
@@ -84,7 +85,8 @@ def _warnings(reader: Reader, key: str) -> Iterator[Item]:
     launcher = reader.get(Pod, placed_launchers[0].key) if placed_launchers else None
     if launcher is None:
         return
-    for net in pod_nets(reader, launcher)[0]:
+    nets, _ = pod_nets(reader, launcher)
+    for net in nets:
         if net.is_ovn and is_allocated(launcher, net.provider):
             yield from _network_warnings(reader, instance, net)
 
@@ -102,7 +104,8 @@ def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net
     view = reader.query(subnet_view, lease.spec.subnet)
     if view is None or view.enable_dhcp or not _is_managed_tap(_interface_in(instance, net)):
         return
-    if not any(meta.annotation(annotation(suffix, net.provider)) for suffix in ("dhcp-v4-options", "dhcp-v6-options")):
+    option_keys = (annotation("dhcp-v4-options", net.provider), annotation("dhcp-v6-options", net.provider))
+    if not any(map(meta.annotation, option_keys)):
         message = f"no DHCP server answers a guest with the binding managedTap in subnet {view.name}"
         yield _warning(meta.key, "DHCPDisabled", f"{message}: set spec.enableDHCP of the Subnet")
 

@@ -48,26 +48,27 @@ def created_as_target(pod: Pod) -> bool:
 def placement(reader: Reader, machine: str) -> tuple[Launcher, ...]:
     """Return a virtual machine's launchers. The guest runs in the first. Memoised query."""
     instance = reader.get(VirtualMachineInstance, machine)
-    state = (instance.status.migration_state if instance is not None else None) or MigrationState()
-    node = instance.status.node_name if instance is not None else ""
+    state = MigrationState()
+    node = ""
+    if instance is not None:
+        state = instance.status.migration_state or state
+        node = instance.status.node_name
     # KubeVirt changes `status.nodeName` later. The guest would be unreachable until then if its RARP is lost.
     if state.target_node_domain_ready_timestamp and not state.failed:
         node = state.target_node
 
     def rank(pod: Pod) -> tuple[bool, bool, str, str]:
         meta = pod.metadata
-        return bool(node) and pod.spec.node_name != node, meta.deleting, meta.creation_timestamp, meta.name
+        is_elsewhere = bool(node) and pod.spec.node_name != node
+        return is_elsewhere, meta.deleting, meta.creation_timestamp, meta.name
 
     pods = sorted(launchers(reader, machine), key=rank)
-    return tuple(
-        Launcher(
-            pod.metadata.key,
-            pod.spec.node_name,
-            frozenset(net.provider for net in pod_nets(reader, pod)[0]),
-            _is_incoming(pod, pods[0], state),
-        )
-        for pod in pods
-    )
+    placed = []
+    for pod in pods:
+        nets, _ = pod_nets(reader, pod)
+        providers = frozenset(net.provider for net in nets)
+        placed.append(Launcher(pod.metadata.key, pod.spec.node_name, providers, _is_incoming(pod, pods[0], state)))
+    return tuple(placed)
 
 
 def _is_incoming(pod: Pod, current: Pod, state: MigrationState) -> bool:
@@ -126,12 +127,13 @@ def _two_chassis(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, str
 
 def _node_of_address(reader: Reader, owner: str) -> Iterator[Item]:
     """Write the node where a machine runs to its IP object."""
-    lease = lease_of(reader, owner) if reader.get(STICKY, owner) == VIRTUAL_MACHINE else None
+    if reader.get(STICKY, owner) != VIRTUAL_MACHINE:
+        return
+    lease = lease_of(reader, owner)
     if lease is None or lease.metadata.deleting:
         return
-    attached = _launchers_with_network(
-        reader, f"{lease.spec.namespace}/{lease.spec.pod_name}", provider_of(owner, lease)
-    )
+    machine = f"{lease.spec.namespace}/{lease.spec.pod_name}"
+    attached = _launchers_with_network(reader, machine, provider_of(owner, lease))
     if attached and attached[0].node not in ("", lease.spec.node_name):
         yield Spec("IP", owner, {"nodeName": attached[0].node})
         yield Labels("IP", owner, {LABEL_NODE_NAME: label_value(attached[0].node)})

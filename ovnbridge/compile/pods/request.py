@@ -64,7 +64,8 @@ def annotation_faults(what: Asked) -> list[Fault]:
         faults.append(annotation_fault(name, f"{family!r} in annotation {name} must be ipv4 or ipv6"))
     elif family:
         static = annotations.get(annotation("ip_address", net.provider), "")
-        other = [part for part in static.split(",") if (v := address.family(part.strip())) and f"ipv{v}" != family]
+        versions = ((part, address.family(part.strip())) for part in static.split(","))
+        other = [part for part, version in versions if version and f"ipv{version}" != family]
         if other:
             message = f"{', '.join(other)} is not of the family {family} that annotation {name} requests"
             faults.append(annotation_fault(name, message))
@@ -102,10 +103,10 @@ def _address_faults(given: str, cidr: str, mac: str) -> list[Fault]:
     if given.count(",") > 1:
         return [annotation_fault(_ADDRESS, f"annotation {_ADDRESS} has more than one address of the same family")]
     faults = []
-    for part in given.split(",") if given else ():
-        if part and address.family(part.strip()) is None:
+    for part in filter(None, given.split(",")):
+        if address.family(part.strip()) is None:
             faults.append(annotation_fault(_ADDRESS, f"{part!r} in annotation {_ADDRESS} is not an IP address"))
-        elif part and cidr and not _is_in_cidr(cidr, part.strip()):
+        elif cidr and not _is_in_cidr(cidr, part.strip()):
             faults.append(annotation_fault(_ADDRESS, f"{part} in annotation {_ADDRESS} is not in cidr {cidr}"))
     faults += _duplicate_family(given, _ADDRESS)
     if mac and not address.valid_mac(mac):
@@ -118,24 +119,28 @@ def _pool_faults(text: str, cidr: str) -> list[Fault]:
     if not text or not is_list(text):
         return []
     name = annotation("ip_pool")
-    malformed = [
-        part for group in text.split(";") for part in group.split(",") if not address.host_family(part.strip())
-    ]
+    parts = text.replace(";", ",").split(",")
+    malformed = [part for part in parts if not address.host_family(part.strip())]
     if malformed:
         message = f"{', '.join(map(repr, malformed))} in annotation {name} is not an IP address"
         return [annotation_fault(name, message)]
-    doubled = [fault for group in groups(text) for fault in _duplicate_family(group, name)]
-    if doubled:
-        return doubled
-    outside = [g for g in groups(text) if cidr and not any(_is_in_cidr(cidr, part) for part in g.split(","))]
-    return [annotation_fault(name, f"{group} in annotation {name} is not in cidr {cidr}") for group in outside]
+    faults = []
+    for group in groups(text):
+        faults += _duplicate_family(group, name)
+    if faults or not cidr:
+        return faults
+    for group in groups(text):
+        if not any(_is_in_cidr(cidr, part) for part in group.split(",")):
+            faults.append(annotation_fault(name, f"{group} in annotation {name} is not in cidr {cidr}"))
+    return faults
 
 
 def _duplicate_family(group: str, name: str) -> list[Fault]:
     """Return an error if the addresses for one interface include two of the same family."""
     if "," not in group:
         return []
-    families = [version for part in group.split(",") if (version := address.family(part.strip()))]
+    versions = (address.family(part.strip()) for part in group.split(","))
+    families = list(filter(None, versions))
     if len(set(families)) == len(families):
         return []
     return [annotation_fault(name, f"{group} in annotation {name} has more than one address of the same family")]
@@ -157,7 +162,8 @@ def groups(text: str) -> tuple[str, ...]:
     """Split an address list into its entries. Each entry is one address or `v4,v6`."""
     text = text.strip()
     if ";" in text:
-        return tuple(",".join(p.strip() for p in g.split(",")) for g in text.split(";") if g.strip())
+        entries = filter(str.strip, text.split(";"))
+        return tuple(",".join(map(str.strip, entry.split(","))) for entry in entries)
     parts = [part.strip() for part in text.split(",") if part.strip()]
     if len(parts) == 2 and {address.host_family(part) for part in parts} == {4, 6}:
         return (",".join(parts),)
@@ -184,15 +190,14 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
     if not subnets:
         unbound = f"provider {net.subnet_provider} is not bound to any subnet: set spec.provider of a Subnet to it"
         return None if net.primary else f"NoSubnet: {unbound}"
-    static = _static_addresses(what, pool if not pool_name else "")
+    static = _static_addresses(what, "" if pool_name else pool)
     if isinstance(static, str):
         return static
     mac = _static_value(what, "mac_address", net.mac)
     if of_machine and net.is_ovn and not mac:
         mac = reader.query(_mac_in, f"{pod.metadata.namespace}/{what.own}", net)
     is_new_mac = lease is None or mac.lower() != lease.spec.mac_address.lower()
-    problem = mac_problem(reader, subnets, mac) if is_new_mac and net.is_ovn else ""
-    if problem:
+    if is_new_mac and net.is_ovn and (problem := mac_problem(reader, subnets, mac)):
         return problem
     request = AddressRequest(
         subnets=subnets,
@@ -267,11 +272,15 @@ def skipped(reader: Reader, subnets: Iterable[str]) -> frozenset[str]:
 
 def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
     """Return an error if a MAC address is malformed or is the gateway's, otherwise ""."""
-    if mac and not address.valid_mac(mac):
+    if not mac:
+        return ""
+    if not address.valid_mac(mac):
         return f"{mac!r} is not a MAC address"
-    for name in subnets if mac else ():
+    for name in subnets:
         view = reader.query(subnet_view, name)
-        router_mac = reader.get(ROUTER_MAC, router_port_name(view.vpc, name)) if view is not None else None
+        if view is None:
+            continue
+        router_mac = reader.get(ROUTER_MAC, router_port_name(view.vpc, name))
         if router_mac and router_mac.lower() == mac.lower():
             return f"AddressConflict: MAC {mac} belongs to the gateway"
     return ""
@@ -280,11 +289,12 @@ def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
 def _subnets(reader: Reader, network: Asked, pool_name: str) -> tuple[str, ...]:
     """Return the candidate subnets in order of preference."""
     net, lease, annotations = network.net, network.lease, network.pod.metadata.all_annotations()
-    given = annotations.get(annotation("logical_switch", net.provider), "") if net.is_ovn or not network.runs else ""
-    if lease is not None and not given and _stays_in_subnet(reader, network, lease):
+    if net.is_ovn or not network.runs:
+        given = annotations.get(annotation("logical_switch", net.provider))
+        if given:
+            return (given,)
+    if lease is not None and _stays_in_subnet(reader, network, lease):
         return (lease.spec.subnet,)
-    if given:
-        return (given,)
     config = reader.query(pool_facts, pool_name) if pool_name else None
     if config is not None:
         return (config.subnet,)
@@ -321,7 +331,8 @@ def foreign_mac(what: Asked) -> str:
 def _static_addresses(network: Asked, pool: str) -> tuple[str, ...] | str:
     """Return the static addresses to try in order, or an error message."""
     requested = _static_value(network, "ip_address", network.net.ips)
-    parts = [text for part in requested.split(",") if (text := part.strip().partition("/")[0])]
+    hosts = (part.strip().partition("/")[0] for part in requested.split(","))
+    parts = list(filter(None, hosts))
     if not all(map(address.host_family, parts)):
         return f"{requested!r} is not an IP address"
     if parts:

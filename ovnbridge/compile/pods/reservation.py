@@ -62,11 +62,12 @@ def _reservation(reader: Reader, owner: str) -> Iterator[Item]:
     spec = ip.spec
     view = reader.query(subnet_view, spec.subnet)
     static = address.join(spec.v4_ip_address, spec.v6_ip_address)
+    has_mac = view is None or view.is_ovn
     request = AddressRequest(
         subnets=(spec.subnet,),
         addresses=(static,) if static else (),
-        mac=spec.mac_address if view is None or view.is_ovn else "",
-        want_mac=view is None or view.is_ovn,
+        mac=spec.mac_address if has_mac else "",
+        want_mac=has_mac,
         skip=skipped(reader, (spec.subnet,)),
         mode=Mode.GRANT,
         pod=spec.pod_name,
@@ -141,11 +142,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         return
     spec = new.spec
     if isinstance(old, IP):
-        for name in ("subnet", "namespace", "pod_name", "pod_type", "v4_ip_address", "v6_ip_address", "mac_address"):
-            before, after = getattr(old.spec, name), getattr(spec, name)
-            if before and before != after:
-                wire = dict(zip(spec.__struct_fields__, spec.__struct_encode_fields__))[name]
-                yield Denial(f"spec.{wire}", f"cannot be changed from {before}")
+        yield from _check_unchanged(old.spec, spec)
     if not spec.subnet:
         yield Denial("spec.subnet", "a subnet is required")
     if spec.pod_type not in ("", "VirtualMachine", "StatefulSet"):
@@ -163,6 +160,15 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
             advice = "delete that IP object before you start the workload under its new name"
             yield Caution(field, f"{host} of subnet {spec.subnet} is held by {holder}: {advice}")
         yield from holders.check_address(reader, spec.subnet, view, field, host, own_holders | former)
+
+
+def _check_unchanged(old: IPSpec, new: IPSpec) -> Iterator[Denial]:
+    """Reject the change of a field that has a value."""
+    json_names = dict(zip(new.__struct_fields__, new.__struct_encode_fields__))
+    for name in ("subnet", "namespace", "pod_name", "pod_type", "v4_ip_address", "v6_ip_address", "mac_address"):
+        before = getattr(old, name)
+        if before and before != getattr(new, name):
+            yield Denial(f"spec.{json_names[name]}", f"cannot be changed from {before}")
 
 
 def _former_names(reader: Reader, new: IP, host: str) -> list[str]:

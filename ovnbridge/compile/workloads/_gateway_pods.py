@@ -31,7 +31,8 @@ def image_of(deployment: Deployment) -> str:
 
 def owned_by(meta: ObjectMeta, kind: str, owner: ObjectMeta) -> bool:
     """Return whether an object has an owner reference with this owner's name and UID."""
-    return any((o.kind, o.name, o.uid) == (kind, owner.name, owner.uid) for o in meta.owner_references or ())
+    identity = (kind, owner.name, owner.uid)
+    return any((ref.kind, ref.name, ref.uid) == identity for ref in meta.owner_references or ())
 
 
 def belongs(reader: Reader, pod: Pod, gateway: VpcEgressGateway) -> bool:

@@ -55,7 +55,8 @@ def holder(reader: Reader, pod: Pod) -> tuple[str, str]:
     vm = virtual_machine(pod)
     if vm and options(reader).keep_vm_ip:
         return vm, VIRTUAL_MACHINE
-    return pod.metadata.name, STATEFUL_SET if ordinal(pod) is not None else ""
+    pod_type = STATEFUL_SET if ordinal(pod) is not None else ""
+    return pod.metadata.name, pod_type
 
 
 def launchers(reader: Reader, machine: str) -> list[Pod]:
@@ -66,7 +67,8 @@ def launchers(reader: Reader, machine: str) -> list[Pod]:
 
 def provider_of(owner: str, lease: IP) -> str:
     """Return the provider of an IP object, derived from its name."""
-    return owner.removeprefix(port_name(lease.spec.pod_name, lease.spec.namespace)).removeprefix(".") or OVN_PROVIDER
+    suffix = owner.removeprefix(port_name(lease.spec.pod_name, lease.spec.namespace))
+    return suffix.removeprefix(".") or OVN_PROVIDER
 
 
 def users(reader: Reader, lease: IP) -> list[Pod]:
@@ -86,13 +88,14 @@ def holds(reader: Reader, pod: Pod, lease: IP) -> bool:
     return _of_machine(reader, lease) == (pod_type == VIRTUAL_MACHINE)
 
 
-def name_conflict(reader: Reader, pod: Pod, provider: str) -> str:
-    """Return an error if a workload of another kind has the name of a pod's port in a network, otherwise ""."""
-    name, namespace = holder(reader, pod)[0], pod.metadata.namespace
+def name_conflict(reader: Reader, pod: Pod, provider: str) -> str | None:
+    """Return an error if a workload of another kind has the name of a pod's port in a network."""
+    name, _ = holder(reader, pod)
+    namespace = pod.metadata.namespace
     port = port_name(name, namespace, provider)
     lease = own_lease(reader, port, namespace, name)
     if lease is None or holds(reader, pod, lease):
-        return ""
+        return None
     kind = "virtual machine" if _of_machine(reader, lease) else "pod"
     return f"the port name {port} is already used by {kind} {namespace}/{name}: rename one of them"
 

@@ -49,12 +49,17 @@ def with_short_name(reader: Reader, pod: Pod, short: str, macs: Mapping[str, str
         return None
     # Kube-OVN and earlier releases wrote no record. KubeVirt and Multus append a new interface to the list.
     mac = lease.spec.mac_address if lease is not None else pod.metadata.annotation(annotation("mac_address", short))
-    return next((interface for interface in unnamed if mac and macs[interface].lower() == mac.lower()), unnamed[0])
+    for interface in unnamed:
+        if mac and macs[interface].lower() == mac.lower():
+            return interface
+    return unnamed[0]
 
 
 def _kept_lease(reader: Reader, pod: Pod, provider: str) -> IP | None:
     """Return the IP object that a pod's StatefulSet or virtual machine has in a network."""
     name, pod_type = holder(reader, pod)
+    if not pod_type:
+        return None
     namespace = pod.metadata.namespace
-    lease = own_lease(reader, port_name(name, namespace, provider), namespace, name) if pod_type else None
+    lease = own_lease(reader, port_name(name, namespace, provider), namespace, name)
     return lease if lease is not None and holds(reader, pod, lease) else None

@@ -45,15 +45,20 @@ def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
         return (preferred or reader.query(default_switch, vpc) or opts.default_ls,)
     # Keep the annotation's order while the set is unchanged, because new pods use the first subnet.
     written = tuple(namespace.metadata.annotation(annotation("logical_switch")).split(","))
-    found = written if sorted(written) == sorted(bound) else tuple(bound)
-    return found if preferred not in bound or found[0] == next(iter(bound)) else tuple(bound)
+    computed = tuple(bound)
+    if sorted(written) != sorted(computed):
+        return computed
+    if preferred in bound and written[0] != computed[0]:
+        return computed
+    return written
 
 
 def _namespace(reader: Reader, name: str) -> Iterator[Item]:
     if reader.get(Namespace, name) is None:
         return
     names = reader.query(namespace_subnets, name)
-    views = [view for n in names if (view := reader.query(subnet_view, n)) is not None]
+    queried = (reader.query(subnet_view, subnet) for subnet in names)
+    views = [view for view in queried if view is not None]
     if len(views) < len(names):
         return
     yield Annotations(

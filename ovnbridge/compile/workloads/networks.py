@@ -86,29 +86,32 @@ def elements(text: str, namespace: str, name: str = NETWORKS) -> tuple[Element, 
     if not text:
         return ()
     if text.startswith(("[", "{")):
-        try:
-            found = msgspec.json.decode(text, type=tuple[_JsonElement, ...] if text.startswith("[") else _JsonElement)
-        except (msgspec.DecodeError, RecursionError) as error:
-            raise ValueError(f"annotation {name} cannot be parsed: {error}") from error
-        many = found if isinstance(found, tuple) else (found,)
-        return tuple(
-            Element(
-                e.name,
-                e.namespace or namespace,
-                e.interface,
-                ",".join(_without_prefix_length(ip) for ip in e.ips or ()),
-                e.mac,
-            )
-            for e in many
-        )
-    result = []
+        return _json_elements(text, namespace, name)
+    parsed = []
     for part in text.split(",", MOST_NETWORKS + 1)[: MOST_NETWORKS + 1]:  # One extra entry shows the excess.
         path, _, interface = part.strip().partition("@")
-        space, slash, own = path.partition("/")
-        if not path or (slash and not (space and own)) or "/" in own:
+        segments = path.split("/")
+        if len(segments) > 2 or not all(segments):
             raise ValueError(f"{part.strip()!r} in annotation {name} is not [namespace/]name[@interface]")
-        result.append(Element(own, space, interface) if slash else Element(space, namespace, interface))
-    return tuple(result)
+        element_namespace = segments[0] if len(segments) == 2 else namespace
+        parsed.append(Element(segments[-1], element_namespace, interface))
+    return tuple(parsed)
+
+
+def _json_elements(text: str, namespace: str, name: str) -> tuple[Element, ...]:
+    """Parse a networks annotation that is a JSON object or a list of them."""
+    try:
+        if text.startswith("["):
+            entries = msgspec.json.decode(text, type=tuple[_JsonElement, ...])
+        else:
+            entries = (msgspec.json.decode(text, type=_JsonElement),)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(f"annotation {name} cannot be parsed: {error}") from error
+    parsed = []
+    for entry in entries:
+        ips = ",".join(map(_without_prefix_length, entry.ips or ()))
+        parsed.append(Element(entry.name, entry.namespace or namespace, entry.interface, ips, entry.mac))
+    return tuple(parsed)
 
 
 def _without_prefix_length(text: str) -> str:
@@ -122,8 +125,9 @@ def attachment_kind(reader: Reader, key: str) -> bool | str | None:
     """
     definition = reader.get(NetworkAttachmentDefinition, key)
     if definition is None:
-        known = not unknown(reader, "NetworkAttachmentDefinition")
-        return f"NetworkAttachmentDefinition {key} {'does not exist' if known else 'cannot be looked up'}"
+        if unknown(reader, "NetworkAttachmentDefinition"):
+            return f"NetworkAttachmentDefinition {key} cannot be looked up"
+        return f"NetworkAttachmentDefinition {key} does not exist"
     if not definition.spec.config.strip():
         return None
     try:
@@ -132,13 +136,21 @@ def attachment_kind(reader: Reader, key: str) -> bool | str | None:
         return f"NetworkAttachmentDefinition {key} has an unreadable config: {error}"
     if not isinstance(config, Mapping):
         return f"NetworkAttachmentDefinition {key} has a config that is not a JSON object"
-    listed = config.get("plugins")
-    plugins = [p for p in (config, *(listed if isinstance(listed, list) else ())) if isinstance(p, Mapping)]
-    for plugin in plugins:
-        provider = str(plugin.get("provider") or "")
-        if plugin.get("type") == KUBE_OVN and (provider in ("", OVN_PROVIDER) or provider.endswith(f".{OVN_PROVIDER}")):
-            return True
-    return False if any(_uses_our_ipam(plugin) for plugin in plugins) else None
+    plugins = [config]
+    chained = config.get("plugins")
+    if isinstance(chained, list):
+        plugins += [plugin for plugin in chained if isinstance(plugin, Mapping)]
+    if any(map(_is_ovn_plugin, plugins)):
+        return True
+    if any(map(_uses_our_ipam, plugins)):
+        return False
+    return None
+
+
+def _is_ovn_plugin(plugin: Mapping[str, Any]) -> bool:
+    provider = str(plugin.get("provider") or "")
+    has_ovn_provider = provider in ("", OVN_PROVIDER) or provider.endswith(f".{OVN_PROVIDER}")
+    return plugin.get("type") == KUBE_OVN and has_ovn_provider
 
 
 def _uses_our_ipam(plugin: Mapping[str, Any]) -> bool:
@@ -261,8 +273,8 @@ def _renamed_requests(pod: Pod, net: Net, nets: Iterable[Net]) -> dict[str, str]
     """
     if not (net.is_ovn and net.interface) or is_allocated(pod, net.provider):
         return {}
-    alone = sum(other.attachment == net.attachment for other in nets) == 1
-    usual = net.subnet_provider if alone else f"{net.subnet_provider}.{net.interface}"
+    on_attachment = [other for other in nets if other.attachment == net.attachment]
+    usual = net.subnet_provider if len(on_attachment) == 1 else f"{net.subnet_provider}.{net.interface}"
     annotations, prefix = pod.metadata.all_annotations(), annotation("", usual)
     if usual == net.provider or is_allocated(pod, usual):
         return {}
@@ -284,8 +296,11 @@ def default_provider(pod: Pod) -> str:
     if not named:
         return OVN_PROVIDER
     attachment = f"{named[0].name}.{named[0].namespace}"
-    forms = (f"{attachment}.{OVN_PROVIDER}.{named[0].interface}", f"{attachment}.{OVN_PROVIDER}", attachment)
-    return next((provider for provider in forms if annotations.get(annotation("allocated", provider)) == "true"), "")
+    short_name = f"{attachment}.{OVN_PROVIDER}"
+    for provider in (f"{short_name}.{named[0].interface}", short_name, attachment):
+        if annotations.get(annotation("allocated", provider)) == "true":
+            return provider
+    return ""
 
 
 def pod_annotation(pod: Pod, suffix: str) -> str:
@@ -306,17 +321,14 @@ def _allocated_net(provider: str) -> Net | None:
 
 def allocated_providers(notes: Mapping[str, str]) -> tuple[str, ...]:
     """Return the providers whose `allocated` annotation is true."""
-    return tuple(
-        provider
-        for provider in annotated_providers("allocated", notes)
-        if notes[annotation("allocated", provider)] == "true"
-    )
+    providers = annotated_providers("allocated", notes)
+    return tuple(provider for provider in providers if notes[annotation("allocated", provider)] == "true")
 
 
 @lru_cache(maxsize=1024)
 def _written(provider: str) -> frozenset[str]:
-    own = (_own_annotation(suffix, provider) for suffix in (_INTERFACE, _REQUESTED))
-    return frozenset((*own, *(annotation(suffix, provider) for suffix in _WRITTEN)))
+    keys = {annotation(suffix, provider) for suffix in _WRITTEN}
+    return frozenset({_own_annotation(_INTERFACE, provider), _own_annotation(_REQUESTED, provider), *keys})
 
 
 def requested_annotations(notes: Mapping[str, str], provider: str) -> dict[str, str]:
@@ -330,10 +342,10 @@ def detached(notes: Mapping[str, str], nets: Iterable[Net]) -> dict[str, None]:
     if annotated_providers("allocated", notes) in ((), (OVN_PROVIDER,)):  # Fast path for a pod with one network.
         return {}
     present = {OVN_PROVIDER, *(net.provider for net in nets)}
-    gone = [provider for provider in allocated_providers(notes) if provider not in present]
-    prefixes = tuple(
-        prefix for provider in gone for prefix in (annotation("", provider), _own_annotation("", provider))
-    )
+    prefixes: tuple[str, ...] = ()
+    for provider in allocated_providers(notes):
+        if provider not in present:
+            prefixes += (annotation("", provider), _own_annotation("", provider))
     return {key: None for key in notes if key.startswith(prefixes)}
 
 

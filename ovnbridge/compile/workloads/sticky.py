@@ -58,8 +58,10 @@ def _stateful_set_keeps(reader: Reader, owner: str, lease: IP) -> bool:
     match = ORDINAL.fullmatch(spec.pod_name)
     if unknown(reader, STATEFUL_SET):
         return True
-    stateful_set = reader.get(StatefulSet, f"{spec.namespace}/{match[1]}") if match else None
-    if match is None or stateful_set is None or stateful_set.metadata.deleting:
+    if match is None:
+        return False
+    stateful_set = reader.get(StatefulSet, f"{spec.namespace}/{match[1]}")
+    if stateful_set is None or stateful_set.metadata.deleting:
         return False
     start = stateful_set.spec.ordinals.start if stateful_set.spec.ordinals is not None else 0
     if int(match[2]) >= start + stateful_set.spec.replicas:
@@ -79,7 +81,8 @@ def _still_fits(reader: Reader, owner: str, lease: IP, annotations: Mapping[str,
     view = reader.query(subnet_view, spec.subnet)
     if view is None or not view.cidr_block:
         return True
-    return all(address.contains(view.cidr_block, text) for text in (spec.v4_ip_address, spec.v6_ip_address) if text)
+    hosts = filter(None, (spec.v4_ip_address, spec.v6_ip_address))
+    return all(address.contains(view.cidr_block, host) for host in hosts)
 
 
 def _subnet_is_available(reader: Reader, lease: IP, annotations: Mapping[str, str]) -> bool:
@@ -169,4 +172,7 @@ FEATURE = Feature(
 def serving_pod(reader: Reader, machine: str) -> str:
     """Return the key of a virtual machine's oldest live pod, or "". A migrating VM has two pods. Memoised query."""
     by_age = [(pod.metadata.creation_timestamp, pod.metadata.key) for pod in launchers(reader, machine)]
-    return min(by_age)[1] if by_age else ""
+    if not by_age:
+        return ""
+    _, key = min(by_age)
+    return key

@@ -72,13 +72,14 @@ def choice_faults(
     """
     if not reader.query(restricted, namespace):
         return []
-    return [annotation_fault(*error) for error in _choice_problems(reader, namespace, net, notes, wishes) if error[1]]
+    problems = _choice_problems(reader, namespace, net, notes, wishes)
+    return [annotation_fault(name, message) for name, message in problems if message]
 
 
 def _choice_problems(
     reader: Reader, namespace: str, net: Net, annotations: Mapping[str, str], requested: Mapping[str, str]
-) -> Iterator[tuple[str, str]]:
-    """Yield pairs of an annotation name and its error message, which is "" if the annotation is permitted."""
+) -> Iterator[tuple[str, str | None]]:
+    """Yield pairs of an annotation name and its error message, which is empty if the annotation is permitted."""
     name = annotation("logical_switch", net.provider)
     given = annotations.get(name, "")
     # An administrator who bound a subnet to an attachment has granted it to the attachment's namespace.
@@ -92,8 +93,8 @@ def _choice_problems(
         return
     if pool := requested.get("ip_pool", "").strip():
         yield annotation("ip_pool", net.provider), pool_problem(reader, namespace, pool)
-    if vip := requested.get("vip", "") if net.primary else "":
-        yield annotation("vip"), _vip_problem(reader, namespace, vip)
+    if net.primary and requested.get("vip"):
+        yield annotation("vip"), _vip_problem(reader, namespace, requested["vip"])
     for suffix, problem in _port_problems(reader, namespace, net, requested):
         yield annotation(suffix, net.provider), problem
 
@@ -110,16 +111,22 @@ def _port_problems(reader: Reader, namespace: str, net: Net, requested: Mapping[
     reserved = f"requires a namespace with the label {NETWORK_ADMIN}=true"
     if requested.get("north_gateway"):
         yield "north_gateway", f"annotation {annotation('north_gateway', net.provider)} {reserved}"
-    for suffix in ("eip", "snat") if net.primary else ():
-        hosts = (address.shortest(text) for text in listed(requested.get(suffix, "")) if address.host_family(text))
-        if denied := [host for host in hosts if not reader.query(granted, namespace).may_take(host)]:
-            advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of the Namespace"
-            yield suffix, f"namespace {namespace} may not use the external address {denied[0]}: {advice}"
+    if net.primary:
+        yield from _nat_problems(reader, namespace, requested)
     if requested.get("layer2_forward") == "true":
         yield "layer2_forward", f"annotation {annotation('layer2_forward', net.provider)} {reserved}"
     if groups := denied_groups(reader, namespace, requested.get("security_groups", "")):
         advice = f"an administrator can list it in annotation {NAMESPACES} of the SecurityGroup"
         yield "security_groups", f"namespace {namespace} may not use security group {', '.join(groups)}: {advice}"
+
+
+def _nat_problems(reader: Reader, namespace: str, requested: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    for suffix in ("eip", "snat"):
+        hosts = (address.shortest(text) for text in listed(requested.get(suffix, "")) if address.host_family(text))
+        denied = [host for host in hosts if not reader.query(granted, namespace).may_take(host)]
+        if denied:
+            advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of the Namespace"
+            yield suffix, f"namespace {namespace} may not use the external address {denied[0]}: {advice}"
 
 
 def denied_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]:
@@ -128,16 +135,20 @@ def denied_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]
     Membership needs a grant because other groups trust the members' addresses, and because a group's rules take
     precedence over NetworkPolicies.
     """
-    found = ((name, reader.get(SecurityGroup, name)) for name in listed(names))
-    return tuple(
-        name for name, group in found if group and not _lists_name(group.metadata.annotation(NAMESPACES), namespace)
-    )
+    denied = []
+    for name in listed(names):
+        group = reader.get(SecurityGroup, name)
+        if group is not None and not _lists_name(group.metadata.annotation(NAMESPACES), namespace):
+            denied.append(name)
+    return tuple(denied)
 
 
 def node_faults(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> Iterator[Fault]:
     """Yield an error for each pod annotation that speakers and node agents ignore because it is not granted."""
-    if net.primary and wishes.get("bgp") in POLICIES and (problem := bgp_problem(reader, namespace)):
-        yield annotation_fault(annotation("bgp"), problem)
+    if net.primary and wishes.get("bgp") in POLICIES:
+        problem = bgp_problem(reader, namespace)
+        if problem:
+            yield annotation_fault(annotation("bgp"), problem)
     target = tunnel(wishes.get("mirror", ""))
     if target is not None and not reader.query(granted, namespace).may_mirror_to(target["remote_ip"]):
         advice = f"an administrator can list the address in annotation {MIRROR_TARGETS} of the Namespace"
@@ -169,16 +180,16 @@ def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of
         return ""
     if reader.query(granted, namespace).may_take(host) or has_alone(reader, namespace, subnet):
         return ""
-    if view.provider.removesuffix(f".{OVN_PROVIDER}").rpartition(".")[2] == namespace != OVN_PROVIDER:
+    attachment_namespace = view.provider.removesuffix(f".{OVN_PROVIDER}").rpartition(".")[2]
+    if attachment_namespace == namespace and namespace != OVN_PROVIDER:
         return ""  # The subnet belongs to one of the namespace's attachments.
     if (of_service or view.vlan or not view.is_ovn) and is_excluded(view, host):
         advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of Namespace {namespace}"
         return f"{host} is in excludeIps of subnet {subnet}: {advice}"
-    version, number = address.host_family(host), address.number_of(host)
     for name in reader.by(IPPOOLS_BY_SUBNET, subnet):
         pool, config = reader.get(IPPool, name), reader.query(pool_facts, name)
-        foreign = pool is not None and pool.spec.namespaces and namespace not in pool.spec.namespaces
-        if foreign and config is not None and any(v == version and lo <= number <= hi for v, lo, hi in config.ranges):
+        is_foreign = pool is not None and pool.spec.namespaces and namespace not in pool.spec.namespaces
+        if is_foreign and config is not None and config.holds(host):
             return f"{host} is in ippool {name}, which is reserved for other namespaces: request another address"
     return ""
 
@@ -192,7 +203,9 @@ def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> 
         problem = pool_problem(reader, namespace, pool) if pool else reader.query(subnet_problem, namespace, subnet)
         if problem:
             return Fault("metadata.annotations", problem)
-    problem = static_problem(reader, namespace, subnet, wanted, of_service=True) if wanted else ""
+    if not wanted:
+        return None
+    problem = static_problem(reader, namespace, subnet, wanted, of_service=True)
     return Fault("spec.loadBalancerIP", problem) if problem else None
 
 
@@ -200,7 +213,7 @@ def is_excluded(view: SubnetView, host: str) -> bool:
     """Return whether an address is in a subnet's `excludeIps`."""
     version, number = address.host_family(host), address.number_of(host)
     spans = filter(None, map(address.span, view.exclude_ips))
-    return any(v == version and low <= number <= high for v, low, high in spans)
+    return any(family == version and low <= number <= high for family, low, high in spans)
 
 
 def has_alone(reader: Reader, namespace: str, subnet: str) -> bool:
@@ -212,7 +225,9 @@ def has_alone(reader: Reader, namespace: str, subnet: str) -> bool:
 def namespace_vpcs(reader: Reader, namespace: str) -> tuple[str, ...]:
     """Return the sorted VPCs of a namespace and of its subnets. Memoised query."""
     views = (reader.query(subnet_view, name) for name in reader.query(namespace_subnets, namespace))
-    return tuple(sorted({reader.query(vpc_of_namespace, namespace), *(v.vpc for v in views if v is not None)}))
+    vpcs = {reader.query(vpc_of_namespace, namespace)}
+    vpcs.update(view.vpc for view in views if view is not None)
+    return tuple(sorted(vpcs))
 
 
 def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
@@ -249,10 +264,10 @@ def pool_problem(reader: Reader, namespace: str, name: str) -> str:
     return reader.query(subnet_problem, namespace, config.subnet)
 
 
-def _vip_problem(reader: Reader, namespace: str, name: str) -> str:
+def _vip_problem(reader: Reader, namespace: str, name: str) -> str | None:
     vip = reader.get(Vip, name)
     if vip is None or vip_entitled(vip, namespace):
-        return ""
+        return None
     return f"namespace {namespace} may not use vip {name}: list it in the Vip's spec.namespace or {NAMESPACES}"
 
 
@@ -280,8 +295,11 @@ def extra_address_problem(reader: Reader, namespace: str, view: SubnetView, text
 
 def has_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
     """Return whether a Vip that the namespace may use has this address of a subnet."""
-    found = (reader.get(Vip, name) for name in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{text}"))
-    return any(v is not None and vip_subnet(v) == subnet and vip_entitled(v, namespace) for v in found)
+    for name in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{text}"):
+        vip = reader.get(Vip, name)
+        if vip is not None and vip_subnet(vip) == subnet and vip_entitled(vip, namespace):
+            return True
+    return False
 
 
 def _lists_name(text: str, name: str) -> bool:

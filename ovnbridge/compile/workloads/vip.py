@@ -60,8 +60,7 @@ HOST_VM: Final = "kube_host_vm_vip"
 
 def vip_of(reader: Reader, name: str) -> Vip | None:
     """Return the Vip with this name, or None."""
-    found = reader.get(Vip, name)
-    return found if found is not None else None
+    return reader.get(Vip, name)
 
 
 def allowed_pairs(reader: Reader, names: str, namespace: str, subnet: str) -> tuple[str, ...]:
@@ -90,16 +89,8 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
     subnet = vip_subnet(vip)
     if lease is None and _awaits_router(reader, vip, subnet):
         return
-    fault = _spec_fault(reader, vip, subnet, lease)
-    owner = vip_owner(name)
-    claim = Claimed(reader.get(GRANT, owner), (), fault.message if fault is not None else "")
-    if fault is not None:
-        yield warning("Vip", name, REFUSED, fault)
-    if lease is not None or fault is None:
-        claim = claimed(
-            reader, ("Vip", name), owner, _address_request(reader, name, vip, subnet, lease), recorded=lease
-        )
-        yield from claim.items
+    claim = _claim(reader, name, vip, subnet, lease)
+    yield from claim.items
     if lease is None and claim.refusal:
         failed = Condition(type="Ready", status="False", reason=REFUSED, message=presentable(claim.refusal))
         yield Status("Vip", name, VipStatus(conditions=(failed,), type=vip.spec.type), after_commit=False)
@@ -108,8 +99,27 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
         return
     granted = msgspec.structs.replace(granted, mac=_router_mac(reader, vip, granted.subnet) or granted.mac)
     yield from _record_lease(reader, name, vip, granted, user)
-    if lease is None:
-        return
+    if lease is not None:
+        yield from _rows(reader, name, vip, lease)
+
+
+def _claim(reader: Reader, name: str, vip: Vip, subnet: str, lease: Lease | None) -> Claimed:
+    """Validate a Vip and claim its addresses. An invalid Vip only keeps those that it has."""
+    fault = _spec_fault(reader, vip, subnet) if lease is None else _edit_fault(vip, lease)
+    owner = vip_owner(name)
+    granted = reader.get(GRANT, owner)
+    events: tuple[Item, ...] = ()
+    if fault is not None:
+        events = (warning("Vip", name, REFUSED, fault),)
+        if lease is None:
+            return Claimed(granted, events, fault.message)
+    request = _address_request(reader, name, vip, subnet, lease)
+    claim = claimed(reader, ("Vip", name), owner, request, recorded=lease)
+    return msgspec.structs.replace(claim, items=events + claim.items)
+
+
+def _rows(reader: Reader, name: str, vip: Vip, lease: Lease) -> Iterator[Item]:
+    """Yield the port of an allocated Vip, or keep the rows of its subnet while that is unusable."""
     view = reader.query(subnet_view, lease.subnet)
     if view is None or (view.is_ovn and reader.get(Vpc, view.vpc) is None):
         yield Hold(lease.subnet)
@@ -117,21 +127,26 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
         yield from _port(reader, name, vip, lease, view)
 
 
-def _spec_fault(reader: Reader, vip: Vip, subnet: str, lease: Lease | None) -> Fault | None:
-    """Return the first validation error of a Vip, or None."""
+def _edit_fault(vip: Vip, lease: Lease) -> Fault | None:
+    """Return the first field of a Vip that was changed after the allocation."""
     spec = vip.spec
-    if lease is not None:
-        for field, given, held in (
-            ("subnet", spec.subnet, lease.subnet),
-            ("v4ip", spec.v4_ip, lease.v4),
-            ("v6ip", spec.v6_ip, lease.v6),
-            # A `switch_lb_vip` uses its router's MAC address, which can change.
-            ("macAddress", "" if spec.type == SWITCH_LB else spec.mac_address.lower(), lease.mac.lower()),
-        ):
-            if given and given != held:
-                message = f"{field} cannot be changed from {held or 'nothing'} to {given}: the address is assigned"
-                return Fault(f"spec.{field}", message)
-        return None
+    # A `switch_lb_vip` uses its router's MAC address, which can change.
+    mac = "" if spec.type == SWITCH_LB else spec.mac_address.lower()
+    for field, given, assigned in (
+        ("subnet", spec.subnet, lease.subnet),
+        ("v4ip", spec.v4_ip, lease.v4),
+        ("v6ip", spec.v6_ip, lease.v6),
+        ("macAddress", mac, lease.mac.lower()),
+    ):
+        if given and given != assigned:
+            message = f"{field} cannot be changed from {assigned or 'nothing'} to {given}: the address is assigned"
+            return Fault(f"spec.{field}", message)
+    return None
+
+
+def _spec_fault(reader: Reader, vip: Vip, subnet: str) -> Fault | None:
+    """Return the first validation error of a Vip that has no address yet."""
+    spec = vip.spec
     if not subnet:
         return Fault("spec.subnet", "subnet is required")
     view = reader.query(subnet_view, subnet)
@@ -196,22 +211,24 @@ def _taking_ip_object(reader: Reader, name: str, vip: Vip) -> str:
     """
     present = vip.metadata.label(LABEL_IP_RESERVED)
     present_lease = lease_of(reader, present) if present else None
-    if present_lease is not None and (present_lease.spec.v4_ip_address, present_lease.spec.v6_ip_address) == (
-        vip.status.v4_ip,
-        vip.status.v6_ip,
-    ):
-        return present
+    if present_lease is not None:
+        leased = (present_lease.spec.v4_ip_address, present_lease.spec.v6_ip_address)
+        if leased == (vip.status.v4_ip, vip.status.v6_ip):
+            return present
     users: dict[str, tuple[str, str]] = {}
     for key in reader.by("pod-vip", name):
         pod = reader.get(Pod, key)
-        if pod is not None and alive(pod) and not pod.spec.host_network and _may_take(reader, pod, vip):
-            if not any(net.primary for net in pod_nets(reader, pod)[0]):
-                continue  # Only the network of provider `ovn` can take a Vip's address.
+        if pod is None or not alive(pod) or pod.spec.host_network or not _may_take(reader, pod, vip):
+            continue
+        nets, _ = pod_nets(reader, pod)
+        if any(net.primary for net in nets):  # Only the network of provider `ovn` can take a Vip's address.
             holder_name, _ = holder(reader, pod)
             users[port_name(holder_name, pod.metadata.namespace)] = (pod.metadata.creation_timestamp, key)
-    if present in users or not users:
-        return present if present in users else ""
-    return "" if vip.metadata.deleting else min(users, key=lambda owner: users[owner])
+    if present in users:
+        return present
+    if not users or vip.metadata.deleting:
+        return ""
+    return min(users, key=lambda owner: users[owner])
 
 
 def _may_take(reader: Reader, pod: Pod, vip: Vip) -> bool:
@@ -247,9 +264,15 @@ def _record_lease(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) 
 
 def balanced(reader: Reader, subnet: str) -> tuple[str, ...]:
     """Return a subnet's `switch_lb_vip` addresses, for which its router port proxies ARP. Memoised query."""
-    found = (vip_of(reader, name) for name in reader.by(VIPS_BY_SUBNET, subnet))
-    leases = (vip_lease(vip) for vip in found if vip is not None and vip.spec.type == SWITCH_LB)
-    return tuple(sorted(text for lease in leases if lease is not None for text in (lease.v4, lease.v6) if text))
+    hosts: list[str] = []
+    for name in reader.by(VIPS_BY_SUBNET, subnet):
+        vip = vip_of(reader, name)
+        if vip is None or vip.spec.type != SWITCH_LB:
+            continue
+        lease = vip_lease(vip)
+        if lease is not None:
+            hosts += filter(None, (lease.v4, lease.v6))
+    return tuple(sorted(hosts))
 
 
 def vip_port(name: str, vip: Vip, provider: str = OVN_PROVIDER) -> str:
@@ -270,7 +293,9 @@ def vip_with_port(reader: Reader, port: str, pod: str) -> str:
 
 def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -> Iterator[Item]:
     port = vip_port(name, vip, view.provider)
-    if taken := others_lease(reader, port, "", "") if port else "":
+    if not port:
+        return
+    if taken := others_lease(reader, port, "", ""):
         yield Event("Vip", name, "Warning", "CreateOVNPortFailed", taken)
         return
     mac = _router_mac(reader, vip, view.name) or lease.mac
@@ -282,7 +307,7 @@ def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -
         if vip.spec.type == SWITCH_LB:
             columns["options"] = {"arp_proxy": "true"}
         yield switch_port(port, view.name, columns)
-    elif port:
+    else:
         virtual = {"virtual-ip": address.join(lease.v4, lease.v6)}
         parents = ",".join(_virtual_parents(reader, name, vip, lease.subnet))
         if parents:
@@ -294,7 +319,10 @@ def _virtual_parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterat
     """Yield the virtual parents: ports of the pods in the Vip's namespace that match its selector and list it in
     `aaps`.
     """
-    wanted = dict(entry.replace(" ", "").partition(":")[::2] for entry in vip.spec.selector)
+    wanted = {}
+    for entry in vip.spec.selector:
+        label, _, value = entry.replace(" ", "").partition(":")
+        wanted[label] = value
     for key in reader.by(PODS_BY_ADDRESS_PAIR, f"{vip.spec.namespace}/{name}"):
         pod = reader.get(Pod, key)
         if pod is None or not alive(pod) or pod.spec.host_network:
@@ -310,7 +338,8 @@ def _ports_in_subnet(reader: Reader, pod: Pod, holder_name: str, subnet: str) ->
     """Yield the names of a pod's allocated ports in a subnet."""
     namespace = pod.metadata.namespace
     for provider in sorted(allocated_providers(pod.metadata.all_annotations())):
-        lease = own_lease(reader, port := port_name(holder_name, namespace, provider), namespace, holder_name)
+        port = port_name(holder_name, namespace, provider)
+        lease = own_lease(reader, port, namespace, holder_name)
         if lease is not None and lease.spec.subnet == subnet and holds(reader, pod, lease):
             yield port
 
