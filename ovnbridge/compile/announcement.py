@@ -36,9 +36,9 @@ def invalid_bgp_events(kind: str, key: str, text: str) -> list[Event]:
 
 def _unit_for(kind: type[Any]) -> Callable[[Reader, str], Iterator[Item]]:
     def unit(reader: Reader, key: str) -> Iterator[Item]:
-        found = reader.get(kind, key)
-        if found is not None:
-            yield from invalid_bgp_events(kind.__name__, key, found.metadata.annotation(BGP))
+        resource = reader.get(kind, key)
+        if resource is not None:
+            yield from invalid_bgp_events(kind.__name__, key, resource.metadata.annotation(BGP))
 
     return unit
 

@@ -27,8 +27,8 @@ def listed(text: str) -> tuple[str, ...]:
     if not text:
         return ()
     # Limit the split, because an annotation can be 256 KiB long.
-    found = (part.strip() for part in text.split(",", MOST_NAMES)[:MOST_NAMES])
-    return tuple(dict.fromkeys(part for part in found if part and not _problem(part)))
+    parts = (part.strip() for part in text.split(",", MOST_NAMES)[:MOST_NAMES])
+    return tuple(dict.fromkeys(part for part in parts if part and not _name_problem(part)))
 
 
 def list_faults(wishes: Mapping[str, str], provider: str) -> Iterator[Fault]:
@@ -42,14 +42,14 @@ def list_faults(wishes: Mapping[str, str], provider: str) -> Iterator[Fault]:
                 error = f" is longer than {LONGEST_OPTIONS} characters"
         elif text.count(",") >= MOST_NAMES:
             error = f" has {text.count(',') + 1} entries, and at most {MOST_NAMES} are allowed"
-        elif problem := next(filter(None, map(_problem, map(str.strip, text.split(",")))), ""):
+        elif problem := next(filter(None, map(_name_problem, map(str.strip, text.split(",")))), ""):
             error = f": {problem}"
         if error:
             name = annotation(suffix, provider)
             yield annotation_fault(name, f"annotation {name}{error}")
 
 
-def _problem(name: str) -> str:
+def _name_problem(name: str) -> str:
     if len(name) > LONGEST_NAME:
         return f"{name[:40]}… is too long for a name"
     return "" if name.isprintable() and UNREPRESENTABLE not in name else f"{name!r} is not a valid name"

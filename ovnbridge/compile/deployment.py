@@ -57,27 +57,27 @@ def workload(
     `spec` must contain `replicas`, `selector` and `template`. `owner` is an `owner_reference`. It is set only when the
     workload is created, so the feature must also delete orphans. The feature declares a `Write` for the kind.
     """
-    name, present = kind.__name__, reader.get(kind.__name__, key)
-    hashes = {_HASH: _digest(spec["template"]), _LAYOUT: _layout(spec)}
+    kind_name, present = kind.__name__, reader.get(kind.__name__, key)
+    hashes = {_HASH: _digest(spec["template"]), _LAYOUT: _layout_hash(spec)}
     if present is not None and not _can_patch(present.metadata, hashes[_LAYOUT]):
-        yield Absent(name, key)
+        yield Absent(kind_name, key)
         return
     # The writer compares only the template's metadata. The hash makes a change of the pod spec visible there.
     pod = spec["template"].get("metadata", {})
     pod = {**pod, "annotations": {**pod.get("annotations", {}), _HASH: hashes[_HASH]}}
     template = {**spec["template"], "metadata": pod}
-    namespace, _, own = key.partition("/")
+    namespace, _, workload_name = key.partition("/")
     labels = {**(labels or {}), OWNED: "true"}
-    meta: dict[str, Any] = {"name": own, "namespace": namespace, "labels": labels, "annotations": hashes}
+    meta: dict[str, Any] = {"name": workload_name, "namespace": namespace, "labels": labels, "annotations": hashes}
     if owner is not None:
         meta["ownerReferences"] = [owner]
-    body = {"apiVersion": "apps/v1", "kind": name, "metadata": meta, "spec": {**spec, "template": template}}
-    yield Object(name, key, body)
-    yield Labels(name, key, labels)
-    yield Annotations(name, key, hashes)
+    body = {"apiVersion": "apps/v1", "kind": kind_name, "metadata": meta, "spec": {**spec, "template": template}}
+    yield Object(kind_name, key, body)
+    yield Labels(kind_name, key, labels)
+    yield Annotations(kind_name, key, hashes)
     # Leave a current template alone, so that neither adoption nor `kubectl rollout restart` causes another rollout.
     outdated = present is not None and present.metadata.annotation(_HASH) != hashes[_HASH]
-    yield Spec(name, key, {"replicas": spec["replicas"], **({"template": template} if outdated else {})})
+    yield Spec(kind_name, key, {"replicas": spec["replicas"], **({"template": template} if outdated else {})})
 
 
 def deployment(
@@ -93,17 +93,17 @@ def _can_patch(meta: ObjectMeta, layout: str) -> bool:
     return is_owned(meta) and bool(meta.annotation(_HASH)) and meta.annotation(_LAYOUT) in ("", layout)
 
 
-def _layout(spec: Mapping[str, Any]) -> str:
+def _layout_hash(spec: Mapping[str, Any]) -> str:
     """Hash what is not patched: the fields beside the template, some of them immutable, and the pod spec's keys.
 
     A merge patch replaces lists and values, but does not remove a key that the new pod spec omits.
     """
     fixed = {name: value for name, value in spec.items() if name not in ("replicas", "template")}
-    return _digest([fixed, _keys(spec["template"].get("spec"))])
+    return _digest([fixed, _key_tree(spec["template"].get("spec"))])
 
 
-def _keys(value: Any) -> Any:
-    return {name: _keys(inner) for name, inner in value.items()} if isinstance(value, Mapping) else None
+def _key_tree(value: Any) -> Any:
+    return {name: _key_tree(inner) for name, inner in value.items()} if isinstance(value, Mapping) else None
 
 
 def _digest(value: Any) -> str:

@@ -33,11 +33,11 @@ def _buckets(hops: frozenset[str], bits: int) -> Mapping[str, tuple[int, ...]]:
 
     This is rendezvous hashing: when a next hop is added or removed, only its own values move.
     """
-    found: dict[str, list[int]] = {}
+    values_by_hop: dict[str, list[int]] = {}
     for value in range(1 << bits):
         _, hop = max((hashlib.sha256(f"{hop} {value}".encode()).digest(), hop) for hop in hops)
-        found.setdefault(hop, []).append(value)
-    return {hop: tuple(values) for hop, values in sorted(found.items())}
+        values_by_hop.setdefault(hop, []).append(value)
+    return {hop: tuple(values) for hop, values in sorted(values_by_hop.items())}
 
 
 def policies(

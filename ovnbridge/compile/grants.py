@@ -46,9 +46,9 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
         if (namespace := reader.get(Namespace, name)) is None:
             continue
         grants = replace(grants_of(namespace), rule_ips=of_rules.get(name, ()))
-        more = len(to_text({name: grants}))
-        if size + more <= _LONGEST:
-            summary[name], size = grants, size + more
+        needed = len(to_text({name: grants}))
+        if size + needed <= _LONGEST:
+            summary[name], size = grants, size + needed
         else:
             message = (
                 f"nodes and speakers ignore the grants of this namespace: annotation {PUBLISHED} of subnet"
@@ -58,13 +58,13 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
     yield Annotations("Subnet", opts.node_switch, {PUBLISHED: to_text(summary)})
 
 
-def _namespace(reader: Reader, name: str) -> Iterator[Item]:
+def _report_invalid_grants(reader: Reader, name: str) -> Iterator[Item]:
     namespace = reader.get(Namespace, name)
     if namespace is not None and (faults := [annotation_fault(*error) for error in unreadable(namespace)]):
         yield warning("Namespace", name, "InvalidGrant", *faults)
 
 
-def _policy(reader: Reader, key: str) -> Iterator[Item]:
+def _report_log_rate(reader: Reader, key: str) -> Iterator[Item]:
     policy = reader.get(NetworkPolicy, key)
     text = policy.metadata.annotation(_LOG_RATE) if policy is not None else ""
     if text.isdecimal() and len(text) <= 10 and int(text) > (most := most_log_lines(reader, key.partition("/")[0])):
@@ -77,8 +77,8 @@ FEATURE: Final = Feature(
     kinds=(Kind(NAMESPACE, Namespace), Kind(SUBNET, Subnet)),
     units=(
         Unit("grants", "Options", _publish),
-        Unit("namespace-grants", "Namespace", _namespace),
-        Unit("policy-grants", "NetworkPolicy", _policy),
+        Unit("namespace-grants", "Namespace", _report_invalid_grants),
+        Unit("policy-grants", "NetworkPolicy", _report_log_rate),
     ),
-    indexes=(INDEX, Index(_GRANTED, "Namespace", lambda found: ("",) if grants_of(found) != NOTHING else ())),
+    indexes=(INDEX, Index(_GRANTED, "Namespace", lambda namespace: ("",) if grants_of(namespace) != NOTHING else ())),
 )

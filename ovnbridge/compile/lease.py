@@ -119,22 +119,22 @@ def vip_lease(vip: Vip) -> Lease | None:
 
 def ip_object(reader: Reader, name: str) -> IP | None:
     """Return the IP object with this name, or None if it is missing or the allocator is deleting it (`Ended`)."""
-    found = reader.get("IP", name)
-    return found if isinstance(found, IP) else None
+    ip = reader.get("IP", name)
+    return ip if isinstance(ip, IP) else None
 
 
 def lease_of(reader: Reader, owner: str) -> IP | None:
     """Return the allocated IP object with this name, or None. Edits of immutable fields are ignored."""
-    found = ip_object(reader, owner)
-    if found is None or not addressed(found):
+    ip = ip_object(reader, owner)
+    if ip is None or not addressed(ip):
         return None
-    return unedited(found, reader.get(EDITED, owner))
+    return unedited(ip, reader.get(EDITED, owner))
 
 
 def own_lease(reader: Reader, owner: str, namespace: str, name: str) -> IP | None:
     """Return the allocated IP object with this name if it belongs to this pod, or with no namespace, to this node."""
-    found = lease_of(reader, owner)
-    return found if found is not None and (found.spec.namespace, found.spec.pod_name) == (namespace, name) else None
+    ip = lease_of(reader, owner)
+    return ip if ip is not None and (ip.spec.namespace, ip.spec.pod_name) == (namespace, name) else None
 
 
 def others_lease(reader: Reader, owner: str, namespace: str, name: str) -> str:

@@ -65,16 +65,16 @@ def catalogues(name: str, table: str, selections: Callable[[Any], Iterable[Selec
 
     def mentions(value: Any) -> Iterator[tuple[str, Selection]]:
         for selection in selections(value):
-            for anchor in _anchors(selection.objects):
+            for anchor in _index_keys(selection.objects):
                 yield f"{selection.scope};{anchor}", selection
 
-    def spaces(value: Any) -> Iterator[tuple[str, Terms]]:
+    def namespace_selectors(value: Any) -> Iterator[tuple[str, Terms]]:
         for selection in selections(value):
             if not selection.namespace:
-                for anchor in _anchors(selection.namespaces):
+                for anchor in _index_keys(selection.namespaces):
                     yield anchor, selection.namespaces
 
-    return Catalogue(name, table, mentions), Catalogue(f"{name}-namespaces", table, spaces)
+    return Catalogue(name, table, mentions), Catalogue(f"{name}-namespaces", table, namespace_selectors)
 
 
 def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) -> tuple[Selection, ...]:
@@ -86,13 +86,13 @@ def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) 
     if namespace:
         scopes.append(f"namespace {namespace}")
     known = dict(labels)
-    found: list[Selection] = []
+    matching: list[Selection] = []
     for scope in scopes:
-        for place in _places(labels):
-            for selection in reader.by(catalogue, f"{scope};{place}"):
+        for lookup_key in _lookup_keys(labels):
+            for selection in reader.by(catalogue, f"{scope};{lookup_key}"):
                 if satisfied(selection.objects, known):
-                    found.append(selection)
-    return tuple(sorted(found))
+                    matching.append(selection)
+    return tuple(sorted(matching))
 
 
 def _namespaces_terms(reader: Reader, catalogue: str, namespace: str) -> tuple[Terms, ...]:
@@ -101,13 +101,13 @@ def _namespaces_terms(reader: Reader, catalogue: str, namespace: str) -> tuple[T
     known = value.metadata.all_labels() if value is not None else {}
     return tuple(
         wanted
-        for place in _places(known.items())
+        for place in _lookup_keys(known.items())
         for wanted in reader.by(f"{catalogue}-namespaces", place)
         if not wanted or (value is not None and satisfied(wanted, known))
     )
 
 
-def _anchors(wanted: Terms) -> tuple[str, ...]:
+def _index_keys(wanted: Terms) -> tuple[str, ...]:
     """Return a selector's index keys: `key=value` or `key` for one label that it requires, or "" if there is none."""
     required = [term for term in wanted if term.operator == "In"] or [t for t in wanted if t.operator == "Exists"]
     if not required:
@@ -116,7 +116,7 @@ def _anchors(wanted: Terms) -> tuple[str, ...]:
     return tuple(f"{key}={value}" for value in values) if values else (key,)
 
 
-def _places(labels: Iterable[tuple[str, str]]) -> Iterator[str]:
+def _lookup_keys(labels: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Yield the index keys under which selectors that match these labels can be found."""
     yield ""
     for key, value in labels:

@@ -42,21 +42,21 @@ def _network(text: str) -> _Network:
 
 
 def _routes(reader: Reader, vpc: Vpc) -> _Routes:
-    found = _Routes({}, [])
+    routes = _Routes({}, [])
     if options(reader).vpc_source_routes:  # the flag is for Kube-OVN's patched OVN
-        return found
+        return routes
     cidrs = [peering.local_connect_ip for peering in vpc.spec.vpc_peerings]
     for route in vpc.spec.static_routes:
         if route.policy != "policySrc":
             cidrs.append(route.cidr)
         elif family(route.cidr) is not None and family(route.cidr) == host_family(route.next_hop_ip):
-            found.sources.setdefault(_network(route.cidr), set()).add(route.next_hop_ip)
-    for name in reader.query(subnets_of_vpc, vpc.metadata.name) if found.sources else ():
+            routes.sources.setdefault(_network(route.cidr), set()).add(route.next_hop_ip)
+    for name in reader.query(subnets_of_vpc, vpc.metadata.name) if routes.sources else ():
         view = reader.query(subnet_view, name)
         cidrs += [cidr for cidr, _ in view.pairs()] if view is not None and view.is_ovn and view.needs_router else ()
     networks = {_network(cidr) for cidr in cidrs if family(cidr) is not None}
-    found.destinations.extend(network for network in networks if network.prefixlen)
-    return found
+    routes.destinations.extend(network for network in networks if network.prefixlen)
+    return routes
 
 
 def _convertible(vpc: Vpc) -> bool:
@@ -90,9 +90,9 @@ def policies(reader: Reader, vpc: Vpc) -> Iterator[Row]:
     routes, router = _routes(reader, vpc), vpc.metadata.name
     for source in routes.hiding() if _convertible(vpc) else ():
         longer = (other for other in routes.sources if other.prefixlen > source.prefixlen)
-        sources = _without(source, longer)
+        sources = _remaining_cidrs(source, longer)
         everywhere = _network("0.0.0.0/0" if source.version == 4 else "::/0")
-        destinations = _without(everywhere, routes.destinations)
+        destinations = _remaining_cidrs(everywhere, routes.destinations)
         if not sources or not destinations:
             continue
         match = f"ip{source.version}.src == {{{sources}}} && ip{source.version}.dst == {{{destinations}}}"
@@ -103,11 +103,11 @@ def policies(reader: Reader, vpc: Vpc) -> Iterator[Row]:
             yield router_policy(router, priorities.SOURCE_ROUTE, match, "reroute", hops)
 
 
-def _without(whole: _Network, holes: Iterable[_Network]) -> str:
+def _remaining_cidrs(whole: _Network, holes: Iterable[_Network]) -> str:
     """List the CIDRs that remain of `whole`. OVN cannot compile `!=` with more than a few CIDRs."""
     inside = [hole for hole in holes if hole.version == whole.version and hole.overlaps(whole)]
     if not inside:
         return str(whole)
     if any(hole.prefixlen <= whole.prefixlen for hole in inside):
         return ""
-    return ", ".join(filter(None, (_without(half, inside) for half in whole.subnets())))
+    return ", ".join(filter(None, (_remaining_cidrs(half, inside) for half in whole.subnets())))

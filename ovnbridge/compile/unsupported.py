@@ -53,8 +53,8 @@ class _Context:
 
     def runs_kube_ovn_pods(self, gateway: Any) -> bool:
         meta = gateway.metadata
-        found = self._reader.get(Deployment, f"{meta.namespace}/{gateway.spec.prefix}{meta.name}")
-        owners = found.metadata.owner_references or () if found and not is_owned(found.metadata) else ()
+        deployment = self._reader.get(Deployment, f"{meta.namespace}/{gateway.spec.prefix}{meta.name}")
+        owners = deployment.metadata.owner_references or () if deployment and not is_owned(deployment.metadata) else ()
         return any(owner.uid == meta.uid for owner in owners)
 
     def image(self) -> str:
@@ -114,5 +114,5 @@ FEATURE = Feature(
         for kind, settings in BY_KIND.items()
         if not all(setting.advisory for setting in settings)
     ),
-    indexes=tuple(Index(f"unsupported-{k}", k, partial(_indexed, k)) for k in BY_KIND if k in NUMEROUS),
+    indexes=tuple(Index(f"unsupported-{kind}", kind, partial(_indexed, kind)) for kind in BY_KIND if kind in NUMEROUS),
 )

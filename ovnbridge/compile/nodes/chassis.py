@@ -33,8 +33,8 @@ EXTERNAL_GATEWAY: Final = "ovn.kubernetes.io/external-gw"
 
 def chassis_of(reader: Reader, node: str) -> str:
     """Return the name of a node's chassis, or "" if its agent has not reported one. Memoised query."""
-    found = reader.get(Node, node)
-    return found.metadata.annotation(annotation("chassis")) if found is not None else ""
+    resource = reader.get(Node, node)
+    return resource.metadata.annotation(annotation("chassis")) if resource is not None else ""
 
 
 def external_chassis(reader: Reader) -> tuple[str, ...]:
@@ -68,7 +68,7 @@ _LABELLED: Final = Index("labelled-gateway-nodes", "Node", lambda node: ("",) if
 
 def spread(vpc: str, chassis: tuple[str, ...]) -> list[str]:
     """Return the chassis in a stable order that differs per VPC, to spread the active gateways over the nodes."""
-    return sorted(chassis, key=lambda one: hashlib.sha256(f"{vpc}{one}".encode()).hexdigest())
+    return sorted(chassis, key=lambda name: hashlib.sha256(f"{vpc}{name}".encode()).hexdigest())
 
 
 class Registered(msgspec.Struct, frozen=True):
@@ -113,13 +113,13 @@ def _chassis(reader: Reader, name: str) -> Iterator[Item]:
             yield Member(CHASSIS, named, "external_ids", key, entry=value)
     # Yield the chassis that are not stale. When one becomes stale, its row is no longer desired and is compared again.
     for other in reader.by("chassis-node", name):
-        found: Registered | None = reader.get(CHASSIS, other)
-        if other != named and found is not None and not left_over(reader.get, other, found):
+        registration: Registered | None = reader.get(CHASSIS, other)
+        if other != named and registration is not None and not left_over(reader.get, other, registration):
             yield Row(CHASSIS, other, {})
 
 
-def _by_node(found: Registered) -> tuple[str, ...]:
-    return (found.node,)
+def _by_node(registration: Registered) -> tuple[str, ...]:
+    return (registration.node,)
 
 
 INDEXES = (Index("chassis-node", CHASSIS, _by_node), _LABELLED)

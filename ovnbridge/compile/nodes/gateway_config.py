@@ -70,10 +70,10 @@ def config_key(reader: Reader) -> str:
 def gateway_config(reader: Reader) -> GatewayConfig | None:
     """Return the content of the ConfigMap, or None if it does not exist. Memoised query."""
     key = config_key(reader)
-    found = reader.get(ConfigMap, key)
-    if found is None:
+    config_map = reader.get(ConfigMap, key)
+    if config_map is None:
         return None
-    data = {name: text.strip() for name, text in (found.data or {}).items()}
+    data = {name: text.strip() for name, text in (config_map.data or {}).items()}
     if data.get(_SWITCH) == "false" or not options(reader).enable_eip_snat:
         return GatewayConfig(key=key, enabled=False)
     faults = tuple(Fault(f"data[{name}]", f"{name} in ConfigMap {key}: {why}") for name, why in _problems(data))

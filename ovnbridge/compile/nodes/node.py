@@ -52,7 +52,7 @@ def node_view(reader: Reader, name: str) -> NodeView | None:
         return None
     lease = own_lease(reader, node_port_name(name), "", name)
     join = address.join(lease.spec.v4_ip_address, lease.spec.v6_ip_address) if lease is not None else ""
-    return NodeView(name, _internal(node), join, _addresses(node, "InternalIP", "ExternalIP"))
+    return NodeView(name, _first_internal_ips(node), join, _addresses(node, "InternalIP", "ExternalIP"))
 
 
 def _addresses(node: Node, *types: str) -> tuple[str, ...]:
@@ -60,34 +60,34 @@ def _addresses(node: Node, *types: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(address.shortest(one.address) for one in entries if address.host_family(one.address)))
 
 
-def _secondary(node: Node) -> list[str]:
+def _secondary_ips(node: Node) -> list[str]:
     """Return the InternalIPs that are not the first of their family."""
-    first = [address.shortest(one) for one in _internal(node).split(",")]
-    return [one for one in _addresses(node, "InternalIP") if one not in first]
+    first = [address.shortest(host) for host in _first_internal_ips(node).split(",")]
+    return [host for host in _addresses(node, "InternalIP") if host not in first]
 
 
-def _routed(reader: Reader, node: Node) -> list[str]:
+def _unique_secondary_ips(reader: Reader, node: Node) -> list[str]:
     """Return the secondary InternalIPs that are unique to this node. Some, such as docker0's, are on many nodes."""
-    return [one for one in _secondary(node) if len(reader.by(_INTERNAL_IPS, one)) == 1]
+    return [host for host in _secondary_ips(node) if len(reader.by(_INTERNAL_IPS, host)) == 1]
 
 
-def _internal(node: Node) -> str:
-    found = {4: "", 6: ""}
+def _first_internal_ips(node: Node) -> str:
+    by_version = {4: "", 6: ""}
     for entry in node.status.addresses or ():
         version = address.host_family(entry.address)
-        if entry.type == "InternalIP" and version is not None and not found[version]:
-            found[version] = entry.address
-    return address.join(found[4], found[6])
+        if entry.type == "InternalIP" and version is not None and not by_version[version]:
+            by_version[version] = entry.address
+    return address.join(by_version[4], by_version[6])
 
 
 def node_addresses(reader: Reader) -> frozenset[str]:
     """Return the addresses of all nodes. Dynamic allocation in the default VPC skips them. Memoised query."""
-    found: set[str] = set()
+    hosts: set[str] = set()
     for name in reader.query(node_names):
         view = reader.query(node_view, name)
         if view is not None:
-            found.update(view.addresses)
-    return frozenset(found)
+            hosts.update(view.addresses)
+    return frozenset(hosts)
 
 
 def _node(reader: Reader, name: str) -> Iterator[Item]:
@@ -133,7 +133,9 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
                 annotation("port_name"): port,
             },
         )
-    yield from _policies(name, [*_internal(node).split(","), *_routed(reader, node)], join_ip, opts)
+    yield from _policies(
+        name, [*_first_internal_ips(node).split(","), *_unique_secondary_ips(reader, node)], join_ip, opts
+    )
 
 
 def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> Iterator[Item]:
@@ -161,14 +163,14 @@ def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> I
 
 def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:
     current = node.metadata.annotation(NON_TUNNEL_IPS).split(",")
-    first = [("", own) for own in _internal(node).split(",") if own and own in current]
-    return [*first, *(("secondary", own) for own in _secondary(node))]
+    first = [("", host) for host in _first_internal_ips(node).split(",") if host and host in current]
+    return [*first, *(("secondary", host) for host in _secondary_ips(node))]
 
 
-def _published(reader: Reader, _: str) -> Iterator[Item]:
+def _publish_non_tunnel_ips(reader: Reader, _: str) -> Iterator[Item]:
     """Publish on the join Subnet the node addresses that are not tunnel endpoints. Agents do not watch other Nodes."""
     name = options(reader).node_switch
-    secondary = (one for one in reader.by(NON_TUNNEL_IPS, "secondary") if len(reader.by(_INTERNAL_IPS, one)) == 1)
+    secondary = (host for host in reader.by(NON_TUNNEL_IPS, "secondary") if len(reader.by(_INTERNAL_IPS, host)) == 1)
     join, text = reader.get(Subnet, name), ",".join((*reader.by(NON_TUNNEL_IPS, ""), *secondary))
     if join is not None and (text or join.metadata.annotation(NON_TUNNEL_IPS)):
         yield Annotations("Subnet", name, {NON_TUNNEL_IPS: text or None})
@@ -177,7 +179,7 @@ def _published(reader: Reader, _: str) -> Iterator[Item]:
 FEATURE = Feature(
     name="node",
     kinds=(Kind(NODE, Node), Kind(SUBNET, Subnet)),
-    units=(Unit("node", "Node", _node), Unit("non-tunnel-ips", "Options", _published)),
+    units=(Unit("node", "Node", _node), Unit("non-tunnel-ips", "Options", _publish_non_tunnel_ips)),
     indexes=(
         Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),
         Index(_INTERNAL_IPS, "Node", lambda node: _addresses(node, "InternalIP")),

@@ -42,15 +42,15 @@ class Bound(msgspec.Struct, frozen=True):
 
 def bound(reader: Reader, user: IptablesEIP | VpcNatGateway) -> Bound:
     """Return an object's policy. While the spec names an unusable policy, the previous one stays in force."""
-    wanted = _usable(reader, user, user.spec.qos_policy)
+    wanted = _usable_policy(reader, user, user.spec.qos_policy)
     if not isinstance(wanted, str):
         return wanted
-    before = _usable(reader, user, user.status.qos_policy)
+    before = _usable_policy(reader, user, user.status.qos_policy)
     fault = Fault("spec.qosPolicy", wanted, waits=True)
     return Bound(fault=fault) if isinstance(before, str) else msgspec.structs.replace(before, fault=fault)
 
 
-def _usable(reader: Reader, user: IptablesEIP | VpcNatGateway, name: str) -> Bound | str:
+def _usable_policy(reader: Reader, user: IptablesEIP | VpcNatGateway, name: str) -> Bound | str:
     if not name:
         return Bound()
     policy, needed = reader.get(QoSPolicy, name), _FOR_EIP if isinstance(user, IptablesEIP) else _FOR_GATEWAY
@@ -62,34 +62,34 @@ def _usable(reader: Reader, user: IptablesEIP | VpcNatGateway, name: str) -> Bou
         others = (key for _, _, kind, key in reader.by(_USERS, name) if kind == type(user).__name__)
         if (first := next(others, user.metadata.name)) != user.metadata.name:
             return f"QoSPolicy {name} is not shared, and {first} uses it: name another one"
-    limits = _limits(_in_force(policy), needed)
+    limits = _limits(_rules_in_force(policy), needed)
     if isinstance(limits, Fault) or (not limits and policy.spec.bandwidth_limit_rules):
         return f"QoSPolicy {name} is not valid: see its conditions"
     return Bound(name, limits)
 
 
-def _in_force(policy: QoSPolicy) -> tuple[BandwidthLimit, ...]:
+def _rules_in_force(policy: QoSPolicy) -> tuple[BandwidthLimit, ...]:
     """Return the rules of the spec, or those of the status while the spec is invalid."""
-    if _fault(policy) is not None:
+    if _spec_fault(policy) is not None:
         return policy.status.bandwidth_limit_rules
     rules = sorted(policy.spec.bandwidth_limit_rules, key=lambda rule: rule.name)
     return tuple(BandwidthLimit(**msgspec.structs.asdict(rule)) for rule in rules)
 
 
-def _fault(policy: QoSPolicy) -> Fault | None:
+def _spec_fault(policy: QoSPolicy) -> Fault | None:
     if policy.spec.binding_type not in (_FOR_EIP, _FOR_GATEWAY):
         return Fault("spec.bindingType", "no object can use the policy: create it again with bindingType EIP or NATGW")
-    found = _limits(policy.spec.bandwidth_limit_rules, policy.spec.binding_type)
-    return found if isinstance(found, Fault) else None
+    limits = _limits(policy.spec.bandwidth_limit_rules, policy.spec.binding_type)
+    return limits if isinstance(limits, Fault) else None
 
 
 def _limits(rules: Iterable[BandwidthLimit], binding: str) -> tuple[Limit, ...] | Fault:
     limits = []
     for index, rule in enumerate(rules):
-        found = _limit(rule, binding)
-        if not isinstance(found, Limit):
-            return Fault(f"spec.bandwidthLimitRules[{index}].{found[0]}", f"rule {rule.name!r}: {found[1]}")
-        limits.append(found)
+        limit = _limit(rule, binding)
+        if not isinstance(limit, Limit):
+            return Fault(f"spec.bandwidthLimitRules[{index}].{limit[0]}", f"rule {rule.name!r}: {limit[1]}")
+        limits.append(limit)
     return tuple(limits)
 
 
@@ -132,11 +132,11 @@ def _policy(reader: Reader, name: str) -> Iterator[Item]:
         yield deletion.waits(_KIND, name, message)
     yield Finalizer(_KIND, name, FINALIZER)
     ready = Condition(type="Ready", status="True", reason="Reconciled")
-    if fault := _fault(policy):
+    if fault := _spec_fault(policy):
         yield warning(_KIND, name, _INVALID, fault)
         ready = Condition(type="Ready", status="False", reason=_INVALID, message=fault.message)
     status = QoSPolicyStatus(
-        bandwidth_limit_rules=_in_force(policy),
+        bandwidth_limit_rules=_rules_in_force(policy),
         shared=policy.spec.shared,
         binding_type=policy.spec.binding_type,
         conditions=(ready,),
@@ -144,7 +144,7 @@ def _policy(reader: Reader, name: str) -> Iterator[Item]:
     yield Status(_KIND, name, status, after_commit=False)
 
 
-def _uses(user: IptablesEIP | VpcNatGateway) -> Iterator[tuple[str, tuple[bool, str, str, str]]]:
+def _by_policy(user: IptablesEIP | VpcNatGateway) -> Iterator[tuple[str, tuple[bool, str, str, str]]]:
     """List an object under its policies. One that has the policy already sorts first, then the oldest."""
     meta, current = user.metadata, user.status.qos_policy
     for name in {user.spec.qos_policy, current} - {""}:
@@ -155,5 +155,5 @@ FEATURE: Final = Feature(
     name="qos-policy",
     kinds=(Kind(QOS_POLICY, QoSPolicy, optional=True),),
     units=(Unit("qos-policy", _KIND, _policy),),
-    indexes=(Catalogue(_USERS, "IptablesEIP", _uses), Catalogue(_USERS, "VpcNatGateway", _uses)),
+    indexes=(Catalogue(_USERS, "IptablesEIP", _by_policy), Catalogue(_USERS, "VpcNatGateway", _by_policy)),
 )

@@ -24,12 +24,12 @@ from ovnbridge.model.shared_rate import DEMANDS, DIRECTIONS, SHARES, Share, from
 
 INVALID: Final = "TotalRateInvalid"
 _LIMITED: Final = "shared-rate"
-_PLACES: Final = "shared-rate-nodes"
+_NODES: Final = "shared-rate-nodes"
 _MOST: Final = 1_000_000
 """Maximum total rate in Mbit/s."""
 
 
-def _limited(kind: str) -> Catalogue:
+def _limited_index(kind: str) -> Catalogue:
     """Return an index of the objects of a kind that have a total rate annotation."""
 
     def mentions(value: Namespace | Subnet) -> tuple[tuple[str, str], ...]:
@@ -43,7 +43,7 @@ def _limited(kind: str) -> Catalogue:
     return Catalogue(_LIMITED, kind, mentions)
 
 
-def _places(ip: IP) -> tuple[tuple[str, str], ...]:
+def _node_by_group(ip: IP) -> tuple[tuple[str, str], ...]:
     """Index an IP object's node under its namespace and its subnet."""
     spec = ip.spec
     if not spec.namespace or not spec.node_name:
@@ -55,27 +55,27 @@ def _rates(reader: Reader, group: str) -> dict[str, int | None]:
     """Return a Namespace's or Subnet's total rate by direction, with None for a malformed value. Memoised query."""
     kind, _, name = group.partition("/")
     value = reader.get(kind, name)
-    found: dict[str, int | None] = {}
-    for way in DIRECTIONS:
-        text = value.metadata.annotation(total_rate(way)).strip() if value is not None else ""
+    rates: dict[str, int | None] = {}
+    for direction in DIRECTIONS:
+        text = value.metadata.annotation(total_rate(direction)).strip() if value is not None else ""
         readable = text.isascii() and text.isdigit() and len(text) < 10 and int(text) <= _MOST
         if text and (not readable or int(text)):
-            found[way] = int(text) * shared_rate.MEGABIT if readable else None
-    return found
+            rates[direction] = int(text) * shared_rate.MEGABIT if readable else None
+    return rates
 
 
-def _places_of(reader: Reader) -> Mapping[str, tuple[str, ...]]:
+def _groups_by_node(reader: Reader) -> Mapping[str, tuple[str, ...]]:
     """Return the limited objects by node. Memoised query."""
-    found: dict[str, tuple[str, ...]] = {}
+    groups: dict[str, tuple[str, ...]] = {}
     for group in reader.by(_LIMITED, ""):
-        for node in reader.by(_PLACES, group):
-            found[node] = (*found.get(node, ()), group)
-    return found
+        for node in reader.by(_NODES, group):
+            groups[node] = (*groups.get(node, ()), group)
+    return groups
 
 
 def _limited_on(reader: Reader, node: str) -> tuple[str, ...]:
     """Return the limited objects that have pods on a node. Memoised query."""
-    return reader.query(_places_of).get(node, ())
+    return reader.query(_groups_by_node).get(node, ())
 
 
 def _demands(reader: Reader, name: str) -> Mapping[str, int]:
@@ -84,9 +84,9 @@ def _demands(reader: Reader, name: str) -> Mapping[str, int]:
     return from_text(node.metadata.annotation(DEMANDS), int) if node is not None else {}
 
 
-def _divided(reader: Reader, group: str, way: str, total: int) -> Mapping[str, int]:
+def _shares(reader: Reader, group: str, direction: str, total: int) -> Mapping[str, int]:
     """Return the shares of a total rate by node. Nodes that are not ready get none. Memoised query."""
-    pool, nodes = f"{group}/{way}", [node for node in reader.by(_PLACES, group) if reader.query(node_ready, node)]
+    pool, nodes = f"{group}/{direction}", [node for node in reader.by(_NODES, group) if reader.query(node_ready, node)]
     return shared_rate.divide(total, {node: reader.query(_demands, node).get(pool, 0) for node in nodes})
 
 
@@ -99,10 +99,10 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
     before = node.metadata.annotation(SHARES)
     shares = {}
     for group in reader.query(_limited_on, name):
-        for way, total in reader.query(_rates, group).items():
-            pool = f"{group}/{way}"
+        for direction, total in reader.query(_rates, group).items():
+            pool = f"{group}/{direction}"
             if total is not None:
-                shares[pool] = Share(reader.query(_divided, group, way, total)[name], total)
+                shares[pool] = Share(reader.query(_shares, group, direction, total)[name], total)
             elif previous := from_text(before, Share).get(pool):
                 shares[pool] = previous
     if shares or before:
@@ -133,9 +133,9 @@ FEATURE = Feature(
         Unit("shared-rate-faults", "Options", _faults),
     ),
     indexes=(
-        _limited("Namespace"),
-        _limited("Subnet"),
-        Catalogue(_PLACES, "IP", _places),
+        _limited_index("Namespace"),
+        _limited_index("Subnet"),
+        Catalogue(_NODES, "IP", _node_by_group),
     ),
     writes=(Write(NODE, ("patch",)),),
 )

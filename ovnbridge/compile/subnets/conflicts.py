@@ -34,7 +34,7 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
         yield Fault("spec.cidrBlock", message)
     yield from foreign.conflicts(reader, name, spec)
     for other in _overlapping(reader, spec, opts):
-        if other != name and _older(reader, other, name, opts):
+        if other != name and _takes_precedence(reader, other, name, opts):
             message = f"cidrBlock {spec.cidr_block} overlaps that of subnet {other} in vpc {spec.vpc}"
             yield Fault("spec.cidrBlock", message)
     if spec.vpc == opts.cluster_router and not spec.vlan:
@@ -44,42 +44,42 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
                 yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} contains the address {node}")
     if spec.external_egress_gateway:
         for other in reader.by("subnet-egress-table", str(spec.policy_routing_table_id)):
-            if other != name and _older(reader, other, name, opts):
+            if other != name and _takes_precedence(reader, other, name, opts):
                 message = f"policyRoutingTableID {spec.policy_routing_table_id} is already used by subnet {other}"
                 yield Fault("spec.policyRoutingTableID", message)
     for namespace in spec.namespaces:
-        yield from _namespace(reader, namespace, spec, opts)
+        yield from _namespace_conflicts(reader, namespace, spec, opts)
 
 
-def _namespace(reader: Reader, namespace: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
+def _namespace_conflicts(reader: Reader, namespace: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     if spec.vpc == opts.cluster_router:
         for vpc in reader.by(VPCS_BY_NAMESPACE, namespace):
             if vpc != opts.cluster_router:
                 yield Fault("spec.namespaces", f"namespace {namespace} is bound to vpc {vpc}")
         return
-    own = reader.get(Vpc, spec.vpc)
-    if own is not None and namespace not in own.spec.namespaces:
+    subnet_vpc = reader.get(Vpc, spec.vpc)
+    if subnet_vpc is not None and namespace not in subnet_vpc.spec.namespaces:
         yield Fault("spec.namespaces", f"namespace {namespace} is not bound to vpc {spec.vpc}")
 
 
 def _overlapping(reader: Reader, spec: SubnetSpec, opts: Options) -> list[str]:
     """Return the subnets in the same VPC and Vlan that overlap with `spec`, including the subnet itself."""
     vpcs = {spec.vpc, ""} if spec.vpc == opts.cluster_router else {spec.vpc}
-    found: set[str] = set()
+    names: set[str] = set()
     for vpc in vpcs:
         for net in address.networks(spec.cidr_block):
-            *above, own = _prefixes(vpc, spec.vlan, net)
-            found.update(reader.by("subnet-within", own))
-            for prefix in above:
-                found.update(reader.by("subnet-cidr", prefix))
-    return sorted(found)
+            *supernets, itself = _prefixes(vpc, spec.vlan, net)
+            names.update(reader.by("subnet-within", itself))
+            for prefix in supernets:
+                names.update(reader.by("subnet-cidr", prefix))
+    return sorted(names)
 
 
-def _older(reader: Reader, other: str, name: str, opts: Options) -> bool:
+def _takes_precedence(reader: Reader, other: str, name: str, opts: Options) -> bool:
     """Return whether `other` is valid and takes precedence over `name`: join, default, then by age and name."""
-    theirs = reader.query(accepted_spec, other)
-    mine = reader.query(accepted_spec, name)
-    if not isinstance(theirs, SubnetSpec) or not isinstance(mine, SubnetSpec) or theirs.vpc != mine.vpc:
+    other_spec = reader.query(accepted_spec, other)
+    spec = reader.query(accepted_spec, name)
+    if not isinstance(other_spec, SubnetSpec) or not isinstance(spec, SubnetSpec) or other_spec.vpc != spec.vpc:
         return False
     return _rank(reader, other, opts) < _rank(reader, name, opts)
 
@@ -98,19 +98,19 @@ def _created(reader: Reader, name: str) -> str:
 def _nodes_in(reader: Reader, cidr_block: str) -> tuple[tuple[str, str], ...]:
     """Return the creation time and a description of each node with an InternalIP in a CIDR. Memoised query."""
     known = reader.query(_node_addresses)
-    found = []
+    nodes = []
     for net in address.networks(cidr_block):
         position = bisect_left(known, (net.version, int(net.network_address)))
         while position < len(known) and known[position][:2] <= (net.version, int(net.broadcast_address)):
             version, value, created, node = known[position]
-            found.append((created, f"{address.text_of(value, version)} of node {node}"))
+            nodes.append((created, f"{address.text_of(value, version)} of node {node}"))
             position += 1
-    return tuple(found)
+    return tuple(nodes)
 
 
 def _node_addresses(reader: Reader) -> tuple[tuple[int, int, str, str], ...]:
     """Return (IP version, address, creation timestamp, node) for every InternalIP, sorted. Memoised query."""
-    found = []
+    addresses = []
     for name in reader.keys("Node"):
         node = reader.get(Node, name)
         if node is None:
@@ -119,8 +119,8 @@ def _node_addresses(reader: Reader) -> tuple[tuple[int, int, str, str], ...]:
             version = address.host_family(entry.address)
             if entry.type == "InternalIP" and version is not None:
                 value = address.number_of(entry.address)
-                found.append((version, value, node.metadata.creation_timestamp, name))
-    return tuple(sorted(found))
+                addresses.append((version, value, node.metadata.creation_timestamp, name))
+    return tuple(sorted(addresses))
 
 
 def _prefixes(vpc: str, vlan: str, net: address.Network) -> list[str]:

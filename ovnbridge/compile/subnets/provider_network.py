@@ -34,7 +34,7 @@ _SUFFIX: Final = ".provider-network.kubernetes.io/"
 _INTERFACE: Final = re.compile(r"[^/\s]{1,15}")
 
 
-class _State(msgspec.Struct, frozen=True):
+class _BridgeState(msgspec.Struct, frozen=True):
     """The reported state of a node's provider bridge. `ready` is None if the node has no agent."""
 
     node: str
@@ -49,13 +49,15 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
     yield from _apply_node_annotations(reader, name, network.spec)
     views = (reader.query(vlan_view, vlan) for vlan in reader.by(VLANS_BY_NETWORK, name))
     vlans = [view.name for view in views if view is not None and not view.conflict]
-    states = [state for node in reader.keys("Node") if (state := _state(reader, name, network.spec, node)) is not None]
-    heard = any(state.ready is not None for state in states) or (not states and _has_agent(reader, name))
-    status = _of_nodes(network.status, states, heard=heard)
+    states = [
+        state for node in reader.keys("Node") if (state := _bridge_state(reader, name, network.spec, node)) is not None
+    ]
+    has_report = any(state.ready is not None for state in states) or (not states and _has_agent(reader, name))
+    status = _status_from_nodes(network.status, states, heard=has_report)
     yield Status("ProviderNetwork", name, msgspec.structs.replace(status, vlans=tuple(sorted(vlans))))
 
 
-def _state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: str) -> _State | None:
+def _bridge_state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: str) -> _BridgeState | None:
     """Return the state of a node's provider bridge, or None if the node is not in the network."""
     labels = reader.query(_labels, node)
     if spec.node_selector is not None:
@@ -64,14 +66,14 @@ def _state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: str) -> _
     elif node in spec.exclude_nodes:
         return None
     if labels.get(f"{name}{_SUFFIX}ready") == "true":
-        return _State(node, ready=True)
-    if problem := reader.query(_problem, node, name):
-        return _State(node, ready=False, message=problem)
+        return _BridgeState(node, ready=True)
+    if problem := reader.query(_agent_error, node, name):
+        return _BridgeState(node, ready=False, message=problem)
     for key in reader.by("node-agent", node):
         agent = reader.get(Pod, key)
         if agent is not None and agent.metadata.namespace == options(reader).namespace:  # Any user can set the label.
-            return _State(node, ready=False, message=agent.metadata.annotation(f"{name}{_SUFFIX}err_mesg"))
-    return _State(node, ready=None, message=f"no {_AGENT} on the node")
+            return _BridgeState(node, ready=False, message=agent.metadata.annotation(f"{name}{_SUFFIX}err_mesg"))
+    return _BridgeState(node, ready=None, message=f"no {_AGENT} on the node")
 
 
 def _labels(reader: Reader, name: str) -> dict[str, str]:
@@ -80,7 +82,7 @@ def _labels(reader: Reader, name: str) -> dict[str, str]:
     return dict(node.metadata.all_labels()) if node is not None else {}
 
 
-def _problem(reader: Reader, node: str, network: str) -> str:
+def _agent_error(reader: Reader, node: str, network: str) -> str:
     """Return the error that a node's agent reports for its provider bridge, or "". Memoised query."""
     value = reader.get(Node, node)
     return value.metadata.annotation(f"{network}{_SUFFIX}err_mesg") if value is not None else ""
@@ -88,20 +90,22 @@ def _problem(reader: Reader, node: str, network: str) -> str:
 
 def _has_agent(reader: Reader, name: str) -> bool:
     """Return whether any node has an agent, or a label that an agent set for this network."""
-    left = (f"{name}{_SUFFIX}ready", f"{name}{_SUFFIX}exclude")
+    agent_labels = (f"{name}{_SUFFIX}ready", f"{name}{_SUFFIX}exclude")
     return any(
-        reader.any("node-agent", node) or any(label in reader.query(_labels, node) for label in left)
+        reader.any("node-agent", node) or any(label in reader.query(_labels, node) for label in agent_labels)
         for node in reader.keys("Node")
     )
 
 
-def _of_nodes(before: ProviderNetworkStatus, states: list[_State], *, heard: bool) -> ProviderNetworkStatus:
+def _status_from_nodes(
+    before: ProviderNetworkStatus, states: list[_BridgeState], *, has_report: bool
+) -> ProviderNetworkStatus:
     """Return the status for these node states. The network is ready if all its nodes are.
 
     If no agent has reported, as in a dump, the previous status is kept.
     """
     nodes = {state.node: state for state in states}
-    if heard:
+    if has_report:
         ready = tuple(state.node for state in states if state.ready)
         not_ready = tuple(state.node for state in states if not state.ready)
         conditions = {state.node: _condition(state) for state in states}
@@ -111,14 +115,14 @@ def _of_nodes(before: ProviderNetworkStatus, states: list[_State], *, heard: boo
         conditions = {condition.node: condition for condition in before.conditions if condition.node in nodes}
     return msgspec.structs.replace(
         before,
-        ready=not not_ready and (heard or before.ready),
+        ready=not not_ready and (has_report or before.ready),
         ready_nodes=tuple(sorted(ready)),
         not_ready_nodes=tuple(sorted(not_ready)),
         conditions=tuple(conditions[node] for node in sorted(conditions)),
     )
 
 
-def _condition(state: _State) -> NodeNetworkCondition:
+def _condition(state: _BridgeState) -> NodeNetworkCondition:
     return NodeNetworkCondition(
         node=state.node,
         type="Ready",

@@ -35,7 +35,7 @@ def default_spec(name: str, spec: SubnetSpec, opts: Options) -> SubnetSpec:
     """Return the spec with defaults applied. Raise ValueError if `cidrBlock` or `gateway` is malformed."""
     changes: dict[str, object] = {}
     if spec.cidr_block:
-        cidr = address.normalise(_upgraded(name, spec.cidr_block, opts))
+        cidr = address.normalise(_with_flag_family(name, spec.cidr_block, opts))
         gateway = address.default_gateway(cidr, spec.gateway)
         changes |= {
             "cidr_block": cidr,
@@ -65,7 +65,7 @@ def default_spec(name: str, spec: SubnetSpec, opts: Options) -> SubnetSpec:
     return msgspec.structs.replace(spec, **changes)
 
 
-def _upgraded(name: str, cidr_block: str, opts: Options) -> str:
+def _with_flag_family(name: str, cidr_block: str, opts: Options) -> str:
     """Add the missing family to the join or default subnet's `cidrBlock` if its flag is dual-stack.
 
     For the family that the subnet already has, the object takes precedence over the flag.
@@ -73,7 +73,9 @@ def _upgraded(name: str, cidr_block: str, opts: Options) -> str:
     flag = {opts.node_switch: opts.node_switch_cidr, opts.default_ls: opts.default_cidr}.get(name, "")
     if address.protocol(flag) != address.DUAL or address.protocol(cidr_block) not in (address.IPV4, address.IPV6):
         return cidr_block
-    return address.join(*(own or new for own, new in zip(address.split(cidr_block), address.split(flag))))
+    return address.join(
+        *(present or of_flag for present, of_flag in zip(address.split(cidr_block), address.split(flag)))
+    )
 
 
 def described(reader: Reader, name: str) -> Subnet | None:
@@ -90,7 +92,7 @@ def accepted_spec(reader: Reader, name: str) -> SubnetSpec | SubnetProblem | Non
     opts = options(reader)
     try:
         spec = default_spec(name, subnet.spec, opts)
-        fault = next(_given_faults(name, subnet.spec), None) or next(_faults(spec, opts), None)
+        fault = next(_given_faults(name, subnet.spec), None) or next(_defaulted_faults(spec, opts), None)
     except ValueError as error:
         fault = Fault("spec.cidrBlock", f"cidrBlock {error}")
     return SubnetProblem(INVALID, fault) if fault is not None else spec
@@ -124,7 +126,7 @@ def _given_faults(name: str, spec: SubnetSpec) -> Iterator[Fault]:
         yield Fault("spec.excludeIps", error)
 
 
-def _faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
+def _defaulted_faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     """Validate a defaulted spec."""
     if spec.cidr_block:
         yield from _network_faults(spec, opts)
@@ -133,12 +135,12 @@ def _faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     elif spec.gateway or spec.exclude_ips or spec.logical_gateway or spec.u2o_interconnection:
         message = "a subnet without cidrBlock must not set gateway, excludeIps, logicalGateway or u2oInterconnection"
         yield Fault("spec.cidrBlock", message)
-    yield from _egress_gateway(spec)
+    yield from _egress_gateway_faults(spec)
     for vip in spec.vips:
         if not address.host_family(vip) or not address.contains(spec.cidr_block, vip):
             yield Fault("spec.vips", f"{vip!r} in vips is not an address in cidrBlock {spec.cidr_block or '(none)'}")
     for number, rule in enumerate(spec.nat_outgoing_policy_rules):
-        yield from _nat_rule(number, rule)
+        yield from _nat_rule_faults(number, rule)
     for text in filter(None, spec.u2o_interconnection_ip.split(",")):
         if not address.host_family(text) or not address.contains(spec.cidr_block, text):
             message = f"u2oInterconnectionIP {text!r} is not an address in cidrBlock {spec.cidr_block}"
@@ -165,13 +167,13 @@ def _network_faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
     if not address.contains(spec.cidr_block, spec.gateway) or address.protocol(spec.gateway) != spec.protocol:
         yield Fault("spec.gateway", f"gateway {spec.gateway} is not in cidrBlock {spec.cidr_block}")
         return
-    yield from _border_gateways(spec)
+    yield from _border_gateway_faults(spec)
     host = opts.kubernetes_service_host
     if spec.vpc == opts.cluster_router and address.host_family(host) and address.contains(spec.cidr_block, host):
         yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} contains the address {host} of the Kubernetes API")
 
 
-def _border_gateways(spec: SubnetSpec) -> Iterator[Fault]:
+def _border_gateway_faults(spec: SubnetSpec) -> Iterator[Fault]:
     for net in address.networks(spec.cidr_block):
         text = dict(zip((4, 6), address.split(spec.gateway)))[net.version]
         first, last = address.usable(net)
@@ -180,7 +182,7 @@ def _border_gateways(spec: SubnetSpec) -> Iterator[Fault]:
             yield Fault("spec.gateway", f"gateway {text} is the network or broadcast address of {net}")
 
 
-def _egress_gateway(spec: SubnetSpec) -> Iterator[Fault]:
+def _egress_gateway_faults(spec: SubnetSpec) -> Iterator[Fault]:
     name, given = "externalEgressGateway", spec.external_egress_gateway
     if not given:
         return
@@ -193,13 +195,13 @@ def _egress_gateway(spec: SubnetSpec) -> Iterator[Fault]:
         yield Fault(f"spec.{name}", f"{name} {given} is not of the family {spec.protocol}")
 
 
-def _nat_rule(number: int, rule: NatOutgoingPolicyRule) -> Iterator[Fault]:
-    found, name = set(), f"natOutgoingPolicyRules[{number}]"
+def _nat_rule_faults(number: int, rule: NatOutgoingPolicyRule) -> Iterator[Fault]:
+    rule_families, name = set(), f"natOutgoingPolicyRules[{number}]"
     for text in (rule.match.src_ips, rule.match.dst_ips):
         families = {address.family(part.strip()) for part in text.split(",")} if text else set()
         if None in families:
             yield Fault(f"spec.{name}", f"{text!r} in {name} is not a list of addresses and CIDRs")
             return
-        found |= families
-    if len(found) > 1:
+        rule_families |= families
+    if len(rule_families) > 1:
         yield Fault(f"spec.{name}", f"{name} mixes IPv4 and IPv6")

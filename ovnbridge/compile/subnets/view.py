@@ -104,7 +104,7 @@ class SubnetView(msgspec.Struct, frozen=True, kw_only=True):
 @lru_cache(maxsize=4096)
 def _pairs(cidr_block: str, gateway: str) -> tuple[tuple[str, str], ...]:
     gateways = dict(zip((4, 6), address.split(gateway)))
-    return tuple((str(n), gateways[n.version]) for n in address.networks(cidr_block))
+    return tuple((str(net), gateways[net.version]) for net in address.networks(cidr_block))
 
 
 _Checked: TypeAlias = "SubnetView | SubnetProblem | Waiting | None"
@@ -126,10 +126,10 @@ def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
     vlan = reader.query(vlan_view, spec.vlan) if spec.vlan else None
     owner = u2o_owner(spec.vpc, name)
     lease = own_lease(reader, owner, OWNER_NAMESPACE, owner) if spec.u2o_interconnection else None
-    router = ""
+    u2o_ip = ""
     if lease is not None and lease.spec.subnet == name:
-        own = (lease.spec.v4_ip_address, lease.spec.v6_ip_address)
-        router = address.join(*(text if address.contains(spec.cidr_block, text) else "" for text in own))
+        hosts = (lease.spec.v4_ip_address, lease.spec.v6_ip_address)
+        u2o_ip = address.join(*(text if address.contains(spec.cidr_block, text) else "" for text in hosts))
     return SubnetView(
         name=name,
         vpc=spec.vpc,
@@ -148,8 +148,8 @@ def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
         nat_outgoing=spec.nat_outgoing,
         logical_gateway=spec.logical_gateway,
         u2o=spec.u2o_interconnection,
-        u2o_ip=router,
-        u2o_mac=lease.spec.mac_address if lease is not None and router else "",
+        u2o_ip=u2o_ip,
+        u2o_mac=lease.spec.mac_address if lease is not None and u2o_ip else "",
         overlay_only=spec.u2o_features.overlay_only_routing,
         route_table=spec.route_table,
         enable_ecmp=spec.enable_ecmp,
@@ -160,8 +160,8 @@ def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
 
 def subnet_view(reader: Reader, name: str) -> SubnetView | None:
     """Return a subnet's view, or None if it is missing or invalid. Memoised query."""
-    found = reader.query(checked, name)
-    return found if isinstance(found, SubnetView) else None
+    result = reader.query(checked, name)
+    return result if isinstance(result, SubnetView) else None
 
 
 def clusters_own(name: str, opts: Options) -> bool:
@@ -189,13 +189,13 @@ def subnet_holder(kind: str, subnets: Callable[[Any], Iterable[str]]) -> Catalog
 
 def holders_of(reader: Reader, name: str) -> dict[str, list[str]]:
     """Return the keys of the objects that block the deletion of a subnet, by kind."""
-    found = {"IP": ips} if (ips := reader.by(IPS_BY_SUBNET, name)) else {}
+    by_kind = {"IP": ips} if (ips := reader.by(IPS_BY_SUBNET, name)) else {}
     for kind, key in reader.by(_HOLDERS, name):
-        found.setdefault(kind, []).append(key)
-    return found
+        by_kind.setdefault(kind, []).append(key)
+    return by_kind
 
 
-def _names_of(reader: Reader, vpc: str) -> list[str]:
+def _subnet_names(reader: Reader, vpc: str) -> list[str]:
     """Return the sorted subnets whose `spec.vpc` is this VPC. An empty field means the default VPC."""
     names = reader.by("subnet-vpc", vpc)
     return sorted({*names, *reader.by("subnet-vpc", "")}) if vpc == options(reader).cluster_router else names
@@ -203,7 +203,7 @@ def _names_of(reader: Reader, vpc: str) -> list[str]:
 
 def subnets_of_vpc(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the sorted names of a VPC's valid subnets. Memoised query."""
-    names = _names_of(reader, vpc)
+    names = _subnet_names(reader, vpc)
     return tuple(n for n in names if (v := reader.query(subnet_view, n)) is not None and v.vpc == vpc)
 
 
@@ -212,27 +212,27 @@ def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
 
     This includes invalid subnets that now name another VPC, but are still in this Vpc's status.
     """
-    names, found = _names_of(reader, vpc), reader.get(Vpc, vpc)
-    if found is None:
+    names, resource = _subnet_names(reader, vpc), reader.get(Vpc, vpc)
+    if resource is None:
         return tuple(names)
-    return tuple(n for n in sorted({*names, *found.status.subnets}) if reader.query(_broken, n))
+    return tuple(name for name in sorted({*names, *resource.status.subnets}) if reader.query(_is_broken, name))
 
 
-def _broken(reader: Reader, name: str) -> bool:
+def _is_broken(reader: Reader, name: str) -> bool:
     """Return whether an OVN subnet is invalid, is waiting, or names a missing VPC. Memoised query."""
-    subnet, found = reader.query(described, name), reader.query(checked, name)
+    subnet, result = reader.query(described, name), reader.query(checked, name)
     if subnet is None or not is_ovn(subnet.spec.provider):
         return False
-    return isinstance(found, SubnetProblem | Waiting) or (found is not None and reader.get(Vpc, found.vpc) is None)
+    return isinstance(result, SubnetProblem | Waiting) or (result is not None and reader.get(Vpc, result.vpc) is None)
 
 
 def connects_underlay(reader: Reader, vpc: str) -> bool:
     """Return whether a VPC has a U2O subnet. An invalid subnet counts with its last compiled state. Memoised query."""
-    names = {*_names_of(reader, vpc), *reader.query(broken_subnets, vpc)}
-    return any(reader.query(_connected, name) for name in sorted(names))
+    names = {*_subnet_names(reader, vpc), *reader.query(broken_subnets, vpc)}
+    return any(reader.query(_uses_u2o, name) for name in sorted(names))
 
 
-def _connected(reader: Reader, name: str) -> bool:
+def _uses_u2o(reader: Reader, name: str) -> bool:
     """Return whether a subnet uses U2O, or did when it was last compiled. Memoised query."""
     view, subnet = reader.query(subnet_view, name), reader.get(Subnet, name)
     if view is not None:
@@ -266,13 +266,13 @@ def gateway_nodes(reader: Reader, name: str) -> tuple[str, ...]:
     view, subnet = reader.query(subnet_view, name), reader.query(described, name)
     if view is None or subnet is None or view.gateway_type != CENTRALIZED or not has_gateways(view, options(reader)):
         return ()
-    found = dict.fromkeys(n for entry in view.gateway_node.split(",") if (n := entry.partition(":")[0].strip()))
+    nodes = dict.fromkeys(n for entry in view.gateway_node.split(",") if (n := entry.partition(":")[0].strip()))
     if subnet.spec.gateway_node_selectors:
         for node in reader.all(Node):
             labels = node.metadata.all_labels()
             if any(matches(selector, labels) for selector in subnet.spec.gateway_node_selectors):
-                found[node.metadata.name] = None
-    return tuple(found)
+                nodes[node.metadata.name] = None
+    return tuple(nodes)
 
 
 def current_gateway(reader: Reader, name: str) -> str:
@@ -286,7 +286,7 @@ def node_ready(reader: Reader, name: str) -> bool:
     node = reader.get(Node, name)
     if node is None:
         return False
-    states = {c.type: c.status for c in node.status.conditions or ()}
+    states = {condition.type: condition.status for condition in node.status.conditions or ()}
     return states.get("Ready") == "True" and states.get("NetworkUnavailable") != "True"
 
 

@@ -33,7 +33,7 @@ def parsed(text: str) -> dict[str, str]:
     A value in braces can contain commas. In `dns_server`, `;` is converted to a comma.
     """
     options: dict[str, str] = {}
-    for part in _split(text):
+    for part in _split_outside_braces(text):
         name, equals, value = part.partition("=")
         name, value = name.strip(), value.strip()
         if equals and name:
@@ -41,7 +41,7 @@ def parsed(text: str) -> dict[str, str]:
     return options
 
 
-def _split(text: str) -> Iterator[str]:
+def _split_outside_braces(text: str) -> Iterator[str]:
     depth, start = 0, 0
     for position, character in enumerate(text):
         if character in "{}":
@@ -69,13 +69,13 @@ def dhcp_key(key: Any) -> str:
     return "/".join(map(str, key))
 
 
-def _server(uuid: str, key: Any, row: Mapping[str, Any]) -> tuple[str, str | None]:
+def _server_mac(uuid: str, key: Any, row: Mapping[str, Any]) -> tuple[str, str | None]:
     """Return the World key and server MAC address of an existing row."""
     options = row.get("options") or {}
     return dhcp_key(key), options.get("server_mac") or options.get("server_id")
 
 
-FACTS: Final = (Fact(TABLE, SERVER_MAC, _server),)
+FACTS: Final = (Fact(TABLE, SERVER_MAC, _server_mac),)
 
 
 def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Row]:
@@ -86,8 +86,8 @@ def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Option
 
 def own_options(wishes: Mapping[str, str]) -> dict[int, str]:
     """Return the DHCP options in a pod's annotations for one network, by IP version."""
-    found = {version: wishes.get(suffix, "") for version, suffix in _SUFFIXES.items()}
-    return {version: text for version, text in found.items() if 0 < len(text) <= LONGEST_OPTIONS}
+    texts = {version: wishes.get(suffix, "") for version, suffix in _SUFFIXES.items()}
+    return {version: text for version, text in texts.items() if 0 < len(text) <= LONGEST_OPTIONS}
 
 
 def port_rows(reader: Reader, view: SubnetView, port: str, own: Mapping[int, str], opts: Options) -> Iterator[Row]:

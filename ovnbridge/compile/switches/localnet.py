@@ -47,34 +47,34 @@ def virtual_ports(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterato
     """Yield a virtual port for each address in `spec.vips`, with the pods that may use it as its parents."""
     for vip in dict.fromkeys(spec.vips):
         name = vip_port_name(view.name, vip)
-        parents = reader.query(_parents, view.name, vip)
+        parents = reader.query(_virtual_parents, view.name, vip)
         values = {"virtual-ip": vip, **({"virtual-parents": ",".join(parents)} if parents else {})}
         yield switch_port(name, view.name, {"type": "virtual", "options": values})
 
 
-def _parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
+def _virtual_parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
     """Return the sorted ports in a subnet whose pods list an address in `port_vips`, or its Vip in `aaps`. Memoised
     query.
     """
-    found, view = set(), reader.query(subnet_view, subnet)
-    for key in sorted({*reader.by("pod-port-vips", vip), *_paired(reader, subnet, vip)}):
+    ports, view = set(), reader.query(subnet_view, subnet)
+    for key in sorted({*reader.by("pod-port-vips", vip), *_pods_with_address_pair(reader, subnet, vip)}):
         pod = reader.get(Pod, key)
         if pod is None:
             continue
-        given, space = dict(_port_vips(pod)), pod.metadata.namespace
-        own, _ = holder(reader, pod)
-        pairs = allowed_pairs(reader, pod.metadata.annotation(annotation("aaps")), space, subnet)
-        may = view is not None and not extra_address_problem(reader, space, view, (vip,))
+        given, namespace = dict(_port_vips(pod)), pod.metadata.namespace
+        holder_name, _ = holder(reader, pod)
+        pairs = allowed_pairs(reader, pod.metadata.annotation(annotation("aaps")), namespace, subnet)
+        is_permitted = view is not None and not extra_address_problem(reader, namespace, view, (vip,))
         for provider in {OVN_PROVIDER, *given, *allocated_providers(pod.metadata.all_annotations())}:
-            if vip in pairs or (may and vip in given.get(provider, ())):
-                owner = port_name(own, space, provider)
+            if vip in pairs or (is_permitted and vip in given.get(provider, ())):
+                owner = port_name(holder_name, namespace, provider)
                 lease = lease_of(reader, owner)
                 if lease is not None and lease.spec.subnet == subnet and alive(pod) and holds(reader, pod, lease):
-                    found.add(owner)
-    return tuple(sorted(found))
+                    ports.add(owner)
+    return tuple(sorted(ports))
 
 
-def _paired(reader: Reader, subnet: str, wanted: str) -> Iterator[str]:
+def _pods_with_address_pair(reader: Reader, subnet: str, wanted: str) -> Iterator[str]:
     """Yield the pods whose `aaps` annotation names a Vip with this address."""
     for name in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{wanted}"):
         vip = vip_of(reader, name)

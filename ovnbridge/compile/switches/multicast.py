@@ -38,9 +38,9 @@ def querier(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item
     if not spec.enable_multicast_snoop or not view.cidr_block:
         return
     owner = mcast_owner(view.name)
-    held = u2o.own_address(reader, owner, view.name)
-    yield from held.items
-    if held.lease is None:
+    claim = u2o.own_address(reader, owner, view.name)
+    yield from claim.items
+    if claim.lease is None:
         return
     ids = {"pod": f"{OWNER_NAMESPACE}/{owner}"}
-    yield switch_port(owner, view.name, {"addresses": address_columns(held.lease)}, ids)
+    yield switch_port(owner, view.name, {"addresses": address_columns(claim.lease)}, ids)

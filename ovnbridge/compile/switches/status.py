@@ -62,34 +62,34 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     subnet = reader.get(Subnet, name)
     if subnet is None or reader.query(leaving, name):
         return  # The switch is being removed, so the status must not report Ready.
-    found, spec = reader.query(checked, name), reader.query(accepted_spec, name)
+    view, spec = reader.query(checked, name), reader.query(accepted_spec, name)
     problem = _deletion_blocked(reader, name)
     if problem is None:
-        if found is None or isinstance(found, Waiting):
+        if view is None or isinstance(view, Waiting):
             return  # A subnet that waits for its Vlan keeps its conditions.
-        problem = found if isinstance(found, SubnetProblem) else _not_ready(reader, name, found, spec)
-    if problem is None and isinstance(found, SubnetView) and not _is_complete(reader, found, spec):
+        problem = view if isinstance(view, SubnetProblem) else _not_ready(reader, name, view, spec)
+    if problem is None and isinstance(view, SubnetView) and not _is_complete(reader, view, spec):
         return
     if subnet.metadata.deleting and clusters_own(name, options(reader)):
         message = "the cluster requires this subnet: it is not deleted and keeps working"
         yield Event("Subnet", name, "Warning", "DeletionRefused", message)
-    reason = _reason(found, spec)
+    reason = _success_reason(view, spec)
     conditions = with_condition(reader, subnet, _conditions(problem, reason, subnet))
-    value = msgspec.structs.replace(subnet.status, conditions=conditions)
+    status = msgspec.structs.replace(subnet.status, conditions=conditions)
     if problem is None:
         yield Event("Subnet", name, "Normal", reason, "")
-    elif problem.reason == DELETING or (isinstance(found, SubnetView) and problem.reason not in (ACLS_FAILED, REFUSED)):
+    elif problem.reason == DELETING or (isinstance(view, SubnetView) and problem.reason not in (ACLS_FAILED, REFUSED)):
         yield warning("Subnet", name, problem.reason, problem.fault)
-    if isinstance(found, SubnetView) and isinstance(spec, SubnetSpec):
-        value = _counted(reader, found, value)
-        value = _gateway(reader, found, value)
-        before, after = subnet.status.activate_gateway, value.activate_gateway
+    if isinstance(view, SubnetView) and isinstance(spec, SubnetSpec):
+        status = _with_counts(reader, view, status)
+        status = _with_gateway(reader, view, status)
+        before, after = subnet.status.activate_gateway, status.activate_gateway
         if before and after and before != after:
             message = f"gateway node changes from {before} to {after}"
             yield Event("Subnet", name, "Normal", "SubnetGatewayNodeChanged", message)
-        value = _owned_addresses(reader, found, spec, value)
-        value = msgspec.structs.replace(value, nat_outgoing_policy_rules=_nat_rules(name, spec))
-    yield Status("Subnet", name, value, after_commit=problem is None)
+        status = _with_own_addresses(reader, view, spec, status)
+        status = msgspec.structs.replace(status, nat_outgoing_policy_rules=_nat_rules(name, spec))
+    yield Status("Subnet", name, status, after_commit=problem is None)
 
 
 def _is_complete(reader: Reader, view: SubnetView, spec: object) -> bool:
@@ -121,33 +121,33 @@ def _transient(reason: str, field: str, message: str) -> SubnetProblem:
     return SubnetProblem(reason, Fault(field, message, waits=True))
 
 
-def _reason(found: object, spec: object) -> str:
+def _success_reason(view: object, spec: object) -> str:
     """Return the condition reason for success. These match Kube-OVN's, because users filter by them."""
-    if isinstance(found, SubnetView) and not found.is_ovn:
+    if isinstance(view, SubnetView) and not view.is_ovn:
         return "SetNonOvnSubnetSuccess"
     private = isinstance(spec, SubnetSpec) and spec.private
     return "SetPrivateLogicalSwitchSuccess" if private else "ResetLogicalSwitchAclSuccess"
 
 
-def _counted(reader: Reader, view: SubnetView, value: SubnetStatus) -> SubnetStatus:
+def _with_counts(reader: Reader, view: SubnetView, status: SubnetStatus) -> SubnetStatus:
     usage = reader.get(SubnetUsage, view.name)
     if usage is None:
-        return value
+        return status
     v4, v6 = address.split(view.cidr_block)
     return msgspec.structs.replace(
-        value,
-        v4_available_ips=_available(view, usage, v4),
+        status,
+        v4_available_ips=_available_count(view, usage, v4),
         v4_available_ip_range=usage.v4_available_range,
         v4_using_ips=usage.using if v4 else 0,
         v4_using_ip_range=usage.v4_using_range,
-        v6_available_ips=_available(view, usage, v6),
+        v6_available_ips=_available_count(view, usage, v6),
         v6_available_ip_range=usage.v6_available_range,
         v6_using_ips=usage.using if v6 else 0,
         v6_using_ip_range=usage.v6_using_range,
     )
 
 
-def _available(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
+def _available_count(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
     """Return the number of free addresses in one CIDR. A single-stack holder counts against both families."""
     if not cidr:
         return 0
@@ -156,15 +156,15 @@ def _available(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
     return min(max(0, address.address_count(net) - excluded - usage.using), MOST_COUNTED)
 
 
-def _gateway(reader: Reader, view: SubnetView, value: SubnetStatus) -> SubnetStatus:
+def _with_gateway(reader: Reader, view: SubnetView, status: SubnetStatus) -> SubnetStatus:
     if view.enable_ecmp:
-        return msgspec.structs.replace(value, activate_gateway="")
+        return msgspec.structs.replace(status, activate_gateway="")
     nodes, active = reader.query(gateway_nodes, view.name), reader.query(active_gateways, view.name)
-    previous = value.activate_gateway if value.activate_gateway in nodes else ""
-    return msgspec.structs.replace(value, activate_gateway=active[0] if active else previous)
+    previous = status.activate_gateway if status.activate_gateway in nodes else ""
+    return msgspec.structs.replace(status, activate_gateway=active[0] if active else previous)
 
 
-def _owned_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, value: SubnetStatus) -> SubnetStatus:
+def _with_own_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, status: SubnetStatus) -> SubnetStatus:
     """Return the status with the U2O and querier addresses and the UUIDs of the DHCP_Options rows."""
     querier = querier_lease(reader, view.name) if spec.enable_multicast_snoop and view.is_ovn else None
     uuids = {
@@ -174,7 +174,7 @@ def _owned_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, value: 
         for version in (4, 6)
     }
     return msgspec.structs.replace(
-        value,
+        status,
         u2o_interconnection_ip=view.u2o_ip,
         u2o_interconnection_mac=view.u2o_mac,
         u2o_interconnection_vpc=view.vpc if view.u2o_ip else "",
@@ -209,8 +209,8 @@ def _conditions(problem: SubnetProblem | None, reason: str, subnet: Subnet) -> t
         states = (("Validated", validated), ("Ready", "False"), ("Error", "True"))
         message, generation = problem.fault.message, max(1, subnet.metadata.generation)
         return tuple(
-            Condition(type=t, status=s, reason=problem.reason, message=message, observed_generation=generation)
-            for t, s in states
+            Condition(type=kind, status=state, reason=problem.reason, message=message, observed_generation=generation)
+            for kind, state in states
         )
     return (
         Condition(type="Validated", status="True", reason=reason),

@@ -57,22 +57,22 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         return
     view = reader.query(checked, name)
     if isinstance(view, SubnetProblem | Waiting):
-        yield from _held(name, subnet.spec.vpc or opts.cluster_router)
+        yield from _keep_rows(name, subnet.spec.vpc or opts.cluster_router)
     if isinstance(view, SubnetProblem):
         yield warning("Subnet", name, view.reason, view.fault)
     if isinstance(view, Waiting):
-        yield from _write_back(name, subnet, opts)  # Apply defaults even while the Vlan is not ready.
+        yield from _write_defaults(name, subnet, opts)  # Apply defaults even while the Vlan is not ready.
     spec = reader.query(accepted_spec, name)
     if not isinstance(view, SubnetView) or not isinstance(spec, SubnetSpec):
         return
     yield Finalizer("Subnet", name, FINALIZER)
     config = SubnetFacts(name, view.cidr_block, view.gateway, view.exclude_ips, reader.query(closing, name))
     yield Pool(name, config)
-    yield from _write_back(name, subnet, opts)
+    yield from _write_defaults(name, subnet, opts)
     if not view.is_ovn:
         return
     if reader.get(Vpc, view.vpc) is None:
-        yield from _held(name, view.vpc)
+        yield from _keep_rows(name, view.vpc)
         return
     yield _switch(reader, view, spec, opts)
     if view.needs_router:
@@ -86,12 +86,12 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     yield from dhcp.subnet_rows(reader, view, spec, opts)
 
 
-def _held(name: str, vpc: str) -> Iterator[Hold]:
+def _keep_rows(name: str, vpc: str) -> Iterator[Hold]:
     yield Hold(name)
     yield Hold(vpc_scope(vpc))
 
 
-def _write_back(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
+def _write_defaults(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
     wanted = default_spec(name, subnet.spec, opts)
     if wanted != subnet.spec:
         before, after = msgspec.to_builtins(subnet.spec), msgspec.to_builtins(wanted)
@@ -136,7 +136,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
             "networks": frozenset(address.with_mask(view.u2o_ip or view.gateway, view.cidr_block).split(",")),
             "options": {"route_table": view.route_table} if view.route_table else {},
             "peer": None,
-            "ipv6_ra_configs": _advertisement(view, spec),
+            "ipv6_ra_configs": _router_advertisement(view, spec),
         },
         reader.query(_ids_for_neutron, view.vpc),
         # Clear `gateway_chassis` in case an external port had this name. The default external switch keeps it.
@@ -153,7 +153,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
         yield router_policy(view.vpc, priorities.SUBNET, match, "allow", ids={"subnet": view.name})
 
 
-def _advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
+def _router_advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
     """Return the router port's `ipv6_ra_configs`."""
     if not spec.enable_ipv6_ra or all(address.family(cidr) != 6 for cidr, _ in view.pairs()):
         return {}
@@ -175,10 +175,10 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     if request.operation == CREATE and reader.get(Vpc, request.key) is not None:
         yield Denial("metadata.name", f"the name is already used by vpc {request.key}", CONFLICT)
     if isinstance(request.old, Subnet):
-        yield from _changed(reader, request.key, request.old.spec, new.spec)
+        yield from _check_update(reader, request.key, request.old.spec, new.spec)
 
 
-def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Iterator[Denial]:
+def _check_update(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Iterator[Denial]:
     if bool(old.cidr_block) != bool(new.cidr_block):
         yield Denial("spec.cidrBlock", "cidrBlock cannot be added to or removed from an existing subnet")
     router = options(reader).cluster_router
@@ -188,11 +188,11 @@ def _changed(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Ite
         else:
             yield Denial("spec.vpc", f"an overlay subnet cannot change its vpc; this one is in {old.vpc or router}")
     used = reader.by(IPS_BY_SUBNET, name)
-    if used and new.gateway != old.gateway and new.gateway != _defaulted(old):
+    if used and new.gateway != old.gateway and new.gateway != _default_gateway(old):
         yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {abridged(used)}")
 
 
-def _defaulted(spec: SubnetSpec) -> str:
+def _default_gateway(spec: SubnetSpec) -> str:
     """Return the gateway that the controller's defaulting writes to this spec."""
     try:
         return address.default_gateway(spec.cidr_block, spec.gateway)

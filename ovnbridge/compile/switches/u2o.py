@@ -43,7 +43,7 @@ def _u2o(reader: Reader, name: str) -> Iterator[Item]:
     opts = options(reader)
     if not view.logical:
         nodes = [v for n in reader.query(node_names) if (v := reader.query(node_view, n)) is not None]
-        yield from _excluded(view, nodes)
+        yield from _node_address_sets(view, nodes)
         yield from _policies(view, opts)
         if ungrouped(view, opts):
             for node in nodes:
@@ -71,7 +71,7 @@ def ungrouped(view: SubnetView, opts: Options) -> bool:
     return lacks and bool(view.u2o_ip) and not view.logical and view.vpc == opts.cluster_router
 
 
-def _excluded(view: SubnetView, nodes: list[NodeView]) -> Iterator[Item]:
+def _node_address_sets(view: SubnetView, nodes: list[NodeView]) -> Iterator[Item]:
     """Yield the address sets of the node addresses, which underlay pods reach through the physical network."""
     for version in (4, 6):
         name = _exclude_set(view, version)
@@ -87,14 +87,14 @@ def _policies(view: SubnetView, opts: Options) -> Iterator[Item]:
     ids = {"subnet": view.name, "isU2ORoutePolicy": "true"}
     if view.overlay_only:
         ids["isU2OOverlayOnlyRoutePolicy"] = "true"
-    default = view.vpc == opts.cluster_router
+    in_default_vpc = view.vpc == opts.cluster_router
     for cidr, gateway in view.pairs():
         version = family(cidr) or 4
         if version not in map(family, view.u2o_ip.split(",")):
             continue
         source, target = f"ip{version}.src == {cidr}", f"ip{version}.dst == {cidr}"
         overlay = overlay_set(view.vpc, version)
-        if default or view.overlay_only:
+        if in_default_vpc or view.overlay_only:
             nodes = f"ip{version}.dst == ${_exclude_set(view, version)} && {source}"
             yield _policy(view, priorities.UNDERLAY_TO_NODE, nodes, gateway, ids)
         if view.overlay_only:
@@ -102,7 +102,7 @@ def _policies(view: SubnetView, opts: Options) -> Iterator[Item]:
             yield _policy(view, priorities.UNDERLAY_TO_PHYSICAL, source, gateway, ids)
             yield _policy(view, priorities.TO_UNDERLAY, f"ip{version}.src == ${overlay} && {target}", "", ids)
         else:
-            if default:
+            if in_default_vpc:
                 yield _policy(view, priorities.TO_UNDERLAY, target, "", ids)
             yield _policy(view, priorities.SUBNET_EGRESS, source, gateway, ids)
 
