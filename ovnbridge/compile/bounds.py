@@ -34,22 +34,31 @@ def listed(text: str) -> tuple[str, ...]:
 def list_faults(wishes: Mapping[str, str], provider: str) -> Iterator[Fault]:
     """Yield an error for each of the user's annotations for one network that exceeds a limit or is malformed."""
     for suffix, text in wishes.items():
-        error = ""
-        if UNREPRESENTABLE in text:
-            error = " contains a character that cannot be represented"
-        elif suffix not in _LISTS:
-            if suffix.startswith("dhcp") and len(text) > LONGEST_OPTIONS:
-                error = f" is longer than {LONGEST_OPTIONS} characters"
-        elif text.count(",") >= MOST_NAMES:
-            error = f" has {text.count(',') + 1} entries, and at most {MOST_NAMES} are allowed"
-        elif problem := next(filter(None, map(_name_problem, map(str.strip, text.split(",")))), ""):
-            error = f": {problem}"
-        if error:
+        problem = _annotation_problem(suffix, text)
+        if problem is not None:
             name = annotation(suffix, provider)
-            yield annotation_fault(name, f"annotation {name}{error}")
+            yield annotation_fault(name, f"annotation {name}{problem}")
 
 
-def _name_problem(name: str) -> str:
+def _annotation_problem(suffix: str, text: str) -> str | None:
+    """Return the end of the error message for an annotation, which follows its name."""
+    if UNREPRESENTABLE in text:
+        return " contains a character that cannot be represented"
+    if suffix not in _LISTS:
+        if suffix.startswith("dhcp") and len(text) > LONGEST_OPTIONS:
+            return f" is longer than {LONGEST_OPTIONS} characters"
+        return None
+    if text.count(",") >= MOST_NAMES:
+        return f" has {text.count(',') + 1} entries, and at most {MOST_NAMES} are allowed"
+    for entry in text.split(","):
+        if problem := _name_problem(entry.strip()):
+            return f": {problem}"
+    return None
+
+
+def _name_problem(name: str) -> str | None:
     if len(name) > LONGEST_NAME:
         return f"{name[:40]}… is too long for a name"
-    return "" if name.isprintable() and UNREPRESENTABLE not in name else f"{name!r} is not a valid name"
+    if not name.isprintable() or UNREPRESENTABLE in name:
+        return f"{name!r} is not a valid name"
+    return None

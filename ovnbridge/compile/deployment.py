@@ -77,7 +77,10 @@ def workload(
     yield Annotations(kind_name, key, hashes)
     # Leave a current template alone, so that neither adoption nor `kubectl rollout restart` causes another rollout.
     outdated = present is not None and present.metadata.annotation(_HASH) != hashes[_HASH]
-    yield Spec(kind_name, key, {"replicas": spec["replicas"], **({"template": template} if outdated else {})})
+    changes = {"replicas": spec["replicas"]}
+    if outdated:
+        changes["template"] = template
+    yield Spec(kind_name, key, changes)
 
 
 def deployment(

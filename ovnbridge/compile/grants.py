@@ -43,12 +43,14 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
     size = 0
     of_rules = reader.query(rule_addresses)
     for name in sorted({*reader.by(_GRANTED, ""), *of_rules}):
-        if (namespace := reader.get(Namespace, name)) is None:
+        namespace = reader.get(Namespace, name)
+        if namespace is None:
             continue
         grants = replace(grants_of(namespace), rule_ips=of_rules.get(name, ()))
         needed = len(to_text({name: grants}))
         if size + needed <= _LONGEST:
-            summary[name], size = grants, size + needed
+            summary[name] = grants
+            size += needed
         else:
             message = (
                 f"nodes and speakers ignore the grants of this namespace: annotation {PUBLISHED} of subnet"
@@ -60,14 +62,20 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
 
 def _report_invalid_grants(reader: Reader, name: str) -> Iterator[Item]:
     namespace = reader.get(Namespace, name)
-    if namespace is not None and (faults := [annotation_fault(*error) for error in unreadable(namespace)]):
+    if namespace is None:
+        return
+    faults = [annotation_fault(key, message) for key, message in unreadable(namespace)]
+    if faults:
         yield warning("Namespace", name, "InvalidGrant", *faults)
 
 
 def _report_log_rate(reader: Reader, key: str) -> Iterator[Item]:
     policy = reader.get(NetworkPolicy, key)
     text = policy.metadata.annotation(_LOG_RATE) if policy is not None else ""
-    if text.isdecimal() and len(text) <= 10 and int(text) > (most := most_log_lines(reader, key.partition("/")[0])):
+    if not text.isdecimal() or len(text) > 10:
+        return
+    most = most_log_lines(reader, key.partition("/")[0])
+    if int(text) > most:
         message = f"annotation {_LOG_RATE} is limited to {most} without the label {NETWORK_ADMIN}=true on the Namespace"
         yield warning("NetworkPolicy", key, "NotPermitted", annotation_fault(_LOG_RATE, message))
 

@@ -79,7 +79,8 @@ def iptables_eip_lease(eip: IptablesEIP) -> Lease | None:
     if not host_family(eip.status.ip):
         return None
     v4, v6 = split(canonical(eip.status.ip))
-    v6 = v6 or (canonical(spec.v6_ip) if host_family(spec.v6_ip) == 6 else "")
+    if not v6 and host_family(spec.v6_ip) == 6:
+        v6 = canonical(spec.v6_ip)
     return Lease(spec.external_subnet or label or _EXTERNAL_NETWORK, v4, v6, mac)
 
 
@@ -90,7 +91,8 @@ def eip_lease(eip: OvnEip) -> Lease | None:
     if not texts or not all(map(host_family, texts)):
         return None
     subnet = given if label in ("", label_value(given)) else label
-    return Lease(subnet, status.v4_ip, status.v6_ip, status.mac_address if valid_mac(status.mac_address) else "")
+    mac = status.mac_address if valid_mac(status.mac_address) else ""
+    return Lease(subnet, status.v4_ip, status.v6_ip, mac)
 
 
 def eip_addresses(reader: Reader, name: str) -> Lease | None:
@@ -134,7 +136,9 @@ def lease_of(reader: Reader, owner: str) -> IP | None:
 def own_lease(reader: Reader, owner: str, namespace: str, name: str) -> IP | None:
     """Return the allocated IP object with this name if it belongs to this pod, or with no namespace, to this node."""
     ip = lease_of(reader, owner)
-    return ip if ip is not None and (ip.spec.namespace, ip.spec.pod_name) == (namespace, name) else None
+    if ip is None or ip.spec.namespace != namespace or ip.spec.pod_name != name:
+        return None
+    return ip
 
 
 def others_lease(reader: Reader, owner: str, namespace: str, name: str) -> str:
@@ -203,7 +207,9 @@ def _of_other_cni(ip: IP) -> bool:
 def of_pod(ip: IP) -> bool:
     """Return whether an IP object's name is a port name of the pod in its spec."""
     owner, primary = ip.metadata.name, port_name(ip.spec.pod_name, ip.spec.namespace)
-    return bool(ip.spec.namespace and ip.spec.pod_name) and (owner == primary or owner.startswith(f"{primary}."))
+    if not (ip.spec.namespace and ip.spec.pod_name):
+        return False
+    return owner == primary or owner.startswith(f"{primary}.")
 
 
 def by_hand(ip: IP) -> bool:
@@ -212,13 +218,17 @@ def by_hand(ip: IP) -> bool:
     An allocated object has a finalizer, or has the controller's labels and `ipAddress` in addition to the per-family
     fields.
     """
-    meta, spec = ip.metadata, ip.spec
+    meta = ip.metadata
+    spec = ip.spec
+    if not spec.namespace:
+        return False
+    has_host = spec.v4_ip_address or spec.v6_ip_address
     label = meta.label(LABEL_IP_RESERVED)
     if label == "false":
-        return bool(spec.namespace) and not (spec.v4_ip_address or spec.v6_ip_address or spec.mac_address)
-    marked = meta.label(LABEL_SUBNET) or (label == "true" and spec.ip_address)
-    answered = meta.finalizers or (marked and (spec.ip_address or not (spec.v4_ip_address or spec.v6_ip_address)))
-    return bool(spec.namespace) and not (answered and readable(ip))
+        return not (has_host or spec.mac_address)
+    has_labels = meta.label(LABEL_SUBNET) or (label == "true" and spec.ip_address)
+    is_allocated = meta.finalizers or (has_labels and (spec.ip_address or not has_host))
+    return not (is_allocated and readable(ip))
 
 
 def reserved(ip: IP) -> bool:

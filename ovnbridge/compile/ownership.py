@@ -37,8 +37,9 @@ def subnet_of(row: ActualRow) -> str:
 def router_port_of(row: ActualRow) -> str:
     """Return the router port that a switch port connects to, or ""."""
     options = row.columns.get("options")
-    leads = row.columns.get("type") == "router" and isinstance(options, Mapping)
-    return str(row.columns["options"].get("router-port", "")) if leads else ""
+    if row.columns.get("type") != "router" or not isinstance(options, Mapping):
+        return ""
+    return str(options.get("router-port", ""))
 
 
 def vpc_scope(vpc: str) -> str:

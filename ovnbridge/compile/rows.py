@@ -135,11 +135,10 @@ def switch_port(
 
 def uplink_port(name: str, switch: str, towards: str, answers_for: tuple[str, ...] = ()) -> Row:
     """Return the switch port that connects to the router port `towards`. It proxies ARP for `answers_for`."""
-    columns: dict[str, Value] = {
-        "type": "router",
-        "addresses": frozenset({"router"}),
-        "options": {"router-port": towards, **({"arp_proxy": " ".join(answers_for)} if answers_for else {})},
-    }
+    options = {"router-port": towards}
+    if answers_for:
+        options["arp_proxy"] = " ".join(answers_for)
+    columns: dict[str, Value] = {"type": "router", "addresses": frozenset({"router"}), "options": options}
     return switch_port(name, switch, columns)
 
 

@@ -99,17 +99,19 @@ def _namespaces_terms(reader: Reader, catalogue: str, namespace: str) -> tuple[T
     """Return the indexed namespace selectors that match a namespace. "" matches only the empty one. Memoised query."""
     value = reader.get(Namespace, namespace) if namespace else None
     known = value.metadata.all_labels() if value is not None else {}
-    return tuple(
-        wanted
-        for place in _lookup_keys(known.items())
-        for wanted in reader.by(f"{catalogue}-namespaces", place)
-        if not wanted or (value is not None and satisfied(wanted, known))
-    )
+    matching = []
+    for lookup_key in _lookup_keys(known.items()):
+        for wanted in reader.by(f"{catalogue}-namespaces", lookup_key):
+            if not wanted or (value is not None and satisfied(wanted, known)):
+                matching.append(wanted)
+    return tuple(matching)
 
 
 def _index_keys(wanted: Terms) -> tuple[str, ...]:
     """Return a selector's index keys: `key=value` or `key` for one label that it requires, or "" if there is none."""
-    required = [term for term in wanted if term.operator == "In"] or [t for t in wanted if t.operator == "Exists"]
+    required = [term for term in wanted if term.operator == "In"]
+    if not required:
+        required = [term for term in wanted if term.operator == "Exists"]
     if not required:
         return ("",)
     key, _, values = min(required, key=lambda term: len(term.values))

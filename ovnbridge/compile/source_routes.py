@@ -30,11 +30,14 @@ class _Routes(NamedTuple):
     """The subnets and destination routes, without default routes."""
 
     def hiding(self) -> list[_Network]:
-        return [
-            source
-            for source in self.sources
-            if any(to.version == source.version and to.prefixlen < source.prefixlen for to in self.destinations)
-        ]
+        """Return the source prefixes that are longer than a destination prefix, and so win over it."""
+        return [source for source in self.sources if self._hides_destination(source)]
+
+    def _hides_destination(self, source: _Network) -> bool:
+        return any(
+            destination.version == source.version and destination.prefixlen < source.prefixlen
+            for destination in self.destinations
+        )
 
 
 def _network(text: str) -> _Network:
@@ -51,12 +54,19 @@ def _routes(reader: Reader, vpc: Vpc) -> _Routes:
             cidrs.append(route.cidr)
         elif family(route.cidr) is not None and family(route.cidr) == host_family(route.next_hop_ip):
             routes.sources.setdefault(_network(route.cidr), set()).add(route.next_hop_ip)
-    for name in reader.query(subnets_of_vpc, vpc.metadata.name) if routes.sources else ():
-        view = reader.query(subnet_view, name)
-        cidrs += [cidr for cidr, _ in view.pairs()] if view is not None and view.is_ovn and view.needs_router else ()
+    if routes.sources:
+        cidrs += _routed_subnet_cidrs(reader, vpc.metadata.name)
     networks = {_network(cidr) for cidr in cidrs if family(cidr) is not None}
     routes.destinations.extend(network for network in networks if network.prefixlen)
     return routes
+
+
+def _routed_subnet_cidrs(reader: Reader, vpc: str) -> Iterator[str]:
+    for name in reader.query(subnets_of_vpc, vpc):
+        view = reader.query(subnet_view, name)
+        if view is not None and view.is_ovn and view.needs_router:
+            for cidr, _ in view.pairs():
+                yield cidr
 
 
 def _convertible(vpc: Vpc) -> bool:
@@ -88,7 +98,9 @@ def replaced(reader: Reader, vpc: Vpc) -> set[str]:
 def policies(reader: Reader, vpc: Vpc) -> Iterator[Row]:
     """Yield the policies that replace routes. Their matches are disjoint: the longest source prefix wins."""
     routes, router = _routes(reader, vpc), vpc.metadata.name
-    for source in routes.hiding() if _convertible(vpc) else ():
+    if not _convertible(vpc):
+        return
+    for source in routes.hiding():
         longer = (other for other in routes.sources if other.prefixlen > source.prefixlen)
         sources = _remaining_cidrs(source, longer)
         everywhere = _network("0.0.0.0/0" if source.version == 4 else "::/0")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any, Final
@@ -21,7 +20,8 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Deployment
 from ovnbridge.model.unsupported import CONDITION, NUMEROUS, REASON, SETTINGS, Setting
 
-BY_KIND: Final = {kind: [s for s in SETTINGS if s.kind == kind] for kind in dict.fromkeys(s.kind for s in SETTINGS)}
+_KINDS: Final = dict.fromkeys(setting.kind for setting in SETTINGS)
+BY_KIND: Final = {kind: [setting for setting in SETTINGS if setting.kind == kind] for kind in _KINDS}
 
 
 class _Context:
@@ -44,8 +44,11 @@ class _Context:
         return view is not None and view.is_ovn and view.enable_lb and options(self._reader).enable_lb
 
     def has_unhashed_routes(self, vpc: Vpc) -> bool:
-        hops = {(r.route_table, r.policy == "policySrc", r.cidr, r.next_hop_ip) for r in vpc.spec.static_routes}
-        several = any(count > 1 for count in Counter(hop[:3] for hop in hops).values())
+        next_hops: dict[tuple[str, bool, str], set[str]] = {}
+        for route in vpc.spec.static_routes:
+            prefix = (route.route_table, route.policy == "policySrc", route.cidr)
+            next_hops.setdefault(prefix, set()).add(route.next_hop_ip)
+        several = any(len(hops) > 1 for hops in next_hops.values())
         return several and not ecmp.routes_can_hash(self._reader)
 
     def hides_destinations(self, vpc: Vpc) -> bool:
@@ -54,8 +57,9 @@ class _Context:
     def runs_kube_ovn_pods(self, gateway: Any) -> bool:
         meta = gateway.metadata
         deployment = self._reader.get(Deployment, f"{meta.namespace}/{gateway.spec.prefix}{meta.name}")
-        owners = deployment.metadata.owner_references or () if deployment and not is_owned(deployment.metadata) else ()
-        return any(owner.uid == meta.uid for owner in owners)
+        if deployment is None or is_owned(deployment.metadata):
+            return False
+        return any(owner.uid == meta.uid for owner in deployment.metadata.owner_references or ())
 
     def image(self) -> str:
         return options(self._reader).image
@@ -83,7 +87,9 @@ def with_condition(reader: Reader, value: Any, conditions: Iterable[Condition]) 
     """Return `conditions` with the condition `Supported` if an entry applies to the object, and without it if none."""
     others = tuple(condition for condition in conditions if condition.type != CONDITION)
     message = presentable(" ".join(_messages(reader, type(value).__name__, value)))
-    return (*others, Condition(type=CONDITION, status="False", reason=REASON, message=message)) if message else others
+    if not message:
+        return others
+    return (*others, Condition(type=CONDITION, status="False", reason=REASON, message=message))
 
 
 def _report(kind: str, reader: Reader, key: str) -> Iterator[Item]:

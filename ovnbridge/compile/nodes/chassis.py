@@ -40,7 +40,8 @@ def chassis_of(reader: Reader, node: str) -> str:
 def external_chassis(reader: Reader) -> tuple[str, ...]:
     """Return the chassis of the external gateway nodes, sorted by node name. Memoised query."""
     names = (name for name in reader.query(node_names) if reader.query(is_gateway, name))
-    return tuple(dict.fromkeys(chassis for name in names if (chassis := reader.query(chassis_of, name))))
+    reported = (reader.query(chassis_of, name) for name in names)
+    return tuple(dict.fromkeys(filter(None, reported)))
 
 
 def is_gateway(reader: Reader, name: str) -> bool:

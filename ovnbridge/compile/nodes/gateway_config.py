@@ -77,7 +77,8 @@ def gateway_config(reader: Reader) -> GatewayConfig | None:
     if data.get(_SWITCH) == "false" or not options(reader).enable_eip_snat:
         return GatewayConfig(key=key, enabled=False)
     faults = tuple(Fault(f"data[{name}]", f"{name} in ConfigMap {key}: {why}") for name, why in _problems(data))
-    valid = {name: text for name, text in data.items() if f"data[{name}]" not in {fault.field for fault in faults}}
+    invalid_fields = {fault.field for fault in faults}
+    valid = {name: text for name, text in data.items() if f"data[{name}]" not in invalid_fields}
     gateways = ",".join(entry.partition("/")[0] for entry in listed(valid.get("external-gw-addr", "")))
     return GatewayConfig(
         key=key,
@@ -104,15 +105,19 @@ def _problems(data: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         yield _SWITCH, "write true or false"
     if data.get("type", "") not in ("", "centralized", "distributed"):
         yield "type", "write centralized or distributed"
-    if (interface := data.get("external-gw-nic")) and not _INTERFACE.fullmatch(interface):
+    interface = data.get("external-gw-nic")
+    if interface and not _INTERFACE.fullmatch(interface):
         yield "external-gw-nic", "write the name of a network interface"
-    if (mac := data.get("nic-mac")) and not address.valid_mac(mac):
+    mac = data.get("nic-mac")
+    if mac and not address.valid_mac(mac):
         yield "nic-mac", "write a MAC address"
-    networks, gateways = (list(listed(data.get(name, ""))) for name in ("nic-ip", "external-gw-addr"))
+    networks = list(listed(data.get("nic-ip", "")))
+    gateways = list(listed(data.get("external-gw-addr", "")))
     if not _one_for_each_family(networks) or not all("/" in entry for entry in networks):
         yield "nic-ip", "write an address with its prefix length, at most one for each family"
     elif networks and _one_for_each_family(gateways):
-        for gateway in (entry.partition("/")[0] for entry in gateways):
+        for entry in gateways:
+            gateway = entry.partition("/")[0]
             if not address.contains(address.normalise(",".join(networks)), gateway):
                 yield "external-gw-addr", f"{gateway} is not in the network of nic-ip"
     if not _one_for_each_family(gateways):

@@ -14,7 +14,7 @@ from ovnbridge.compile.nodes import groups
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy, switch_port
-from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Item
@@ -56,8 +56,8 @@ def node_view(reader: Reader, name: str) -> NodeView | None:
 
 
 def _addresses(node: Node, *types: str) -> tuple[str, ...]:
-    entries = (entry for entry in node.status.addresses or () if entry.type in types)
-    return tuple(dict.fromkeys(address.shortest(one.address) for one in entries if address.host_family(one.address)))
+    hosts = (entry.address for entry in node.status.addresses or () if entry.type in types)
+    return tuple(dict.fromkeys(address.shortest(host) for host in hosts if address.host_family(host)))
 
 
 def _secondary_ips(node: Node) -> list[str]:
@@ -98,21 +98,7 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
     join = reader.query(subnet_view, opts.node_switch)
     group, port = node_group(name), node_port_name(name)
     yield from groups.rows(opts, group, name, {"node": name, "np": f"node/{name}"})
-    allocated = node.metadata.annotation(annotation("allocated")) == "true"
-    given = address.split(node.metadata.annotation(annotation("ip_address"))) if allocated else ()
-    held = [text for text in given if text and join is not None and address.contains(join.cidr_block, text)]
-    mac = node.metadata.annotation(annotation("mac_address")) if allocated else ""
-    # The IP object is authoritative. The annotations are only a preference, used if the IP object is lost or its
-    # address belongs to another owner. If each were copied from the other, the two could swap values forever.
-    request = AddressRequest(
-        subnets=(opts.node_switch,),
-        addresses=(",".join(held), "") if held else (),
-        mac=mac if address.valid_mac(mac) else "",
-        mode=Mode.AMEND,
-        pod=name,
-        node=name,
-    )
-    joined = claimed(reader, ("Node", name), port, request)
+    joined = claimed(reader, ("Node", name), port, _join_request(node, join, opts))
     # Emit no warning while the join subnet does not exist, which is normal when a cluster starts.
     yield from (item for item in joined.items if join is not None or not isinstance(item, Event))
     if joined.lease is None:
@@ -138,6 +124,30 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
     )
 
 
+def _join_request(node: Node, join: SubnetView | None, opts: Options) -> AddressRequest:
+    """Return the request for a node's join address.
+
+    The IP object is authoritative. The annotations are only a preference, used if the IP object is lost or its address
+    belongs to another owner. If each were copied from the other, the two could swap values forever.
+    """
+    meta = node.metadata
+    hosts: list[str] = []
+    mac = ""
+    if meta.annotation(annotation("allocated")) == "true":
+        mac = meta.annotation(annotation("mac_address"))
+        annotated = address.split(meta.annotation(annotation("ip_address")))
+        if join is not None:
+            hosts = [host for host in annotated if host and address.contains(join.cidr_block, host)]
+    return AddressRequest(
+        subnets=(opts.node_switch,),
+        addresses=(",".join(hosts), "") if hosts else (),
+        mac=mac if address.valid_mac(mac) else "",
+        mode=Mode.AMEND,
+        pod=meta.name,
+        node=meta.name,
+    )
+
+
 def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> Iterator[Item]:
     """Yield policies that reroute to the node: traffic to its addresses, and its pods' traffic to node-local DNS.
 
@@ -152,7 +162,8 @@ def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> I
             known.add(version)
             wanted[f"ip{version}.dst == {part}"] = (version, {})
     for part in opts.node_local_dns_ip.split(","):
-        if (version := address.host_family(part.strip())) in known:
+        version = address.host_family(part.strip())
+        if version in known:
             match = f"ip{version}.src == ${group}_ip{version} && ip{version}.dst == {part.strip()}"
             wanted[groups.on_node(opts, name, match)] = (version, {"isLocalDnsCache": "true"})
     for match, (family, ids) in wanted.items():
@@ -170,8 +181,11 @@ def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:
 def _publish_non_tunnel_ips(reader: Reader, _: str) -> Iterator[Item]:
     """Publish on the join Subnet the node addresses that are not tunnel endpoints. Agents do not watch other Nodes."""
     name = options(reader).node_switch
-    secondary = (host for host in reader.by(NON_TUNNEL_IPS, "secondary") if len(reader.by(_INTERNAL_IPS, host)) == 1)
-    join, text = reader.get(Subnet, name), ",".join((*reader.by(NON_TUNNEL_IPS, ""), *secondary))
+    secondary = reader.by(NON_TUNNEL_IPS, "secondary")
+    join = reader.get(Subnet, name)
+    hosts = reader.by(NON_TUNNEL_IPS, "")
+    hosts += [host for host in secondary if len(reader.by(_INTERNAL_IPS, host)) == 1]
+    text = ",".join(hosts)
     if join is not None and (text or join.metadata.annotation(NON_TUNNEL_IPS)):
         yield Annotations("Subnet", name, {NON_TUNNEL_IPS: text or None})
 

@@ -59,8 +59,9 @@ def _usable_policy(reader: Reader, user: IptablesEIP | VpcNatGateway, name: str)
     if policy.spec.binding_type != needed:
         return f"QoSPolicy {name} is not for this kind: name one with bindingType {needed}"
     if not policy.spec.shared:
-        others = (key for _, _, kind, key in reader.by(_USERS, name) if kind == type(user).__name__)
-        if (first := next(others, user.metadata.name)) != user.metadata.name:
+        users_of_kind = (key for _, _, kind, key in reader.by(_USERS, name) if kind == type(user).__name__)
+        first = next(users_of_kind, user.metadata.name)
+        if first != user.metadata.name:
             return f"QoSPolicy {name} is not shared, and {first} uses it: name another one"
     limits = _limits(_rules_in_force(policy), needed)
     if isinstance(limits, Fault) or (not limits and policy.spec.bandwidth_limit_rules):
@@ -87,22 +88,23 @@ def _limits(rules: Iterable[BandwidthLimit], binding: str) -> tuple[Limit, ...] 
     limits = []
     for index, rule in enumerate(rules):
         limit = _limit(rule, binding)
-        if not isinstance(limit, Limit):
-            return Fault(f"spec.bandwidthLimitRules[{index}].{limit[0]}", f"rule {rule.name!r}: {limit[1]}")
+        if isinstance(limit, Fault):
+            return Fault(f"spec.bandwidthLimitRules[{index}].{limit.field}", f"rule {rule.name!r}: {limit.message}")
         limits.append(limit)
     return tuple(limits)
 
 
-def _limit(rule: BandwidthLimit, binding: str) -> Limit | tuple[str, str]:
-    """Return a rule's limit, or an invalid field and what to do about it."""
+def _limit(rule: BandwidthLimit, binding: str) -> Limit | Fault:
+    """Return a rule's limit, or an invalid field of the rule and what to do about it."""
     if not (_NUMBER.fullmatch(rule.rate_max) and _LEAST_RATE <= float(rule.rate_max) <= _MOST_RATE):
-        return "rateMax", f"set rateMax to a number of Mbit/s from {_LEAST_RATE} to {_MOST_RATE}"
+        return Fault("rateMax", f"set rateMax to a number of Mbit/s from {_LEAST_RATE} to {_MOST_RATE}")
     if rule.burst_max and not (_NUMBER.fullmatch(rule.burst_max) and float(rule.burst_max) <= _MOST_BURST):
-        return "burstMax", f"set burstMax to a number of MiB up to {_MOST_BURST}, or remove it"
+        return Fault("burstMax", f"set burstMax to a number of MiB up to {_MOST_BURST}, or remove it")
     if rule.direction not in ("ingress", "egress"):
-        return "direction", "set direction to ingress or egress"
+        return Fault("direction", "set direction to ingress or egress")
     if rule.interface not in ("", _INNER, _OUTER):
-        return "interface", f"set interface to {_INNER} for the VPC or {_OUTER} for the external network, or remove it"
+        advice = f"set interface to {_INNER} for the VPC or {_OUTER} for the external network, or remove it"
+        return Fault("interface", advice)
     received = rule.direction == "ingress"
     limit = Limit(
         rate=round(float(rule.rate_max) * 10**6),
@@ -115,7 +117,7 @@ def _limit(rule: BandwidthLimit, binding: str) -> Limit | tuple[str, str]:
         return limit
     side, _, cidr = rule.match_value.partition(" ")
     if rule.match_type != "ip" or side not in ("src", "dst") or address.family(cidr) is None:
-        return "matchValue", "set matchType to ip, and matchValue to src or dst, a space and a CIDR"
+        return Fault("matchValue", "set matchType to ip, and matchValue to src or dst, a space and a CIDR")
     return msgspec.structs.replace(limit, side="saddr" if side == "src" else "daddr", cidr=str(address.network(cidr)))
 
 
@@ -128,7 +130,8 @@ def _policy(reader: Reader, name: str) -> Iterator[Item]:
         if not users:
             yield Finalizer(_KIND, name, FINALIZER, present=False)
             return
-        message = deletion.in_use(f"QoSPolicy {name}", users[0][2], [key for *_, key in users])
+        _, _, user_kind, _ = users[0]
+        message = deletion.in_use(f"QoSPolicy {name}", user_kind, [key for *_, key in users])
         yield deletion.waits(_KIND, name, message)
     yield Finalizer(_KIND, name, FINALIZER)
     ready = Condition(type="Ready", status="True", reason="Reconciled")

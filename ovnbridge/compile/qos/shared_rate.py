@@ -34,11 +34,9 @@ def _limited_index(kind: str) -> Catalogue:
 
     def mentions(value: Namespace | Subnet) -> tuple[tuple[str, str], ...]:
         annotations = value.metadata.all_annotations()
-        return (
-            (("", f"{kind}/{value.metadata.name}"),)
-            if any(total_rate(way) in annotations for way in DIRECTIONS)
-            else ()
-        )
+        if any(total_rate(direction) in annotations for direction in DIRECTIONS):
+            return (("", f"{kind}/{value.metadata.name}"),)
+        return ()
 
     return Catalogue(_LIMITED, kind, mentions)
 
@@ -55,12 +53,18 @@ def _rates(reader: Reader, group: str) -> dict[str, int | None]:
     """Return a Namespace's or Subnet's total rate by direction, with None for a malformed value. Memoised query."""
     kind, _, name = group.partition("/")
     value = reader.get(kind, name)
+    if value is None:
+        return {}
     rates: dict[str, int | None] = {}
     for direction in DIRECTIONS:
-        text = value.metadata.annotation(total_rate(direction)).strip() if value is not None else ""
-        readable = text.isascii() and text.isdigit() and len(text) < 10 and int(text) <= _MOST
-        if text and (not readable or int(text)):
-            rates[direction] = int(text) * shared_rate.MEGABIT if readable else None
+        text = value.metadata.annotation(total_rate(direction)).strip()
+        if not text:
+            continue
+        is_valid = text.isascii() and text.isdigit() and len(text) < 10 and int(text) <= _MOST
+        if not is_valid:
+            rates[direction] = None
+        elif int(text) > 0:
+            rates[direction] = int(text) * shared_rate.MEGABIT
     return rates
 
 
@@ -112,15 +116,12 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
 def _faults(reader: Reader, _: str) -> Iterator[Item]:
     for group in reader.by(_LIMITED, ""):
         kind, _, name = group.partition("/")
-        faults = [
-            annotation_fault(
-                total_rate(way),
-                f"annotation {total_rate(way)} must be a whole number of Mbit/s, at most {_MOST}; "
-                "the previous limit remains in effect",
-            )
-            for way, total in reader.query(_rates, group).items()
-            if total is None
-        ]
+        faults = []
+        for direction, total in reader.query(_rates, group).items():
+            if total is None:
+                key = total_rate(direction)
+                message = f"annotation {key} must be a whole number of Mbit/s, at most {_MOST}"
+                faults.append(annotation_fault(key, f"{message}; the previous limit remains in effect"))
         if faults:
             yield warning(kind, name, INVALID, *faults)
 

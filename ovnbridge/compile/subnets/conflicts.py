@@ -29,26 +29,36 @@ def conflict(reader: Reader, name: str, spec: SubnetSpec) -> SubnetProblem | Non
 
 
 def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
-    if not spec.cidr_block and (users := [*reader.by(ADDRESSED_IPS_BY_SUBNET, name), *reader.by(VIPS_BY_SUBNET, name)]):
-        message = f"cidrBlock cannot be removed while its addresses are in use by {', '.join(users[:3])}"
-        yield Fault("spec.cidrBlock", message)
+    if not spec.cidr_block:
+        users = reader.by(ADDRESSED_IPS_BY_SUBNET, name) + reader.by(VIPS_BY_SUBNET, name)
+        if users:
+            message = f"cidrBlock cannot be removed while its addresses are in use by {', '.join(users[:3])}"
+            yield Fault("spec.cidrBlock", message)
     yield from foreign.conflicts(reader, name, spec)
     for other in _overlapping(reader, spec, opts):
         if other != name and _takes_precedence(reader, other, name, opts):
             message = f"cidrBlock {spec.cidr_block} overlaps that of subnet {other} in vpc {spec.vpc}"
             yield Fault("spec.cidrBlock", message)
     if spec.vpc == opts.cluster_router and not spec.vlan:
-        created = reader.query(_created, name)
-        for age, node in reader.query(_nodes_in, spec.cidr_block):
-            if age < created:  # A newer node is no conflict: dynamic allocation skips its address.
-                yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} contains the address {node}")
+        yield from _node_conflicts(reader, name, spec)
     if spec.external_egress_gateway:
-        for other in reader.by("subnet-egress-table", str(spec.policy_routing_table_id)):
-            if other != name and _takes_precedence(reader, other, name, opts):
-                message = f"policyRoutingTableID {spec.policy_routing_table_id} is already used by subnet {other}"
-                yield Fault("spec.policyRoutingTableID", message)
+        yield from _route_table_conflicts(reader, name, spec, opts)
     for namespace in spec.namespaces:
         yield from _namespace_conflicts(reader, namespace, spec, opts)
+
+
+def _node_conflicts(reader: Reader, name: str, spec: SubnetSpec) -> Iterator[Fault]:
+    created = reader.query(_created, name)
+    for node_created, node in reader.query(_nodes_in, spec.cidr_block):
+        if node_created < created:  # A newer node is no conflict: dynamic allocation skips its address.
+            yield Fault("spec.cidrBlock", f"cidrBlock {spec.cidr_block} contains the address {node}")
+
+
+def _route_table_conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
+    for other in reader.by("subnet-egress-table", str(spec.policy_routing_table_id)):
+        if other != name and _takes_precedence(reader, other, name, opts):
+            message = f"policyRoutingTableID {spec.policy_routing_table_id} is already used by subnet {other}"
+            yield Fault("spec.policyRoutingTableID", message)
 
 
 def _namespace_conflicts(reader: Reader, namespace: str, spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
@@ -85,8 +95,9 @@ def _takes_precedence(reader: Reader, other: str, name: str, opts: Options) -> b
 
 
 def _rank(reader: Reader, name: str, opts: Options) -> tuple[int, str, str]:
-    own = (opts.node_switch, opts.default_ls)
-    return (own.index(name) if name in own else len(own), reader.query(_created, name), name)
+    built_in = (opts.node_switch, opts.default_ls)
+    position = built_in.index(name) if name in built_in else len(built_in)
+    return position, reader.query(_created, name), name
 
 
 def _created(reader: Reader, name: str) -> str:

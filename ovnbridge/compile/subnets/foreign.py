@@ -50,14 +50,18 @@ class ForeignPort(msgspec.Struct, frozen=True):
 def is_external(reader: Reader, name: str) -> bool:
     """Return whether a Vpc stands for another program's router. One of Neutron's needs no label. Memoised query."""
     vpc, router = reader.get(Vpc, name), reader.get(ExistingRouter, name)
-    return vpc is not None and (vpc.metadata.label(EXTERNAL_VPC) == "true" or bool(router and router.of_neutron))
+    if vpc is None:
+        return False
+    return vpc.metadata.label(EXTERNAL_VPC) == "true" or (router is not None and router.of_neutron)
 
 
 def foreign_ports(reader: Reader, vpc: str) -> tuple[ForeignPort, ...]:
     """Return the ports that another program has put on an external VPC's router. Memoised query."""
     router = reader.get(ExistingRouter, vpc) if reader.query(is_external, vpc) else None
-    found = (reader.get(ForeignPort, uuid) for uuid in (router.ports if router is not None else ()))
-    return tuple(sorted((port for port in found if port is not None), key=lambda port: port.name))
+    if router is None:
+        return ()
+    ports = (reader.get(ForeignPort, uuid) for uuid in router.ports)
+    return tuple(sorted(filter(None, ports), key=lambda port: port.name))
 
 
 def _shared_with_neutron(reader: Reader) -> bool:
@@ -84,7 +88,9 @@ def conflicts(reader: Reader, name: str, spec: SubnetSpec) -> Iterator[Fault]:
         yield Fault(
             "metadata.name", f"Neutron has a switch named {name}: give the subnet another name and its own CIDR"
         )
-    for port in reader.query(foreign_ports, spec.vpc) if spec.vpc != options(reader).cluster_router else ():
+    if spec.vpc == options(reader).cluster_router:
+        return
+    for port in reader.query(foreign_ports, spec.vpc):
         for network in port.networks:
             if address.family(network) and address.overlaps(spec.cidr_block, network):
                 message = f"cidrBlock {spec.cidr_block} overlaps {network} of port {port.name} on router {spec.vpc}"

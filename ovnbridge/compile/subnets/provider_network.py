@@ -49,11 +49,13 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
     yield from _apply_node_annotations(reader, name, network.spec)
     views = (reader.query(vlan_view, vlan) for vlan in reader.by(VLANS_BY_NETWORK, name))
     vlans = [view.name for view in views if view is not None and not view.conflict]
-    states = [
-        state for node in reader.keys("Node") if (state := _bridge_state(reader, name, network.spec, node)) is not None
-    ]
+    states = []
+    for node in reader.keys("Node"):
+        state = _bridge_state(reader, name, network.spec, node)
+        if state is not None:
+            states.append(state)
     has_report = any(state.ready is not None for state in states) or (not states and _has_agent(reader, name))
-    status = _status_from_nodes(network.status, states, heard=has_report)
+    status = _status_from_nodes(network.status, states, has_report=has_report)
     yield Status("ProviderNetwork", name, msgspec.structs.replace(status, vlans=tuple(sorted(vlans))))
 
 
@@ -91,10 +93,13 @@ def _agent_error(reader: Reader, node: str, network: str) -> str:
 def _has_agent(reader: Reader, name: str) -> bool:
     """Return whether any node has an agent, or a label that an agent set for this network."""
     agent_labels = (f"{name}{_SUFFIX}ready", f"{name}{_SUFFIX}exclude")
-    return any(
-        reader.any("node-agent", node) or any(label in reader.query(_labels, node) for label in agent_labels)
-        for node in reader.keys("Node")
-    )
+    for node in reader.keys("Node"):
+        if reader.any("node-agent", node):
+            return True
+        labels = reader.query(_labels, node)
+        if any(label in labels for label in agent_labels):
+            return True
+    return False
 
 
 def _status_from_nodes(
@@ -134,7 +139,8 @@ def _condition(state: _BridgeState) -> NodeNetworkCondition:
 
 def _apply_node_annotations(reader: Reader, name: str, spec: ProviderNetworkSpec) -> Iterator[Item]:
     """Copy the requests in node annotations into the spec, and remove each annotation once the spec has it."""
-    excluded, custom = [*spec.exclude_nodes], {c.interface: [*c.nodes] for c in spec.custom_interfaces}
+    excluded = list(spec.exclude_nodes)
+    custom = {entry.interface: list(entry.nodes) for entry in spec.custom_interfaces}
     exclude, interface = f"{name}{_SUFFIX}exclude", f"{name}{_SUFFIX}interface"
     served: list[str] = []
     for key in reader.by("node-provider-networks", name):
@@ -155,8 +161,8 @@ def _apply_node_annotations(reader: Reader, name: str, spec: ProviderNetworkSpec
     fields: dict[str, object] = {}
     if tuple(excluded) != spec.exclude_nodes:
         fields["excludeNodes"] = excluded
-    if {i: tuple(nodes) for i, nodes in custom.items()} != {c.interface: c.nodes for c in spec.custom_interfaces}:
-        fields["customInterfaces"] = [{"interface": i, "nodes": nodes} for i, nodes in custom.items()]
+    if custom != {entry.interface: list(entry.nodes) for entry in spec.custom_interfaces}:
+        fields["customInterfaces"] = [{"interface": device, "nodes": nodes} for device, nodes in custom.items()]
     if fields:
         yield Spec("ProviderNetwork", name, fields)
     for key in served:
@@ -176,7 +182,12 @@ def _by_agent(pod: Pod) -> tuple[str, ...]:
 
 def _by_annotation(node: Node) -> Iterable[str]:
     suffixes = (f"{_SUFFIX}exclude", f"{_SUFFIX}interface")
-    return {key.removesuffix(s) for key in node.metadata.all_annotations() for s in suffixes if key.endswith(s)}
+    networks = set()
+    for key in node.metadata.all_annotations():
+        for suffix in suffixes:
+            if key.endswith(suffix):
+                networks.add(key.removesuffix(suffix))
+    return networks
 
 
 INDEXES = (

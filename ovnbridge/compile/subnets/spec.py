@@ -106,15 +106,7 @@ def _given_faults(name: str, spec: SubnetSpec) -> Iterator[Fault]:
         yield Fault("spec.protocol", f"protocol {spec.protocol!r} must be IPv4, IPv6, Dual or Mac")
     if name == spec.vpc:
         yield Fault("spec.vpc", "a subnet must not have the name of its VPC")
-    written = (
-        ("cidrBlock", spec.cidr_block),
-        ("gateway", spec.gateway),
-        ("externalEgressGateway", spec.external_egress_gateway),
-        *(("allowSubnets", text) for text in spec.allow_subnets),
-    )
-    for field, text in written:
-        if text != text.lower():
-            yield Fault(f"spec.{field}", f"{field} {text} must be in lower case")
+    yield from _upper_case_faults(spec)
     for text in spec.allow_subnets:
         if "/" not in text or address.family(text) is None:
             yield Fault("spec.allowSubnets", f"{text!r} in allowSubnets is not a CIDR")
@@ -124,6 +116,18 @@ def _given_faults(name: str, spec: SubnetSpec) -> Iterator[Fault]:
         yield Fault("spec.u2oFeatures", "u2oFeatures.overlayOnlyRouting needs u2oInterconnection and vlan")
     if error := address.exclude_problem(spec.exclude_ips):
         yield Fault("spec.excludeIps", error)
+
+
+def _upper_case_faults(spec: SubnetSpec) -> Iterator[Fault]:
+    written = (
+        ("cidrBlock", spec.cidr_block),
+        ("gateway", spec.gateway),
+        ("externalEgressGateway", spec.external_egress_gateway),
+        *(("allowSubnets", text) for text in spec.allow_subnets),
+    )
+    for field, text in written:
+        if text != text.lower():
+            yield Fault(f"spec.{field}", f"{field} {text} must be in lower case")
 
 
 def _defaulted_faults(spec: SubnetSpec, opts: Options) -> Iterator[Fault]:
@@ -177,8 +181,9 @@ def _border_gateway_faults(spec: SubnetSpec) -> Iterator[Fault]:
     for net in address.networks(spec.cidr_block):
         text = dict(zip((4, 6), address.split(spec.gateway)))[net.version]
         first, last = address.usable(net)
-        # IPv6 has no broadcast address, so the last address is usable.
-        if not first <= address.number_of(text) <= last + (net.version == 6):
+        if net.version == 6:
+            last += 1  # IPv6 has no broadcast address, so the last address is usable.
+        if not first <= address.number_of(text) <= last:
             yield Fault("spec.gateway", f"gateway {text} is the network or broadcast address of {net}")
 
 
@@ -196,9 +201,10 @@ def _egress_gateway_faults(spec: SubnetSpec) -> Iterator[Fault]:
 
 
 def _nat_rule_faults(number: int, rule: NatOutgoingPolicyRule) -> Iterator[Fault]:
-    rule_families, name = set(), f"natOutgoingPolicyRules[{number}]"
-    for text in (rule.match.src_ips, rule.match.dst_ips):
-        families = {address.family(part.strip()) for part in text.split(",")} if text else set()
+    name = f"natOutgoingPolicyRules[{number}]"
+    rule_families = set()
+    for text in filter(None, (rule.match.src_ips, rule.match.dst_ips)):
+        families = {address.family(part.strip()) for part in text.split(",")}
         if None in families:
             yield Fault(f"spec.{name}", f"{text!r} in {name} is not a list of addresses and CIDRs")
             return

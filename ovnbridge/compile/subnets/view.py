@@ -129,7 +129,7 @@ def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
     u2o_ip = ""
     if lease is not None and lease.spec.subnet == name:
         hosts = (lease.spec.v4_ip_address, lease.spec.v6_ip_address)
-        u2o_ip = address.join(*(text if address.contains(spec.cidr_block, text) else "" for text in hosts))
+        u2o_ip = ",".join(host for host in hosts if address.contains(spec.cidr_block, host))
     return SubnetView(
         name=name,
         vpc=spec.vpc,
@@ -189,7 +189,9 @@ def subnet_holder(kind: str, subnets: Callable[[Any], Iterable[str]]) -> Catalog
 
 def holders_of(reader: Reader, name: str) -> dict[str, list[str]]:
     """Return the keys of the objects that block the deletion of a subnet, by kind."""
-    by_kind = {"IP": ips} if (ips := reader.by(IPS_BY_SUBNET, name)) else {}
+    by_kind: dict[str, list[str]] = {}
+    if ips := reader.by(IPS_BY_SUBNET, name):
+        by_kind["IP"] = ips
     for kind, key in reader.by(_HOLDERS, name):
         by_kind.setdefault(kind, []).append(key)
     return by_kind
@@ -198,13 +200,19 @@ def holders_of(reader: Reader, name: str) -> dict[str, list[str]]:
 def _subnet_names(reader: Reader, vpc: str) -> list[str]:
     """Return the sorted subnets whose `spec.vpc` is this VPC. An empty field means the default VPC."""
     names = reader.by("subnet-vpc", vpc)
-    return sorted({*names, *reader.by("subnet-vpc", "")}) if vpc == options(reader).cluster_router else names
+    if vpc != options(reader).cluster_router:
+        return names
+    return sorted({*names, *reader.by("subnet-vpc", "")})
 
 
 def subnets_of_vpc(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the sorted names of a VPC's valid subnets. Memoised query."""
-    names = _subnet_names(reader, vpc)
-    return tuple(n for n in names if (v := reader.query(subnet_view, n)) is not None and v.vpc == vpc)
+    valid = []
+    for name in _subnet_names(reader, vpc):
+        view = reader.query(subnet_view, name)
+        if view is not None and view.vpc == vpc:
+            valid.append(name)
+    return tuple(valid)
 
 
 def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
@@ -223,7 +231,9 @@ def _is_broken(reader: Reader, name: str) -> bool:
     subnet, result = reader.query(described, name), reader.query(checked, name)
     if subnet is None or not is_ovn(subnet.spec.provider):
         return False
-    return isinstance(result, SubnetProblem | Waiting) or (result is not None and reader.get(Vpc, result.vpc) is None)
+    if isinstance(result, SubnetProblem | Waiting):
+        return True
+    return result is not None and reader.get(Vpc, result.vpc) is None
 
 
 def connects_underlay(reader: Reader, vpc: str) -> bool:
@@ -251,7 +261,9 @@ def active_gateways(reader: Reader, name: str) -> tuple[str, ...]:
         return ()
     ready = tuple(node for node in reader.query(gateway_nodes, name) if reader.query(node_ready, node))
     current = reader.query(current_gateway, name)
-    return ready if view.enable_ecmp else (current,) if current in ready else ready[:1]
+    if view.enable_ecmp:
+        return ready
+    return (current,) if current in ready else ready[:1]
 
 
 def has_gateways(view: SubnetView, opts: Options) -> bool:
@@ -266,7 +278,8 @@ def gateway_nodes(reader: Reader, name: str) -> tuple[str, ...]:
     view, subnet = reader.query(subnet_view, name), reader.query(described, name)
     if view is None or subnet is None or view.gateway_type != CENTRALIZED or not has_gateways(view, options(reader)):
         return ()
-    nodes = dict.fromkeys(n for entry in view.gateway_node.split(",") if (n := entry.partition(":")[0].strip()))
+    listed = (entry.partition(":")[0].strip() for entry in view.gateway_node.split(","))
+    nodes = dict.fromkeys(filter(None, listed))
     if subnet.spec.gateway_node_selectors:
         for node in reader.all(Node):
             labels = node.metadata.all_labels()

@@ -45,7 +45,9 @@ def vlan_view(reader: Reader, name: str) -> VlanView | None:
         return None
     tag, network = _tag(vlan), _network(vlan)
     rank = (vlan.metadata.creation_timestamp, name)
-    for other in reader.by("vlan-tag", _tag_key(vlan)) if tag else ():  # Untagged Vlans can share a network.
+    if not tag:  # Untagged Vlans can share a network.
+        return VlanView(name, tag, network, "")
+    for other in reader.by("vlan-tag", _tag_key(vlan)):
         if other != name and (reader.query(_created, other), other) < rank:
             return VlanView(name, tag, network, other)
     return VlanView(name, tag, network, "")

@@ -44,8 +44,10 @@ def parsed(text: str) -> dict[str, str]:
 def _split_outside_braces(text: str) -> Iterator[str]:
     depth, start = 0, 0
     for position, character in enumerate(text):
-        if character in "{}":
-            depth += 1 if character == "{" else -1
+        if character == "{":
+            depth += 1
+        elif character == "}":
+            depth -= 1
         elif character == "," and depth <= 0:
             yield text[start:position]
             start = position + 1
@@ -103,7 +105,8 @@ def port_columns(view: SubnetView, port: str, own: Mapping[int, str], v4: str, v
     for cidr, _ in view.pairs():
         version = address.family(cidr) or 4
         row: Key | None = None
-        if v4 if version == 4 else v6:
+        host = v4 if version == 4 else v6
+        if host:
             if version in own:
                 row = row_key(view.name, f"IPv{version}", port)
             elif view.enable_dhcp:
@@ -131,6 +134,8 @@ def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str,
             }
         else:
             defaults = {"server_id": mac}
-        ids = marked({"ls": view.name, "protocol": f"IPv{version}", **({"port": port} if port else {})})
+        ids = marked({"ls": view.name, "protocol": f"IPv{version}"})
+        if port:
+            ids["port"] = port
         options = {**defaults, **parsed(texts[version])}
         yield Row(TABLE, key, {"cidr": cidr, "options": options, "external_ids": ids})

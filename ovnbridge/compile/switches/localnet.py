@@ -48,7 +48,9 @@ def virtual_ports(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterato
     for vip in dict.fromkeys(spec.vips):
         name = vip_port_name(view.name, vip)
         parents = reader.query(_virtual_parents, view.name, vip)
-        values = {"virtual-ip": vip, **({"virtual-parents": ",".join(parents)} if parents else {})}
+        values = {"virtual-ip": vip}
+        if parents:
+            values["virtual-parents"] = ",".join(parents)
         yield switch_port(name, view.name, {"type": "virtual", "options": values})
 
 
@@ -91,7 +93,10 @@ def _port_vips(pod: Pod) -> Iterator[tuple[str, list[str]]]:
 
 
 def _by_port_vip(pod: Pod) -> set[str]:
-    return {vip for _, vips in _port_vips(pod) for vip in vips if vip}
+    hosts: set[str] = set()
+    for _, vips in _port_vips(pod):
+        hosts.update(filter(None, vips))
+    return hosts
 
 
 INDEXES = (Index("pod-port-vips", "Pod", _by_port_vip),)

@@ -112,7 +112,10 @@ def _deletion_blocked(reader: Reader, name: str) -> SubnetProblem | None:
         # Listing holders would scan all of them again each time one is deleted.
         holders = f"more addresses than can be listed here: kubectl get ip,vip -l {LABEL_SUBNET}={label_value(name)}"
     else:
-        holders = ", ".join(f"{kind} {key}" for kind, keys in holders_of(reader, name).items() for key in keys)
+        names: list[str] = []
+        for kind, keys in holders_of(reader, name).items():
+            names += [f"{kind} {key}" for key in keys]
+        holders = ", ".join(names)
     return _transient(DELETING, "", f"the subnet is being deleted, allocates no new address, and waits for {holders}")
 
 
@@ -167,12 +170,10 @@ def _with_gateway(reader: Reader, view: SubnetView, status: SubnetStatus) -> Sub
 def _with_own_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, status: SubnetStatus) -> SubnetStatus:
     """Return the status with the U2O and querier addresses and the UUIDs of the DHCP_Options rows."""
     querier = querier_lease(reader, view.name) if spec.enable_multicast_snoop and view.is_ovn else None
-    uuids = {
-        version: reader.get(DHCP_ROWS, dhcp_key(row_key(view.name, f"IPv{version}"))) or ""
-        if spec.enable_dhcp and view.is_ovn
-        else ""
-        for version in (4, 6)
-    }
+    uuids = {4: "", 6: ""}
+    if spec.enable_dhcp and view.is_ovn:
+        for version in uuids:
+            uuids[version] = reader.get(DHCP_ROWS, dhcp_key(row_key(view.name, f"IPv{version}"))) or ""
     return msgspec.structs.replace(
         status,
         u2o_interconnection_ip=view.u2o_ip,
@@ -229,17 +230,31 @@ def _not_ready(reader: Reader, name: str, view: SubnetView, spec: object) -> Sub
         return _transient(
             "RouterNotFound", "spec.vpc", f"router {view.vpc} does not exist: another program must create it"
         )
-    if (denied := reader.get(ROW_PROBLEMS, problem_key("Subnet", name))) is not None:
-        return _transient(REFUSED, "", denied)
-    if isinstance(spec, SubnetSpec) and (fault := acls_fault(reader, spec)) is not None:
+    rejection = reader.get(ROW_PROBLEMS, problem_key("Subnet", name))
+    if rejection is not None:
+        return _transient(REFUSED, "", rejection)
+    fault = acls_fault(reader, spec) if isinstance(spec, SubnetSpec) else None
+    if fault is not None:
         return SubnetProblem(ACLS_FAILED, fault)
-    for wanted, owner in (
-        (view.u2o, u2o_owner(view.vpc, name)),
-        (isinstance(spec, SubnetSpec) and spec.enable_multicast_snoop, mcast_owner(name)),
-    ):
-        error = reader.get(Refusal, owner) if wanted else None
+    return _own_address_problem(reader, name, view, spec) or _gateway_problem(reader, name, view)
+
+
+def _own_address_problem(reader: Reader, name: str, view: SubnetView, spec: object) -> SubnetProblem | None:
+    """Return why the address of a subnet's U2O port or multicast querier cannot be allocated."""
+    owners = []
+    if view.u2o:
+        owners.append(u2o_owner(view.vpc, name))
+    if isinstance(spec, SubnetSpec) and spec.enable_multicast_snoop:
+        owners.append(mcast_owner(name))
+    for owner in owners:
+        error = reader.get(Refusal, owner)
         if error is not None:
             return _transient("AcquireAddressFailed", "", f"{owner}: {error.reason}: {error.message}")
+    return None
+
+
+def _gateway_problem(reader: Reader, name: str, view: SubnetView) -> SubnetProblem | None:
+    """Return why a centralized subnet has no gateway node."""
     if view.gateway_type != CENTRALIZED or not has_gateways(view, options(reader)):
         return None
     nodes = reader.query(gateway_nodes, name)

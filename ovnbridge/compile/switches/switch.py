@@ -69,10 +69,14 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     config = SubnetFacts(name, view.cidr_block, view.gateway, view.exclude_ips, reader.query(closing, name))
     yield Pool(name, config)
     yield from _write_defaults(name, subnet, opts)
-    if not view.is_ovn:
-        return
+    if view.is_ovn:
+        yield from _rows(reader, view, spec, opts)
+
+
+def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Item]:
+    """Yield the rows of a valid OVN subnet. Keep the existing ones while its VPC is missing."""
     if reader.get(Vpc, view.vpc) is None:
-        yield from _keep_rows(name, view.vpc)
+        yield from _keep_rows(view.name, view.vpc)
         return
     yield _switch(reader, view, spec, opts)
     if view.needs_router:
@@ -106,7 +110,9 @@ def _write_defaults(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
 
 
 def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Row:
-    lbs: tuple[str, ...] = (*reader.query(node_load_balancers),) if view.name == opts.node_switch else ()
+    lbs: tuple[str, ...] = ()
+    if view.name == opts.node_switch:
+        lbs = tuple(reader.query(node_load_balancers))
     if view.enable_lb and opts.enable_lb:
         lbs = (*opts.load_balancer_names(view.vpc), *shards(view.vpc, opts))
         lbs += tuple(reader.query(extra_load_balancers, view.vpc))

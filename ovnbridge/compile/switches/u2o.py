@@ -42,7 +42,8 @@ def _u2o(reader: Reader, name: str) -> Iterator[Item]:
         return
     opts = options(reader)
     if not view.logical:
-        nodes = [v for n in reader.query(node_names) if (v := reader.query(node_view, n)) is not None]
+        views = (reader.query(node_view, node) for node in reader.query(node_names))
+        nodes = list(filter(None, views))
         yield from _node_address_sets(view, nodes)
         yield from _policies(view, opts)
         if ungrouped(view, opts):
@@ -75,8 +76,10 @@ def _node_address_sets(view: SubnetView, nodes: list[NodeView]) -> Iterator[Item
     """Yield the address sets of the node addresses, which underlay pods reach through the physical network."""
     for version in (4, 6):
         name = _exclude_set(view, version)
-        found = frozenset(one for node in nodes for one in node.addresses if family(one) == version)
-        yield address_set(name, {"subnet": view.name, "isU2ORoutePolicy": "true"}, found)
+        hosts: set[str] = set()
+        for node in nodes:
+            hosts.update(host for host in node.addresses if family(host) == version)
+        yield address_set(name, {"subnet": view.name, "isU2ORoutePolicy": "true"}, hosts)
 
 
 def _exclude_set(view: SubnetView, version: int) -> str:
@@ -108,7 +111,9 @@ def _policies(view: SubnetView, opts: Options) -> Iterator[Item]:
 
 
 def _policy(view: SubnetView, priority: int, match: str, hop: str, ids: dict[str, str]) -> Row:
-    return router_policy(view.vpc, priority, match, "reroute" if hop else "allow", {hop} if hop else (), ids)
+    if hop:
+        return router_policy(view.vpc, priority, match, "reroute", {hop}, ids)
+    return router_policy(view.vpc, priority, match, "allow", (), ids)
 
 
 def _without_load_balancer(reader: Reader, view: SubnetView, node: NodeView) -> Iterator[Item]:
@@ -117,7 +122,8 @@ def _without_load_balancer(reader: Reader, view: SubnetView, node: NodeView) -> 
     families = {family(cidr) for cidr, _ in view.pairs()}
     for service in reader.query(service_cidrs):
         version = family(service)
-        hop = split(node.join)[0 if version == 4 else 1]
+        v4_hop, v6_hop = split(node.join)
+        hop = v4_hop if version == 4 else v6_hop
         if version in families and hop:
             match = f"ip{version}.src == ${group}_ip{version} && ip{version}.dst == {service}"
             more = {"isU2ORoutePolicy": "true", "isU2ONoLBRoutePolicy": "true", "node": node.name, "svcCidr": service}
